@@ -1,4 +1,8 @@
-// Owns: the API as a whole: its listeners, who asks on each, and its end. Must not: know routes' meaning.
+/**
+ * Starts and stops the API's listeners: the unix socket, TCP and metrics.
+ *
+ * @module
+ */
 
 import type { RunConfig } from "../config/run_config.ts";
 import type { Log } from "../observe/log/log.ts";
@@ -36,7 +40,7 @@ const defaultLimits: ApiLimits = {
 };
 
 export interface ApiOptions {
-  /** What clients use; becomes a link. */
+  /** The socket path that clients use. It becomes a symlink to this supervisor's own socket. */
   readonly path: string;
   readonly control: Control;
   readonly configuration: Configuration;
@@ -45,18 +49,24 @@ export interface ApiOptions {
   readonly log: Pick<Log, "supervisor">;
   readonly upgrade?: UpgradeControl;
   readonly limits?: Partial<ApiLimits>;
-  /** Once it resolves, the link may be taken from a living supervisor, one time; else this one waits for the other's end. */
+  /**
+   * Once this resolves, the socket link may be taken from a running supervisor, one time. Without it, this supervisor
+   * waits for the other to exit.
+   */
   readonly turn?: Promise<void>;
 }
 
 export interface RunningApi {
-  /** What of a new configuration holds at once. */
+  /** Applies the API settings that can change at runtime, which are the client certificate roles. */
   use(config: RunConfig): void;
-  /** Ends listening at once, then ends streams and waits and gives their last answers a moment. */
+  /**
+   * Stops listening immediately, then closes streams and waiting requests, allowing a short time for their final
+   * responses.
+   */
   close(): Promise<void>;
 }
 
-/** Where it can't listen, that is told and nothing more: the API is no reason to keep Envoy from serving. */
+/** Starts the API. A failure to listen is only logged, because it must not keep Envoy from serving. */
 export async function startApi(
   { path, control, configuration, observed, binaries, log, limits: some, turn, upgrade }: ApiOptions,
 ): Promise<RunningApi> {
@@ -64,12 +74,12 @@ export async function startApi(
   const connections = fitConnectionLimit(limits.connections);
   const tell: Log["supervisor"] = (fact) => log.supervisor(fact);
   const denials = new DenialLog(tell);
-  const context = { control, configuration, observed, binaries, limits, tell, denials, ...(upgrade && { upgrade }) };
+  const context = { control, configuration, observed, binaries, limits, tell, denials, upgrade };
   const app = routes(context, (error) => {
     tell({ kind: "bug", problem: `API: ${error.stack ?? error.message}` });
   });
   const ask = (request: Request, client: Client) => app.fetch(request, client);
-  // A gate and a quota for each listener: too many clients over TCP do not shut out kubectl exec.
+  // Each listener has its own limits, so that a flood of TCP clients cannot lock out `kubectl exec` on the unix socket.
   const local = new ConnectionLimiter({ ...limits, connections });
   const localQuota = new Quota({
     requestsEach: Infinity,
@@ -101,7 +111,7 @@ export async function startApi(
   };
 }
 
-/** Its libraries are loaded where it is asked for. */
+/** Starts the TCP listener if one is configured, loading its modules only then. */
 async function startTcp(
   { apiListen, apiClientRoles }: RunConfig,
   limits: ApiLimits,

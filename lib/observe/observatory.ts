@@ -1,6 +1,3 @@
-// Owns: everything that is observed of services beside their state: metrics, ledger, connections, traces; each made when it is first needed.
-// Must not: hold up a start, or lose a fact that came before.
-
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
 import type { LedgerEntry } from "./ledger/ledger.ts";
@@ -10,7 +7,7 @@ import type { OtlpExporter } from "./tracing/otlp.ts";
 import type { Metrics } from "./metrics/metrics.ts";
 import type { ApiRequest, ConnectionCount, EnvoyScrape, Observed, ScrapeRequest } from "./observed.ts";
 
-/** What is watched; runtime's Control has it. */
+/** The subset of the runtime's `Control` interface that telemetry needs. */
 export interface ObservedServices {
   status(): { readonly services: Readonly<Record<string, ServiceStatus>> };
   subscribe(observer: Observer, afterSeq?: number): () => void;
@@ -21,27 +18,34 @@ export interface ObservatoryOptions {
   readonly pid: number;
   readonly droppedLogLines: () => number;
   readonly stateDirOf: (service: string) => string | undefined;
-  /** Asks Envoy, bounded. */
+  /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
   readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
-  /** Of the ledger; of the traces. */
+  /** Called when the handoff history cannot be written. */
   readonly problem: (problem: string) => void;
   readonly traceProblem?: (problem: string) => void;
-  /** Absent: no traces. */
-  readonly otel?: OtelSettings | string | undefined;
+  /** Trace export settings, or an error message if they are invalid. Tracing is off if absent. */
+  readonly otel?: OtelSettings | string;
 }
 
-/** The supervisor keeps a thousand facts for late readers: metrics start before the first is lost. */
+/**
+ * Load the metrics module after this many facts even without a scrape. The supervisor buffers only the last 1,000
+ * facts, and the metrics must replay all of them.
+ */
 const LATE_SEQ = 500;
-/** Envoy is asked no more often than this, however many clients watch. */
+/** How long connection counts are cached, which limits the load on Envoy regardless of the number of clients. */
 const CONNECTION_COUNT_AGE_MS = 1_000;
 
+/**
+ * Provides metrics, handoff history, connection counts and traces for the supervisor's services. Metrics and tracing
+ * are loaded lazily so that they do not slow down startup, and earlier facts are replayed.
+ */
 export class Observatory implements Observed {
   readonly #ledger: LedgerKeeper;
-  /** Services whose predecessor is another supervisor's. */
+  /** Services whose draining predecessor belongs to another supervisor. */
   readonly #peerHandoffs = new Set<string>();
   readonly #earlyRequests: ApiRequest[] = [];
-  /** Since the start, by service. */
+  /** Connections closed at the end of a drain since startup, by service. */
   readonly #cut = new Map<string, number>();
   #exporter: Promise<OtlpExporter> | undefined;
   #metrics: Metrics | undefined;
@@ -107,18 +111,21 @@ export class Observatory implements Observed {
     return this.#connectionCount.answer;
   }
 
-  /** Resolves when the ledger is written and the traces are sent. */
+  /** Resolves when the handoff history is written and pending traces are sent. */
   async close(): Promise<void> {
     await this.#ledger.close();
     await (await this.#exporter)?.close();
   }
 
-  /** What the predecessor still held when its successor ended it. */
+  /** Counts the connections that were still open when a completed handoff terminated the predecessor. */
   #countCut({ service, outcome, connectionsAtEnd = 0 }: LedgerEntry): void {
     if (outcome === "done") this.#cut.set(service, (this.#cut.get(service) ?? 0) + connectionsAtEnd);
   }
 
-  /** Envoy is asked only where something drains. */
+  /**
+   * Returns the predecessor's connection count by service. Queries Envoy only if some service has a draining
+   * predecessor.
+   */
   async #draining(): Promise<Readonly<Record<string, number>>> {
     const { services } = this.options.control.status();
     const names = Object.keys(services);
@@ -140,7 +147,7 @@ export class Observatory implements Observed {
       const connectionCount = await this.options.connectionCount(name).catch(() => undefined);
       if (connectionCount === undefined) return [];
       const { active, draining = 0 } = connectionCount;
-      // Envoy still reports the number of a parent that has ended: it means nothing.
+      // Envoy still reports a connection count for a parent that has exited. Ignore that stale value.
       const drains = this.#peerHandoffs.has(name) || epochs.some(isPredecessor);
       return [[name, { active, ...(drains ? { draining } : {}) }] as const];
     }));

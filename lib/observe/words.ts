@@ -1,8 +1,12 @@
-// Owns: how single values read in texts for people. Must not: build sentences.
+/**
+ * Formats durations, digests and counts for log messages and command output.
+ *
+ * @module
+ */
 
-/** `312 ms`, `4.5 s`, `45 s`, `1m30s`, `2h5m`. */
+/** Formats a duration, for example `312 ms`, `4.5 s`, `45 s`, `1m30s` or `2h5m`. */
 export function showMs(ms: number): string {
-  // Bounds by what rounding makes of it: 999.7 ms would read as 1000 ms.
+  // The thresholds allow for rounding, so that 999.7 ms is shown as 1 s and not as 1000 ms.
   if (ms < 999.5) return `${Math.round(ms)} ms`;
   if (ms < 59_950) return `${Number((ms / 1000).toFixed(1))} s`;
   const seconds = Math.round(ms / 1000);
@@ -11,16 +15,20 @@ export function showMs(ms: number): string {
   return hours > 0 ? `${hours}h${minutes}m` : `${minutes}m${rest}s`;
 }
 
-/** Enough of a digest to tell two apart. */
+/** Returns the first 12 characters of a digest. */
 export function shortDigest(digest: string): string {
   return digest.slice(0, 12);
 }
 
+/** Formats a count with its noun, for example `1 request` or `2 requests`. */
 export function plural(count: number, one: string): string {
   return `${count} ${one}${count === 1 ? "" : "s"}`;
 }
 
-/** Text from elsewhere without what a terminal would obey: control characters, line ends and turns of direction become blanks. */
+/**
+ * Replaces control characters, line breaks and bidirectional controls with spaces, so that untrusted text is safe to
+ * print on a terminal.
+ */
 export function oneLine(text: string): string {
   return text.replaceAll(/[\p{Cc}\p{Bidi_Control}\u2028\u2029]+/gu, " ");
 }

@@ -1,4 +1,8 @@
-// Owns: what API and command line may ask of a running supervisor. Must not: know HTTP.
+/**
+ * The interface through which the API and the command line control a running supervisor.
+ *
+ * @module
+ */
 
 import type { ServiceStatus } from "../core/status/status.ts";
 import type { Refusal } from "../core/model/refusal.ts";
@@ -14,39 +18,51 @@ export interface SupervisorStatus {
   /** Unix milliseconds. */
   readonly startedAtMs: number;
   readonly stopping: boolean;
-  /** Absent where none is kept. */
+  /** Absent if the supervisor does not track a configuration. */
   readonly config?: ConfigSummary;
   readonly services: Readonly<Record<string, ServiceStatus>>;
-  /** By service, where they were asked for and Envoy answered. */
+  /** Connection counts by service. Present only if they were requested and Envoy responded. */
   readonly connections?: Readonly<Record<string, ConnectionCount>>;
-  /** The file that this supervisor runs; absent where it runs from source. */
+  /** Path of the supervisor's executable. Absent when running from source. */
   readonly executable?: string;
-  /** The last change of epochd itself that was begun here. */
+  /** The most recent upgrade of epochd that this supervisor started. */
   readonly upgrade?: UpgradeStatus;
 }
 
-/** `force`: although the control plane is away. `drained`: without a handoff, see DrainedRestart. `gated`: when the gate of the fleet is open. */
+/**
+ * Options of a restart. `force` proceeds even if the control plane is unreachable, `drained` makes it a cold restart,
+ * and `gated` waits for the fleet gate's approval.
+ */
 export interface RestartOptions {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly gated?: boolean;
-  /** Serve in this slot of the pod instead of the other one. */
+  /** Make this pod slot take over from the other one. */
   readonly takeover?: boolean;
 }
 
 export interface Control {
   status(): SupervisorStatus;
-  /** Asks for a new epoch; the answer names the request, which facts carry in `requests`. */
+  /**
+   * Requests a hot restart. Returns the request id that related facts list in `requests`, or undefined if the service
+   * does not exist.
+   */
   trigger(
     service: string,
     source: TriggerSource,
     options: RestartOptions,
   ): { readonly request: string } | undefined;
-  /** Ends what drains, with the connections that it holds: this epoch, or why not. Undefined: there is no such service. */
+  /**
+   * Terminates the draining epoch, closing its connections. Returns that epoch or a refusal, or undefined if the
+   * service does not exist.
+   */
   finishDrain(service: string): { readonly epoch: number } | { readonly refusal: Refusal } | undefined;
-  /** Gives back the place that this node holds in its fleet. False: there is no such service. */
+  /** Releases this node's fleet lock. Returns false if the service does not exist. */
   releasePlace(service: string): boolean;
-  /** Past records still held (a bounded ring) with `seq` greater than `afterSeq`, then every new one; the result ends it. */
+  /**
+   * Calls `observer` with every new fact. If `afterSeq` is given, first replays the buffered facts after it. Returns a
+   * function that unsubscribes.
+   */
   subscribe(observer: Observer, afterSeq?: number): () => void;
   recent(): readonly RecordedFact[];
 }

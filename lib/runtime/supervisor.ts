@@ -1,15 +1,12 @@
-// Owns: the services of one supervisor and the record that all of them write into. Must not: know how a service decides.
-
 import type { EventData, TriggerSource } from "../core/model/event.ts";
 import type { ExitCode, Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "../observe/log/supervisor_fact.ts";
-import type { Observer, RecordedFact } from "../observe/record.ts";
-import { Ring } from "../observe/ring.ts";
+import { type Observer, type RecordedFact, Ring } from "../observe/record.ts";
 import type { Control, RestartOptions, SupervisorStatus } from "./control.ts";
 import type { Clock } from "./service/ports.ts";
 import { Service, type ServiceOptions } from "./service/service.ts";
 
-/** Records kept for late subscribers (`Last-Event-ID`). */
+/** Number of facts buffered for late subscribers (`Last-Event-ID`). */
 const RING = 1_000;
 
 export interface SupervisorOptions {
@@ -18,21 +15,28 @@ export interface SupervisorOptions {
   readonly clock: Clock;
   readonly observers: readonly Observer[];
   readonly bug: (where: string, error: unknown) => void;
-  /** It takes over from another supervisor: a service that fails stays with that supervisor, and the others go on. */
+  /**
+   * True if this supervisor was started by an upgrade. A service that fails to start then stays with the old
+   * supervisor, and the others continue.
+   */
   readonly succeeds?: boolean;
 }
 
 interface Member {
   service: Service;
-  /** Added while the supervisor was at work, or beside another supervisor's: until it was LIVE its end is its own. */
+  /**
+   * True if the service was added after startup or during an upgrade. Until it has been LIVE, its failure does not stop
+   * the supervisor.
+   */
   readonly isLate: boolean;
   wasLive: boolean;
   leaves: boolean;
-  /** Another supervisor has taken it over, and may be about to take the others. */
+  /** Another supervisor has taken over this service and may be about to take over the others. */
   gaveWay: boolean;
   code: ExitCode | undefined;
 }
 
+/** Runs a set of services, and numbers their facts and distributes them to observers. */
 export class Supervisor implements Control {
   readonly #members = new Map<string, Member>();
   readonly #observers: Set<Observer>;
@@ -42,7 +46,7 @@ export class Supervisor implements Control {
   #requests = 0;
   #stopping = false;
   #running = false;
-  /** Of the first that ended by itself, or of one that failed after it. */
+  /** Exit code of the first service that stopped, or of the first later failure if that code was 0. */
   #code: ExitCode | undefined;
   readonly #finished: Promise<ExitCode>;
   #finish!: (code: ExitCode) => void;
@@ -53,7 +57,10 @@ export class Supervisor implements Control {
     this.#startedAtMs = options.clock.wallMs();
   }
 
-  /** Before `run`: it is started by it, and its end is the supervisor's. After: see `begin`. */
+  /**
+   * Registers a service. One added before `run` is started by `run`. One added later must be started with
+   * `startService`.
+   */
   add(options: Pick<ServiceOptions, "name" | "ports" | "settings" | "shownDigest">): Service {
     const { clock, bug } = this.options;
     const member: Member = {
@@ -78,8 +85,8 @@ export class Supervisor implements Control {
   }
 
   /**
-   * Resolves to the exit code when every service has ended. One that ends by itself takes the others along, unless another supervisor
-   * serves it: the others serve on until theirs come, too.
+   * Starts all services and resolves to the exit code once all have stopped. When one service stops, the others are
+   * stopped too, unless another supervisor took it over. They then keep serving until they are taken over as well.
    */
   run(): Promise<ExitCode> {
     this.#running = true;
@@ -87,21 +94,25 @@ export class Supervisor implements Control {
     return this.#finished;
   }
 
-  /** Starts a service that was added later. Until it was LIVE once, its end is its own: the others never notice. */
+  /**
+   * Starts a service that was added after `run`. Until it has been LIVE, its failure does not affect other services.
+   */
   begin(name: string): void {
     this.#members.get(name)?.service.submit({ kind: "start" });
   }
 
-  /** Drains it and lets it go; the others never notice. */
+  /** Drains and removes a service without affecting the others. */
   remove(name: string): void {
     const member = this.#members.get(name);
     if (member === undefined || member.leaves) return;
     member.leaves = true;
     if (member.code !== undefined) this.#members.delete(name);
-    else member.service.submit({ kind: "stop", source: "its removal from the configuration" });
+    else member.service.submit({ kind: "stop", source: "removal from the configuration" });
   }
 
-  /** `leaving`: removed, and not gone yet. `ended`: it never was LIVE, or the whole supervisor ends. */
+  /**
+   * `leaving` means removed but still draining. `ended` means that it never became LIVE or the supervisor is exiting.
+   */
   stateOf(name: string): "absent" | "running" | "leaving" | "ended" {
     const member = this.#members.get(name);
     if (member === undefined) return "absent";
@@ -112,7 +123,7 @@ export class Supervisor implements Control {
     const isFirst = !this.#stopping;
     this.#stopping = true;
     for (const { service, leaves } of this.#members.values()) {
-      // Its drain is under way: asked a second time it would be cut short.
+      // A removed service is already draining, and a second stop request would cut its drain short.
       if (!(isFirst && leaves)) service.submit({ kind: "stop", source });
     }
   }
@@ -124,14 +135,14 @@ export class Supervisor implements Control {
     if (own && this.#code === undefined) {
       this.#code = code;
       const isAlone = [...this.#members.values()].every((other) => other.code !== undefined);
-      if (!isAlone && !member.gaveWay) this.stop("end of another service");
+      if (!isAlone && !member.gaveWay) this.stop("the exit of another service");
     } else if (own && this.#code === 0) this.#code = code;
     const codes = [...this.#members.values()].map((other) => other.code);
     if (codes.some((other) => other === undefined)) return;
     this.#finish(this.#code ?? codes.find((other) => other !== 0) ?? 0);
   }
 
-  /** SIGHUP: every service, changed or not. */
+  /** Hot restarts every service, whether or not it changed, as SIGHUP does. */
   triggerAll(source: TriggerSource): void {
     this.#all({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
   }
@@ -145,7 +156,7 @@ export class Supervisor implements Control {
     const service = this.#members.get(name)?.service;
     if (service === undefined) return undefined;
     const request = `r${this.options.pid}-${++this.#requests}`;
-    // A watched epochd.yaml is one file on many hosts, like a bootstrap: it waits its part of the jitter.
+    // Many hosts may watch the same epochd.yaml, so apply jitter as for a bootstrap change.
     const jitter = source === "config" ? Math.random() : 0;
     const trigger = { source, requests: [request], when: "always", force, jitter } as const;
     const how = {
@@ -167,13 +178,13 @@ export class Supervisor implements Control {
     return service !== undefined;
   }
 
-  /** Whether other supervisors have taken over all that served here. */
+  /** Whether other supervisors have taken over every service that was LIVE here. */
   get isSucceeded(): boolean {
     const members = [...this.#members.values()];
     return members.some(({ gaveWay }) => gaveWay) && members.every(({ gaveWay, wasLive }) => gaveWay || !wasLive);
   }
 
-  /** Calls back when every mailbox has taken all that was in it. */
+  /** Calls back once every service has processed the events that are currently queued. */
   pulse(seen: () => void): void {
     let left = this.#members.size;
     if (left === 0) return seen();
@@ -206,7 +217,10 @@ export class Supervisor implements Control {
     for (const { service } of this.#members.values()) service.submit(happening);
   }
 
-  /** What happened to the supervisor itself, for those who follow events; `observers` of the options are told elsewhere. */
+  /**
+   * Publishes a supervisor fact to event stream subscribers. Skips `options.observers`, which receive these facts
+   * separately.
+   */
   note(fact: StreamedFact): void {
     this.#record("service" in fact ? fact.service : "", fact, this.options.observers);
   }

@@ -1,5 +1,3 @@
-// Owns: the requests that are under way, and their end when the identity that asked is gone, or has another role. Must not: know how.
-
 import type { Identify, Identity } from "./client_identity.ts";
 
 interface Admission {
@@ -8,9 +6,10 @@ interface Admission {
   readonly end: () => void;
 }
 
-/** A certificate may expire without anything that changes. */
+/** How often identities are rechecked, since a certificate can expire without any file changing. */
 const REVIEW_MS = 60_000;
 
+/** Tracks requests in progress, and aborts those whose client has lost its credentials or changed its role. */
 export class Admissions {
   readonly #open = new Set<Admission>();
   readonly #timer = setInterval(() => this.review(), REVIEW_MS);
@@ -19,10 +18,10 @@ export class Admissions {
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  /** A signal that ends with `gone`, or with the identity of this request. */
+  /** Tracks a request. Returns a signal that aborts when `gone` does, or when the client's identity or role changes. */
   admit(request: Request, identify: Identify, gone: AbortSignal): AbortSignal {
     const revoked = new AbortController();
-    // The head says who asks; the body belongs to the route.
+    // Copy only the headers. They identify the client, and the body is left for the route handler.
     const asked = new Request(request.url, { headers: request.headers });
     const admission = { identity: identify(asked), again: () => identify(asked), end: () => revoked.abort() };
     this.#open.add(admission);
@@ -31,7 +30,7 @@ export class Admissions {
     return AbortSignal.any([gone, revoked.signal]);
   }
 
-  /** When keys, roles or the authority have changed. */
+  /** Rechecks the identity of every open request. Call it when keys, roles or the client CA change. */
   review(): void {
     for (const admission of this.#open) {
       const { who, role } = admission.again();

@@ -1,18 +1,21 @@
-// Owns: whether a client certificate stands under the authority as it is now: a handshake, or a session that is resumed, may be older.
-// Must not: read files, or replace what TLS verifies in a handshake.
-
 import { X509Certificate } from "node:crypto";
 
-/** One verified connection. */
+/** A TLS connection whose client certificate passed verification. */
 export interface Session {
-  /** Of the authority, when the connection was accepted. */
+  /** The CA bundle's generation when the connection was accepted. */
   readonly generation: number;
-  /** Without a certificate on the wire: it stands for one of an earlier handshake. */
+  /**
+   * True for a resumed TLS session, which reuses the certificate of an earlier handshake without verifying it again.
+   */
   readonly isResumed: boolean;
-  /** DER. */
+  /** The client certificate in DER. */
   readonly certificate: Uint8Array;
 }
 
+/**
+ * The current CA bundle for client certificates. Rechecks connections and resumed sessions that may have been verified
+ * against an older bundle. This supplements the verification in the TLS handshake.
+ */
 export class Authority {
   #text = "";
   #certificates: readonly X509Certificate[] = [];
@@ -31,8 +34,11 @@ export class Authority {
   }
 
   /**
-   * node:tls on Deno 2.9.8 resumes sessions whatever became of the authority, and has no way to end its tickets (SSL_OP_NO_TICKET and
-   * setTicketKeys are ignored). A chain by way of an intermediate is verified in full handshakes alone.
+   * Returns whether the session's certificate is within its validity period and trusted by the current bundle.
+   *
+   * node:tls on Deno 2.9.8 resumes sessions even after the CA has changed, and its tickets cannot be invalidated
+   * (SSL_OP_NO_TICKET and setTicketKeys are ignored). A certificate issued by an intermediate CA is therefore accepted
+   * only after a full handshake against the current bundle.
    */
   accepts({ generation, isResumed, certificate }: Session, nowMs = Date.now()): boolean {
     try {

@@ -1,41 +1,47 @@
-// Owns: what a browser may send here: nothing for another site's page. Must not: know routes.
-// Through `ssh -L` the socket that asks for no login is a port of the operator's machine, where every page of his browser could post to.
+/**
+ * Rejects requests that a browser sends on behalf of another site. With `ssh -L`, the unauthenticated unix socket
+ * becomes a port on the operator's machine, to which any open web page could post.
+ *
+ * @module
+ */
 
 import type { HttpProblem } from "../../http/problem_json.ts";
 
-/** Names that no page of another site can have: `epochd` is what the command line and the examples for curl send. */
+/** Host names that another site cannot have. `epochd` is what the command line and the curl examples send. */
 const localNames: ReadonlySet<string> = new Set(["localhost", "epochd"]);
 
 /**
- * On what asks for no TLS: an attacker's name that resolves to this machine (DNS rebinding) makes the attacker's page one of this listener,
- * and its requests carry no sign of a browser but this one. `listenHost`: the name that was configured.
+ * Guards a listener without TLS against DNS rebinding, where an attacker's host name resolves to this machine and only
+ * the Host header reveals it. Returns a 403 problem unless Host is an IP address, a local name or `listenHost`.
  */
 export function calledByOtherName({ headers }: Request, listenHost?: string): HttpProblem | undefined {
   const host = headers.get("host");
-  // HTTP/1.0; a browser always sends one.
+  // An HTTP/1.0 client. Browsers always send a Host header.
   if (host === null) return undefined;
   const name = host.toLowerCase().replace(/:\d{1,5}$/, "");
   const isAddress = /^(\[[0-9a-f:.]+\]|\d{1,3}(\.\d{1,3}){3})$/.test(name);
   if (isAddress || localNames.has(name) || name === listenHost?.toLowerCase()) return undefined;
-  const detail = `the request names host ${host}: expected localhost or an address`;
+  const detail = `Host header ${host} is not allowed: expected localhost or an IP address`;
   return { status: 403, name: "foreign_host", detail };
 }
 
-/** Undefined: not from a browser, or from a page of this listener. */
+/**
+ * Returns a 403 problem if the Sec-Fetch-Site or Origin header shows that a browser sent the request for another site.
+ */
 export function cameFromElsewhere({ headers, method }: Request): HttpProblem | undefined {
   const site = headers.get("sec-fetch-site");
   const origin = headers.get("origin");
   if (site === null && origin === null) return undefined;
   const host = (headers.get("host") ?? "").toLowerCase();
   const foreign = (detail: string): HttpProblem => ({ status: 403, name: "foreign_page", detail });
-  // A link from elsewhere (a runbook) may open a page, which shows only what its own requests are let have.
+  // Allow following a link from another site, such as a runbook. The page's own data requests are checked separately.
   const isNavigation = method === "GET" && headers.get("sec-fetch-mode") === "navigate" &&
     headers.get("sec-fetch-dest") === "document";
   if (site !== null && site !== "same-origin" && site !== "none" && !isNavigation) {
-    return foreign(`a browser sent this for a page of another site (sec-fetch-site ${site})`);
+    return foreign(`cross-site browser requests are not allowed (sec-fetch-site ${site})`);
   }
   if (origin !== null && origin.toLowerCase().replace(/^https?:\/\//, "") !== host) {
-    return foreign(`a browser sent this for a page of ${origin}`);
+    return foreign(`cross-origin browser requests are not allowed (origin ${origin})`);
   }
   return undefined;
 }

@@ -1,30 +1,34 @@
-// Owns: who asks the API: the channel, and the key or certificate. Must not: find that out.
-
 import type { ClientCredentials } from "../../adapters/system/client_credentials.ts";
 import type { Role } from "../../settings/client_role.ts";
 
+/** Identifies an API client by its transport and its key or certificate. */
 export interface Identity {
-  /** For the audit log: `unix socket`, `key ci from 10.0.0.7`, `certificate CN=alice from 10.0.0.7`. Never a secret. */
+  /**
+   * The client's name in the audit log, which never includes a secret: `unix socket`, `key ci from 10.0.0.7`,
+   * `certificate CN=alice from 10.0.0.7`.
+   */
   readonly who: string;
-  /** Undefined: the client is not known. */
+  /** Undefined if the client is not authenticated. */
   readonly role: Role | undefined;
-  /** The same for a client on whichever channel it comes: limits by identity count it. */
+  /** The client's name without its address. Per-client limits are keyed by it. */
   readonly subject: string;
-  /** By a unix socket: its process, `uid 1000, gid 1000, pid 4711 (epochd)`; absent where that can't be known. */
+  /** The client's process, for unix socket connections where it is known: `uid 1000, gid 1000, pid 4711 (epochd)`. */
   readonly peer?: string;
 }
 
-/** 0600 in a directory of 0700: only this user and root can open it. */
+/**
+ * Unix socket clients are admins. The socket has mode 0600 in a 0700 directory, so only this user and root can connect.
+ */
 export const socketClient: Identity = { who: "unix socket", subject: "unix socket", role: "admin" };
 
-/** The same, with its process where that is known. */
+/** Returns the identity of a unix socket client, including its process credentials if they are known. */
 export function socketClientOf(peer: ClientCredentials | undefined): Identity {
   if (peer === undefined) return socketClient;
   const { uid, gid, pid, command } = peer;
-  // A process names itself as it likes.
+  // Sanitise the command name, which the client process controls.
   const name = command === undefined ? "" : ` (${command.replaceAll(/[^\w.:+-]/g, "?")})`;
   return { ...socketClient, peer: `uid ${uid}, gid ${gid}, pid ${pid}${name}` };
 }
 
-/** What a connection knows of its client; a key comes with each request. */
+/** Identifies the client of one connection. Takes the request because each request carries its own API key. */
 export type Identify = (request: Request) => Identity;

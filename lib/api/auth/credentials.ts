@@ -1,6 +1,3 @@
-// Owns: who is let in over TCP: the keys of the keys file and the roles of certificates, as they are now.
-// Must not: listen, or know what a role may do.
-
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
@@ -12,6 +9,7 @@ import type { Identify, Identity } from "./client_identity.ts";
 import { findKey, type KeyEntry, parseKeys } from "./keys.ts";
 import { reason } from "../../base/errors.ts";
 
+/** Authenticates TCP clients against the current keys file and the role rules for client certificates. */
 export class Credentials {
   #keys: readonly KeyEntry[] = [];
   #rules: readonly ClientRole[];
@@ -21,21 +19,25 @@ export class Credentials {
     readonly keysPath: string | undefined,
     rules: readonly ClientRole[],
     readonly tell: (fact: SupervisorFact) => void,
-    /** A client that was let in may have no role now. */
+    /** Called when keys or rules change, since a connected client may have lost its role. */
     readonly changed: () => void,
   ) {
     this.#rules = rules;
   }
 
-  /** Reads the keys, and again whenever they change. Until then no key is known. */
+  /** Loads the keys file and reloads it on every change. No key is accepted until the first load. */
   begin(): void {
     if (this.keysPath === undefined) return;
     this.#watch = new ContentWatch().watch(this.keysPath, (content) => {
       if (content.kind === "usable") return void this.#read();
-      // Removed or emptied, and not just for the moment of an edit: its keys are revoked.
+      // The file was removed or emptied, and not only briefly during an edit. Revoke all keys.
       this.#keys = [];
       this.changed();
-      this.tell({ kind: "api_credentials_failed", what: "keys", problem: `${content.problem}; no key is known` });
+      this.tell({
+        kind: "api_credentials_failed",
+        what: "keys",
+        problem: `${content.problem}; all API keys are revoked`,
+      });
     }, () => {});
   }
 
@@ -48,14 +50,20 @@ export class Credentials {
     this.changed();
   }
 
-  /** `stands`: whether the certificate, which TLS has verified, still is one of the authority; absent: there is none. */
+  /**
+   * Returns the function that identifies each request on a connection. A certificate with a role takes precedence over
+   * a key.
+   *
+   * @param isCertificateValid Rechecks the verified client certificate against the current CA. Absent without mutual
+   *   TLS.
+   */
   identifier(socket: Pick<Socket, "remoteAddress"> | TLSSocket, stands?: () => boolean): Identify {
     const from = `from ${socket.remoteAddress ?? "an unknown address"}`;
     const names = stands === undefined ? undefined : namesOf(socket as TLSSocket);
     const identity = (subject: string, role?: Role): Identity => ({ who: `${subject} ${from}`, subject, role });
     return (request) => {
-      // Without it there would be no connection, so that no key helps either.
-      if (stands?.() === false) return identity("a certificate that is valid no more");
+      // This listener requires a valid certificate, so an API key cannot make up for it.
+      if (stands?.() === false) return identity("a certificate that is no longer valid");
       const role = names === undefined ? undefined : findCertificateRole(names, this.#rules);
       if (names !== undefined && role !== undefined) return identity(`certificate ${nameOf(names)}`, role);
       const [, key] = /^Bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "") ?? [];
@@ -75,7 +83,7 @@ export class Credentials {
     const no = (problem: string) => this.tell({ kind: "api_credentials_failed", what: "keys", problem });
     try {
       const parsed = parseKeys(await readOwnerWritableText(this.keysPath!));
-      // After an edit that went wrong the keys of before stay valid.
+      // Keep the previous keys if the edited file is invalid.
       if (parsed.kind === "refused") return no(`read ${this.keysPath}: ${parsed.problem}`);
       this.#keys = parsed.entries;
       this.changed();
@@ -87,7 +95,7 @@ export class Credentials {
 }
 
 function namesOf(socket: TLSSocket) {
-  // A listener without an authority asks for no certificate, and an unverified certificate identifies no client.
+  // Ignore unverified certificates. A listener without a client CA does not request one.
   if (!socket.authorized) return undefined;
   const certificate = socket.getPeerCertificate();
   const raw = certificate === null || certificate === undefined ? undefined : certificate.raw as Uint8Array | undefined;

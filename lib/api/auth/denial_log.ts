@@ -1,13 +1,11 @@
-// Owns: the audit log's lines about what was refused: the first of each client, then one line that counts. Must not: refuse anything.
-
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 
 type Denial = Extract<SupervisorFact, { kind: "api_audit" }>;
 
-/** By client and window; a thousand wrong keys are told by their number. */
+/** Denials logged individually per client and window. Further ones are only counted. */
 const LINES_EACH = 10;
 const WINDOW_MS = 60_000;
-/** Clients that are told apart; all others share one count. */
+/** Number of clients tracked individually. All others share one counter. */
 const MOST_CLIENTS = 200;
 
 interface Count {
@@ -16,6 +14,7 @@ interface Count {
   last: Denial;
 }
 
+/** Rate-limits audit log lines for denied requests. Logs each client's first few per minute, then one summary line. */
 export class DenialLog {
   readonly #counts = new Map<string, Count>();
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -37,7 +36,7 @@ export class DenialLog {
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  /** At the end of a window, and of the API. */
+  /** Logs the summary lines and resets the counters. Called at the end of each window and when the API shuts down. */
   flush(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;

@@ -1,6 +1,9 @@
-// Owns: API keys: what one looks like, its entry in the keys file, and whose it is. Must not: read or write files.
-// A key has 256 random bits, so one sha256 is as good as scrypt against an attacker who reads the file, and costs a request microseconds
-// instead of 50 ms and more: a slow hash is for passwords, and would let strangers keep the supervisor busy.
+/**
+ * Creates API keys, parses the keys file and looks keys up.
+ *
+ * Keys are stored as plain SHA-256. With 256 random bits per key, that resists an attacker who reads the file as well
+ * as scrypt would. A slow hash would cost 50 ms or more per request and let anyone keep the supervisor busy. @module
+ */
 
 import { Buffer } from "node:buffer";
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
@@ -9,9 +12,9 @@ import { type Role, roles } from "../../settings/client_role.ts";
 export interface KeyEntry {
   readonly id: string;
   readonly role: Role;
-  /** sha256 (hex) of the whole key. */
+  /** SHA-256 of the whole key, in hex. */
   readonly hash: string;
-  /** For people: whose it is. */
+  /** Free text, for example the key's owner. */
   readonly note: string;
 }
 
@@ -19,17 +22,20 @@ const prefix = "epochd";
 const keyPattern = /^epochd_([a-z0-9][a-z0-9-]{0,31})_([A-Za-z0-9_-]{43})$/;
 const idPattern = /^[a-z0-9][a-z0-9-]{0,31}$/;
 
+/**
+ * Returns whether `id` is a valid key id: up to 32 lower-case letters, digits and hyphens, not starting with a hyphen.
+ */
 export function isKeyId(id: string): boolean {
   return idPattern.test(id);
 }
 
-/** The key, which is seen this once, and the entry that knows it. */
+/** Generates a random key and its entry for the keys file. The key cannot be recovered from the entry. */
 export function createKey(id: string, role: Role, note: string): { readonly key: string; readonly entry: KeyEntry } {
   const key = `${prefix}_${id}_${randomBytes(32).toString("base64url")}`;
   return { key, entry: { id, role, hash: hashOf(key), note } };
 }
 
-/** `ci operate sha256:... deploys of the edge team`. */
+/** Formats one line of the keys file, for example `ci operate sha256:... deploys of the edge team`. */
 export function formatEntry({ id, role, hash, note }: KeyEntry): string {
   return `${id} ${role} sha256:${hash}${note === "" ? "" : ` ${note}`}`;
 }
@@ -38,7 +44,10 @@ export type ParsedKeys =
   | { readonly kind: "parsed"; readonly entries: readonly KeyEntry[] }
   | { readonly kind: "refused"; readonly problem: string };
 
-/** One entry a line; empty lines and those that begin with # say nothing. */
+/**
+ * Parses the keys file: one entry per line, ignoring blank lines and `#` comments. One invalid line fails the whole
+ * file.
+ */
 export function parseKeys(text: string): ParsedKeys {
   const entries: KeyEntry[] = [];
   for (const [index, line] of text.split("\n").entries()) {
@@ -49,13 +58,13 @@ export function parseKeys(text: string): ParsedKeys {
     if (id === undefined || hash === undefined) return no("expected `ID ROLE sha256:HASH`");
     if (!isKeyId(id)) return no(`${id}: expected an id of at most 32 lower case letters, digits and -`);
     if (known === undefined) return no(`${role}: expected the role ${roles.join(", ")}`);
-    if (entries.some((entry) => entry.id === id)) return no(`${id} stands there twice`);
+    if (entries.some((entry) => entry.id === id)) return no(`duplicate key id ${id}`);
     entries.push({ id, role: known, hash, note: note ?? "" });
   }
   return { kind: "parsed", entries };
 }
 
-/** The entry whose key this is. Takes the same time whether the id is known or not. */
+/** Returns the entry that matches `key`. The hash is compared in constant time, even if the key's id is unknown. */
 export function findKey(entries: readonly KeyEntry[], key: string): KeyEntry | undefined {
   const [, id] = keyPattern.exec(key) ?? [];
   const entry = entries.find((one) => one.id === id);

@@ -1,25 +1,24 @@
-// Owns: how many requests and event streams one listener has under way, in all and by identity. Must not: know what they ask.
-
 export interface QuotaLimits {
   readonly requestsEach: number;
   readonly streams: number;
   readonly streamsEach: number;
 }
 
+/** Limits the concurrent requests and event streams of one listener, in total and per client. */
 export class Quota {
   readonly #requests = new Map<string, number>();
   readonly #streams = new Map<string, number>();
 
   constructor(readonly limits: QuotaLimits) {}
 
-  /** False: this identity has as many as one may have. It ends with `gone`. */
+  /** Counts a request until `gone` aborts. Returns false if the client is at its limit. */
   request(subject: string, gone: AbortSignal): boolean {
     if ((this.#requests.get(subject) ?? 0) >= this.limits.requestsEach) return false;
     take(this.#requests, subject, gone);
     return true;
   }
 
-  /** Undefined: taken; else why not. */
+  /** Counts an event stream until `gone` aborts. Returns an error message if a limit has been reached. */
   stream(subject: string, gone: AbortSignal): string | undefined {
     const all = [...this.#streams.values()].reduce((sum, count) => sum + count, 0);
     const own = this.#streams.get(subject) ?? 0;

@@ -1,13 +1,14 @@
-// Owns: accepting connections until the listener is closed. Must not: bind, or read from a connection.
-
 export interface Listening {
-  /** At once: no new client comes in. */
+  /** Stops accepting new connections immediately. */
   close(): void;
 }
 
 const PAUSE_MS = 100;
 const CLIENT_GONE = [Deno.errors.NotConnected, Deno.errors.ConnectionAborted, Deno.errors.ConnectionReset];
 
+/**
+ * Passes every accepted connection to `onConnection` until the listener is closed. Accept errors do not stop the loop.
+ */
 export function acceptAll<C extends Deno.Conn>(
   listener: { accept(): Promise<C>; close(): void },
   take: (connection: C) => void,
@@ -18,9 +19,10 @@ export function acceptAll<C extends Deno.Conn>(
       try {
         take(await listener.accept());
       } catch (error) {
-        // The client has reset before the accept. A pause for each would let ten of them a second block the port.
+        // The client reset the connection before it was accepted. Do not back off, or ten resets a second could block
+        // the port.
         if (CLIENT_GONE.some((kind) => error instanceof kind)) continue;
-        // Out of file descriptors, for example: it passes, and must not spin meanwhile.
+        // A transient error such as running out of file descriptors. Back off to avoid a busy loop.
         if (!isClosed) await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
       }
     }

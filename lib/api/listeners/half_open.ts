@@ -1,5 +1,3 @@
-// Owns: connections that have not shaken hands yet: how many there are, in all and by address, and their end. Must not: shake hands.
-
 import type { Socket } from "node:net";
 import { findLargestClientGroup, getClientNetwork } from "../../http/client_network.ts";
 
@@ -10,17 +8,21 @@ interface HalfOpen {
   readonly generation: number;
 }
 
+/** Limits the number and duration of connections that have not completed their TLS handshake. */
 export class HalfOpenConnections {
-  /** By address and port of the client: two clients may have the same port. */
+  /** Keyed by the client's address and port, since clients on different addresses can use the same port. */
   readonly #open = new Map<string, HalfOpen>();
 
   constructor(readonly most: number, readonly boundMs: number) {}
 
-  /** One too many ends the oldest of the address that has most. `generation`: of the authority by now. */
+  /**
+   * Tracks a new connection. At the limit, first closes the oldest connection from the address that has the most.
+   * `generation` is that of the current client CA bundle.
+   */
   add(socket: Socket, generation: number): void {
     if (this.#open.size >= this.most) {
       const oldest = findLargestClientGroup(this.#open.values())[0];
-      // Its `close` comes later, and it would be the oldest for the next ones too.
+      // Remove it now. Its `close` event comes later, and until then it would be picked as the oldest again.
       if (oldest !== undefined) this.done(oldest.socket);
       oldest?.socket.destroy();
     }
@@ -35,7 +37,7 @@ export class HalfOpenConnections {
     if (socket.destroyed) end();
   }
 
-  /** It has shaken hands: the generation it was accepted in; undefined where it is none that was added. */
+  /** Stops tracking a connection. Returns the generation that it was added with, or undefined if it is not tracked. */
   done(socket: Socket): number | undefined {
     const key = keyOf(socket);
     const known = this.#open.get(key);

@@ -1,7 +1,11 @@
-// Owns: the API's TLS where clients are known by their keys alone: Deno's own, on a port of loopback behind the listener that clients reach.
-// Must not: ask for client certificates, which only node:tls can, and only from Deno 2.7.14 on.
-// The way over loopback is there because a connection of Deno.listenTls can't be ended before its client has shaken hands (2.6.10, 2.9.8), and
-// because such a listener can't take another certificate.
+/**
+ * The API's TLS listener for clients that authenticate with API keys. Client certificates need node:tls and Deno 2.7.14
+ * or later; see mutual_tls_listener.ts.
+ *
+ * A plain TCP listener relays each connection to `Deno.listenTls` on a loopback port. The relay is needed because a
+ * `Deno.listenTls` connection cannot be closed before the client completes its handshake (2.6.10, 2.9.8), and because
+ * such a listener cannot change its certificate. @module
+ */
 
 import { readText } from "../../base/content.ts";
 import { reason } from "../../base/errors.ts";
@@ -13,26 +17,30 @@ import { acceptAll, type Listening } from "./accept_loop.ts";
 import { listenOnTcp, type Take } from "./tcp_listener.ts";
 import { type TlsFiles, watchFiles } from "./tls_files.ts";
 
-/** For an answer to reach a slow client: at the close, megabytes of it may still be in the buffers of loopback. */
+/**
+ * How long a relay stays open after the server closes. Megabytes for a slow client may still be in the loopback
+ * buffers.
+ */
 const LINGER_MS = 10_000;
 const LOOPBACK = "127.0.0.1";
-/** Of a TLS record. */
+/** The maximum size of a TLS record. */
 const BUFFER_BYTES = 16_384;
 
-/** The way between a client and Deno's TLS. */
+/** The relay between one client and the loopback TLS listener. */
 interface Relay {
   readonly remoteAddress: string;
-  /** Ends it after this time, unless all is delivered before. */
+  /** Closes the relay after `ms`, unless all data is delivered earlier. */
   endWithin(ms: number): void;
 }
 
+/** Listens for TLS connections on `address`, and reloads the certificate and key when their files change. */
 export function listenWithKeys(
   address: ListenAddress,
   files: TlsFiles,
   tell: (fact: SupervisorFact) => void,
   to: Take,
 ): Listening {
-  /** By the port that the way over loopback begins at. */
+  /** Keyed by the source port of the loopback connection. */
   const relays = new Map<number, Relay>();
   const connecting = new Set<Promise<unknown>>();
   let inner: Listening & { readonly port: number } | undefined;
@@ -74,7 +82,7 @@ export function listenWithKeys(
   };
   const take = async (connection: Deno.TlsConn): Promise<void> => {
     const { port } = connection.remoteAddr;
-    // Its own side may learn later that it is connected.
+    // The accept can complete before our own `Deno.connect` resolves and registers the relay.
     if (!relays.has(port)) await Promise.all(connecting);
     const relay = relays.get(port);
     if (relay === undefined) closeQuietly(connection);
@@ -90,12 +98,12 @@ export function listenWithKeys(
   };
 }
 
-/** Until either side ends or fails. */
+/** Copies bytes until either side closes or fails. */
 async function copy(from: Connection, to: Connection): Promise<void> {
   const buffer = new Uint8Array(BUFFER_BYTES);
   try {
     for (let count; (count = await from.read(buffer)) !== null;) await writeAll(to, buffer.subarray(0, count));
-  } catch { /* The caller ends the other side. */ }
+  } catch { /* The caller closes the other side. */ }
 }
 
 function endable(connection: Deno.TlsConn, relay: Relay): Connection {

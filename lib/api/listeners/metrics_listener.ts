@@ -1,5 +1,8 @@
-// Owns: the listener of the metrics alone, over plain HTTP on the address that `metrics.listen` names. Must not: serve anything else,
-// or change anything. It asks for no login: any client that reaches the address may read.
+/**
+ * The listener on `metrics.listen`. Serves only metrics, over plain HTTP and without authentication.
+ *
+ * @module
+ */
 
 import { isLoopback, type ListenAddress } from "../../settings/address.ts";
 import type { Connection, Handler } from "../../http/connection.ts";
@@ -13,19 +16,20 @@ import { calledByOtherName } from "../auth/browser_guard.ts";
 import { listenOnTcp } from "./tcp_listener.ts";
 
 const path = "/metrics";
-/** As the API has it. */
+/** The same path as in the API. */
 const envoyPath = /^\/v1\/services\/([^/]+)\/envoy\/metrics$/;
 const methods = ["GET", "HEAD"];
 
 type ScrapeEnvoy = (service: string, request: Request, gone: AbortSignal) => Promise<Response>;
 
+/** Serves epochd's and Envoy's metrics on `address`. Keeps retrying if the port is in use. */
 export function listenForMetrics(
   address: ListenAddress,
   observed: Observed,
   limits: ListenerLimits,
   tell: (fact: SupervisorFact) => void,
 ): { close(): Promise<void> } {
-  // A gate of its own, and no body: a scraper sends none.
+  // This listener has its own connection limits and accepts no request bodies, since scrapers send none.
   const { isStreamed: _, ...bounds } = limits;
   const gate = new ConnectionLimiter({ ...bounds, bodyBytes: 0 });
   const scraping = new Set<Connection>();
@@ -39,7 +43,7 @@ export function listenForMetrics(
       scraping.add(connection);
       return await envoyMetricsResponse(observed, service, request, { isAuthenticated: false, gone });
     };
-    // Not by `gone`: a client that has closed only its sending side keeps the connection.
+    // Release the scrape on close and not when `gone` aborts, because a half-closed client still holds its connection.
     const close = () => {
       scraping.delete(connection);
       connection.close();
@@ -72,17 +76,17 @@ async function answer(
   address: ListenAddress,
   gone: AbortSignal,
 ): Promise<Response> {
-  // A browser on this machine reaches loopback for any page (DNS rebinding). Elsewhere a scraper may use a name of its own.
+  // Check Host only on loopback, where a local browser is open to DNS rebinding. Remote scrapers may use any host name.
   const foreign = isLoopback(address) ? calledByOtherName(request, address.host) : undefined;
   if (foreign !== undefined) return problemResponse(foreign);
   const { pathname } = new URL(request.url);
   const [, service] = envoyPath.exec(pathname) ?? [];
   if (pathname !== path && service === undefined) {
-    const detail = `only ${path} and /v1/services/NAME/envoy/metrics are here, the API is elsewhere`;
+    const detail = `the metrics listener serves only ${path} and /v1/services/NAME/envoy/metrics`;
     return problemResponse({ status: 404, name: "not_found", detail });
   }
   if (!methods.includes(request.method)) {
-    const detail = `${pathname} takes ${methods.join(", ")}`;
+    const detail = `${pathname} allows only ${methods.join(", ")}`;
     const response = problemResponse({ status: 405, name: "method_not_allowed", detail });
     response.headers.set("allow", methods.join(", "));
     return response;

@@ -1,5 +1,8 @@
-// Owns: the API's TLS with client certificates, which only node:tls can ask for, from Deno 2.7.14 on.
-// Must not: give a client its role (credentials.ts).
+/**
+ * The API's TLS listener with client certificates. Only node:tls can request them, and only from Deno 2.7.14 on.
+ *
+ * @module
+ */
 
 import type net from "node:net";
 import tls from "node:tls";
@@ -18,14 +21,18 @@ import { type TlsFiles, watchFiles } from "./tls_files.ts";
 
 export interface MutualTake extends Pick<Take, "isFull"> {
   readonly handshakeMs: number;
-  /** How many clients may be in a handshake. */
+  /** Maximum number of concurrent TLS handshakes. */
   readonly halfOpen: number;
-  /** The authority of clients is another one. */
+  /** Called after the certificates have been reloaded, since the client CA may have changed. */
   readonly changed: () => void;
-  /** `stands`: whether the client's certificate still is one of the authority. */
+  /** Receives each verified connection. `isCertificateValid` rechecks its certificate against the current CA. */
   readonly take: (socket: net.Socket, stands: () => boolean) => void;
 }
 
+/**
+ * Listens for mutual TLS connections on `address`, and reloads the certificate, key and client CA when their files
+ * change.
+ */
 export function listenWithClientCertificates(
   address: ListenAddress,
   files: Required<TlsFiles>,
@@ -50,7 +57,7 @@ export function listenWithClientCertificates(
   const watches = watchFiles(files, () => void renew());
   const listening = keepListening(address, tell, async (lost) => {
     const fresh = await makeServer(files, to, authority);
-    // Later errors are ignored. OwnPort notices a listener that accepts no more connections.
+    // Later errors are ignored. `AcceptWatchdog` detects a listener that has stopped accepting connections.
     await new Promise<void>((resolve, reject) => fresh.on("error", reject).listen({ host, port }, resolve));
     const ownPort = new OwnPort(host, port, lost);
     server = fresh.on("connection", () => ownPort.accepted());
@@ -79,7 +86,7 @@ async function makeServer(files: Required<TlsFiles>, to: MutualTake, authority: 
   }, (socket) => {
     const generation = halfOpen.done(socket);
     const certificate = socket.getPeerCertificate()?.raw as Uint8Array | undefined;
-    // Asked for again: a runtime that does not enforce it must not let clients in.
+    // Check again, in case the runtime does not enforce `rejectUnauthorized`.
     if (!socket.authorized || certificate === undefined || generation === undefined) return void socket.destroy();
     const session = { generation, isResumed: socket.isSessionReused(), certificate: new Uint8Array(certificate) };
     const stands = () => authority.accepts(session);
@@ -100,7 +107,7 @@ async function readContext(paths: Required<TlsFiles>) {
     readOwnerWritableText(paths.keyPath),
     readOwnerWritableText(paths.clientCaPath),
   ]);
-  // While both are being replaced, one is the old one.
+  // During a rotation, one of the two files may still be the old one.
   if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) {
     throw new Error(`${paths.keyPath} is not the key of ${paths.certPath}`);
   }

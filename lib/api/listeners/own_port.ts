@@ -1,10 +1,11 @@
-// Owns: noticing that a listener of node:tls accepts no connections any more: Deno 2.9.8 ends its accept loop at the first EMFILE, without an error.
-// Must not: listen.
-
-/** An idle listener is looked at so often; and one look that fails may be a busy moment. */
+/** Interval for probing an idle listener. A single failed probe may only mean that the process was busy. */
 const LOOK_MS = 2_000;
 const FAILED_LOOKS = 2;
 
+/**
+ * Detects a node:tls listener that has stopped accepting connections, by connecting to it while it is idle. Deno 2.9.8
+ * silently exits its accept loop on the first EMFILE.
+ */
 export class OwnPort {
   #acceptedMs = performance.now();
   #wake = () => {};
@@ -12,12 +13,12 @@ export class OwnPort {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #closed = false;
 
-  /** `deaf`: called once. */
+  /** @param onStalled Called once, when the listener is found to have stopped accepting. */
   constructor(readonly host: string, readonly port: number, readonly deaf: (problem: string) => void) {
     this.#plan();
   }
 
-  /** Any connection, also one of a look of this one: it says nothing, and ends. */
+  /** Must be called for every accepted connection, including this watchdog's own probes. */
   accepted(): void {
     this.#acceptedMs = performance.now();
     this.#failed = 0;
@@ -35,7 +36,9 @@ export class OwnPort {
       if (performance.now() - this.#acceptedMs >= LOOK_MS) await this.#look();
       if (this.#failed < FAILED_LOOKS || this.#closed) return this.#plan();
       this.close();
-      this.deaf("it accepts no connection any more, as after a moment without descriptors; it listens again");
+      this.deaf(
+        "the listener stopped accepting connections, probably after running out of file descriptors; reopening it",
+      );
     }, LOOK_MS);
     Deno.unrefTimer(this.#timer as unknown as number);
   }
@@ -47,7 +50,7 @@ export class OwnPort {
     try {
       connection = await Deno.connect({ hostname, port: this.port });
     } catch (error) {
-      // Without descriptors nothing can be said.
+      // Other errors, such as running out of file descriptors, reveal nothing about the listener.
       if (error instanceof Deno.errors.ConnectionRefused) this.#failed++;
       return;
     }

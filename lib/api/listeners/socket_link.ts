@@ -1,6 +1,3 @@
-// Owns: whether the API's link leads to this supervisor, from its start to its end. Must not: take it from a living one
-// that was not left to it.
-
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { livingHolder, moveLink } from "./socket_path.ts";
 import { parseSocketPid, type SocketLocation } from "../../config/api_socket.ts";
@@ -13,14 +10,18 @@ export interface SocketLinkOptions {
   /** The socket that this supervisor listens on. */
   readonly socket: string;
   readonly tell: (fact: SupervisorFact) => void;
-  /** Once it resolves, the link may be taken from a living holder, one time: the other supervisor's turn is over. */
+  /** Once this resolves, this supervisor has taken over and may take the link from a running supervisor, one time. */
   readonly turn?: Promise<void>;
   readonly lookMs?: number;
 }
 
+/**
+ * Keeps the API's well-known symlink pointing at this supervisor's socket. Polls the link and claims it whenever no
+ * other running supervisor holds it.
+ */
 export class SocketLink {
   readonly #options: SocketLinkOptions;
-  /** The holder or the problem that was told last. */
+  /** The link holder or error that was logged last, to avoid repeating it. */
   #told: string | undefined;
   #isItsTurn = false;
   #isClosed = false;
@@ -30,7 +31,10 @@ export class SocketLink {
     this.#options = options;
   }
 
-  /** Resolves to the problem where there can't be a link at all; else looks on until it is closed. */
+  /**
+   * Checks the link, then keeps polling until closed. Resolves to an error message if the link cannot be read or
+   * created.
+   */
   async begin(): Promise<string | undefined> {
     const problem = await this.#look();
     if (problem !== undefined) return problem;
@@ -42,7 +46,10 @@ export class SocketLink {
     return undefined;
   }
 
-  /** The link stays: by now it may be another supervisor's, and looking first would leave a gap. */
+  /**
+   * Stops polling and leaves the link in place. Another supervisor may own it by now, and checking before removal would
+   * race.
+   */
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
@@ -61,14 +68,14 @@ export class SocketLink {
     }, waitMs);
   }
 
-  /** Reads the link once; where it leads here, no other supervisor is asked. */
+  /** Reads the link and claims it if allowed. Resolves to an error message on failure. */
   async #look(): Promise<string | undefined> {
     const { place, socket, tell } = this.#options;
     let holder: string | undefined;
     try {
       holder = await livingHolder(place, socket);
     } catch (error) {
-      return `${place.link} can't be read: ${reason(error)}`;
+      return `cannot read ${place.link}: ${reason(error)}`;
     }
     if (this.#isClosed) return undefined;
     if (holder === undefined || (this.#isItsTurn && holder !== socket)) {
@@ -76,7 +83,7 @@ export class SocketLink {
       if (problem !== undefined) return problem;
       holder = socket;
     }
-    // A supervisor that takes it after this one's turn began is a later one, and keeps it.
+    // Take the link by force only once. A supervisor that takes it after this is newer and keeps it.
     this.#isItsTurn = false;
     if (holder === this.#told) return undefined;
     this.#told = holder;

@@ -1,5 +1,8 @@
-// Owns: the directory of the API's unix socket, the link to it, and stale sockets beside it.
-// Must not: remove what another process holds, or listen itself.
+/**
+ * Manages the directory of the API's unix socket, the symlink to the socket, and stale sockets.
+ *
+ * @module
+ */
 
 import {
   checkSocketPath,
@@ -11,15 +14,15 @@ import { currentTrustContext, findUntrustedParent } from "../../adapters/files/t
 import { reason } from "../../base/errors.ts";
 
 /**
- * Creates the directory (0700) where it is missing; else it must be this user's and not writable for others. A user who could replace it would
- * answer commands in epochd's place.
+ * Creates the socket directory with mode 0700 if it is missing. Returns an error message unless it belongs to this user
+ * and is not writable by others, who could otherwise replace the socket and impersonate epochd.
  */
 export function prepareDirectory(place: SocketLocation): string | undefined {
   const above = findUntrustedParent(place.directory, currentTrustContext());
   if (above !== undefined) return above;
   try {
     Deno.mkdirSync(place.directory, { recursive: true, mode: 0o700 });
-    // Again: another user may have created a missing part first.
+    // Check again, because another user may have created a missing parent directory first.
     const replaced = findUntrustedParent(place.directory, currentTrustContext());
     if (replaced !== undefined) return replaced;
     const { uid, mode, isDirectory } = Deno.statSync(place.directory);
@@ -29,15 +32,18 @@ export function prepareDirectory(place: SocketLocation): string | undefined {
     }
     if (((mode ?? 0) & 0o022) !== 0) {
       const shown = ((mode ?? 0) & 0o7777).toString(8).padStart(4, "0");
-      return `${place.directory} has mode ${shown}, others may write to it: expected 0700`;
+      return `${place.directory} has mode ${shown} and is writable by other users: expected 0700`;
     }
     return undefined;
   } catch (error) {
-    return `${place.directory} can't be used: ${reason(error)}`;
+    return `cannot use ${place.directory}: ${reason(error)}`;
   }
 }
 
-/** Why no API can be had there, found out before anything else is started; nothing is left of it. */
+/**
+ * Checks at startup that the API socket can be created, by binding and removing one. Returns an error message on
+ * failure.
+ */
 export function socketProblem(path: string): string | undefined {
   const place = parseSocketLocation(path);
   const wrong = checkSocketPath(path) ?? prepareDirectory(place) ?? linkProblem(place);
@@ -45,22 +51,22 @@ export function socketProblem(path: string): string | undefined {
   const socket = supervisorSocketPath(place, Deno.pid, 0);
   try {
     Deno.listen({ transport: "unix", path: socket }).close();
-    // Deno 2.9.8 has removed it by then, 2.6.10 leaves it.
+    // Deno 2.9.8 removes the socket file on close, but 2.6.10 does not.
     if (lstat(socket) !== undefined) Deno.removeSync(socket);
     return undefined;
   } catch (error) {
-    // Of another supervisor that has this pid in its own namespace: this one will take another name.
-    return error instanceof Deno.errors.AddrInUse ? undefined : `${socket} can't be bound: ${reason(error)}`;
+    // AddrInUse means that a supervisor in another PID namespace has the same PID. The listener will pick another name.
+    return error instanceof Deno.errors.AddrInUse ? undefined : `cannot bind ${socket}: ${reason(error)}`;
   }
 }
 
 function linkProblem(place: SocketLocation): string | undefined {
   const info = lstat(place.link);
   if (info === undefined || info.isSymlink) return undefined;
-  return `${place.link} exists and is no link of epochd: remove it or choose another path`;
+  return `${place.link} exists and is not a symlink created by epochd: remove it or choose another path`;
 }
 
-/** Where the link leads, if that is `own` or a socket on which a process accepts. */
+/** Returns the link's target if it is `own` or a socket that some process is listening on. */
 export async function livingHolder(place: SocketLocation, own: string): Promise<string | undefined> {
   const target = linkTarget(place.link);
   if (target === undefined) return undefined;
@@ -68,7 +74,10 @@ export async function livingHolder(place: SocketLocation, own: string): Promise<
   return socket === own || await isServed(socket) ? socket : undefined;
 }
 
-/** Moves the link onto `target`, atomically: at every moment it leads to one supervisor or the other. */
+/**
+ * Atomically points the link at `target`, so that clients always find a supervisor. Returns an error message on
+ * failure.
+ */
 export function moveLink(place: SocketLocation, target: string): string | undefined {
   try {
     const wrong = linkProblem(place);
@@ -79,14 +88,14 @@ export function moveLink(place: SocketLocation, target: string): string | undefi
     Deno.renameSync(fresh, place.link);
     return undefined;
   } catch (error) {
-    return `${place.link} can't be made: ${reason(error)}`;
+    return `cannot create ${place.link}: ${reason(error)}`;
   }
 }
 
-/** A socket that was bound this recently may not listen yet, although its owner lives. */
+/** A socket younger than this is never stale, because its owner may have bound it without listening yet. */
 const YOUNG_MS = 5_000;
 
-/** Removes sockets whose supervisor has ended: no process accepts on them. */
+/** Removes the sockets of exited supervisors, which refuse connections, and returns their paths. */
 export async function removeStale(place: SocketLocation): Promise<readonly string[]> {
   const removed: string[] = [];
   for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(place.directory)) {
@@ -97,7 +106,7 @@ export async function removeStale(place: SocketLocation): Promise<readonly strin
     try {
       Deno.removeSync(path);
       removed.push(path);
-    } catch { /* Another supervisor was faster. */ }
+    } catch { /* Another supervisor removed it first. */ }
   }
   return removed;
 }
@@ -111,7 +120,10 @@ async function accepts(path: string): Promise<boolean> {
   }
 }
 
-/** Only a proof that no process accepts counts as a no: this process may lack file descriptors, or the other be busy. */
+/**
+ * Returns false only if the socket certainly has no listener. Other errors may mean that this process is out of file
+ * descriptors or the other one is busy.
+ */
 async function isServed(path: string): Promise<boolean> {
   try {
     (await Deno.connect({ transport: "unix", path })).close();
@@ -122,12 +134,12 @@ async function isServed(path: string): Promise<boolean> {
   }
 }
 
-/** Undefined where no link is there. */
+/** Returns a symlink's target, or undefined if the path is not a symlink. */
 function linkTarget(path: string): string | undefined {
   try {
     return Deno.readLinkSync(path);
   } catch {
-    // Another supervisor may have made the link since then.
+    // Another supervisor may have created the link in the meantime.
     return lstat(path)?.isSymlink ? Deno.readLinkSync(path) : undefined;
   }
 }

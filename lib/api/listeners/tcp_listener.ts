@@ -1,5 +1,9 @@
-// Owns: listening on a TCP port, and trying on while another supervisor has it. Must not: speak TLS, or hold up anything else.
-// Not by node:net: on Deno 2.6.10 its server accepts 513 connections in its life, and with a greater backlog it keeps 100 bytes of each.
+/**
+ * Listens on a TCP port, retrying while it is in use. Avoids node:net, whose server on Deno 2.6.10 accepts only 513
+ * connections in total, and with a larger backlog leaks 100 bytes per connection.
+ *
+ * @module
+ */
 
 import { hostPort } from "../../base/address.ts";
 import { reason } from "../../base/errors.ts";
@@ -10,18 +14,19 @@ import { TcpConnections } from "../../http/tcp_connections.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
 
-/** Two pods of one node want the same port during a roll: the newcomer gets it when the old one has ended. */
+/** Retry interval for binding. During a rolling update, the new pod gets the port only after the old pod exits. */
 const RETRY_MS = 1_000;
 
 export interface Take {
-  /** What the log calls this listener's events; absent: the API's. */
+  /** The log events for this listener. Defaults to those of the API. */
   readonly events?: { readonly listening: "metrics_listening"; readonly waits: "metrics_waits" };
   readonly bounds: PortLimits;
-  /** Full: what comes is closed before it costs anything. */
+  /** If this returns true, new connections are closed immediately. */
   readonly isFull: () => boolean;
   readonly take: (connection: Connection, remoteAddress: string) => void;
 }
 
+/** Accepts TCP connections on `address`, within the total and per-address connection limits. */
 export function listenOnTcp(address: ListenAddress, tell: (fact: SupervisorFact) => void, to: Take): Listening {
   const connections = new TcpConnections(to.bounds);
   const take = (client: Deno.TcpConn) => {
@@ -33,7 +38,7 @@ export function listenOnTcp(address: ListenAddress, tell: (fact: SupervisorFact)
   return keepListening(address, tell, open, to.events);
 }
 
-/** Calls `open` each second until it does not throw, and again after the listener has called `lost`. */
+/** Calls `open` once a second until it succeeds, and again whenever the listener calls `onLost`. */
 export function keepListening(
   { host, port }: ListenAddress,
   tell: (fact: SupervisorFact) => void,

@@ -1,5 +1,3 @@
-// Owns: noticing that a listener's certificate, key or client CA has changed. Must not: read them.
-
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
 import type { ListenConfig } from "../../config/run_config.ts";
 
@@ -7,6 +5,7 @@ export type TlsFiles = NonNullable<ListenConfig["tls"]>;
 
 const REST_MS = 200;
 
+/** Calls `onChange`, debounced, when a listener's certificate, key or client CA file changes. */
 export function watchFiles(secure: TlsFiles, changed: () => void): readonly { close(): void }[] {
   let timer: ReturnType<typeof setTimeout> | undefined;
   const paths = [secure.certPath, secure.keyPath, ...(secure.clientCaPath === undefined ? [] : [secure.clientCaPath])];

@@ -1,5 +1,3 @@
-// Owns: the API's listener on its unix socket. Must not: know what is answered.
-
 import { type ClientCredentials, ClientCredentialsReader } from "../../adapters/system/client_credentials.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
@@ -11,7 +9,10 @@ import { acceptAll, type Listening } from "./accept_loop.ts";
 
 const NAME_ATTEMPTS = 10;
 
-/** Where it can't listen, the problem. `turn`: as for SocketLink. */
+/**
+ * Listens on a per-process unix socket and links `path` to it. Resolves to the problem on failure. See
+ * `SocketLinkOptions` for the last parameter.
+ */
 export async function listenOnSocket(
   path: string,
   tell: (fact: SupervisorFact) => void,
@@ -52,19 +53,19 @@ async function bind(
       listener = listenPrivately(socket);
     } catch (error) {
       if (error instanceof Deno.errors.AddrInUse) continue;
-      return { problem: `${socket} can't be bound: ${reason(error)}` };
+      return { problem: `cannot bind ${socket}: ${reason(error)}` };
     }
-    const link = new SocketLink({ place, socket, tell, ...(turn === undefined ? {} : { turn }) });
+    const link = new SocketLink({ place, socket, tell, turn });
     const problem = secure(socket) ?? await link.begin();
     if (problem === undefined) return { listener, socket, link };
     listener.close();
     removeQuietly(socket);
     return { problem };
   }
-  return { problem: `${NAME_ATTEMPTS} sockets of this process's name exist in ${place.directory}` };
+  return { problem: `all ${NAME_ATTEMPTS} socket names for this pid are taken in ${place.directory}` };
 }
 
-/** Private from the first moment: with a umask of 000, every user could connect until the chmod. */
+/** Binds with umask 077. With a umask of 000, any user could connect before the chmod. */
 function listenPrivately(path: string): Deno.Listener {
   const before = Deno.umask(0o077);
   try {
@@ -79,12 +80,12 @@ function secure(socket: string): string | undefined {
     Deno.chmodSync(socket, 0o600);
     return undefined;
   } catch (error) {
-    return `${socket} can't be made private: ${reason(error)}`;
+    return `cannot set the mode of ${socket} to 0600: ${reason(error)}`;
   }
 }
 
 function removeQuietly(path: string): void {
   try {
     Deno.removeSync(path);
-  } catch { /* Already gone. */ }
+  } catch { /* Already removed. */ }
 }

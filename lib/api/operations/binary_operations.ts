@@ -1,4 +1,8 @@
-// Owns: the operations about executables as data, as operations.ts has the others. Must not: answer, or import a library.
+/**
+ * Definitions of the API operations that list, push and roll back Envoy binaries.
+ *
+ * @module
+ */
 
 import {
   badParameter,
@@ -16,13 +20,16 @@ import {
   yesNo,
 } from "./operation_parts.ts";
 
-const drainedSwitch = yesNo("by a drained restart, for what can't hand over: connections end", "false");
-const forceSwitch = yesNo("also where it runs already, and although a serving epoch's control plane is away", "false");
+const drainedSwitch = yesNo(
+  "use a cold restart, for a binary that cannot hot restart from the running one; connections are closed",
+  "false",
+);
+const forceSwitch = yesNo("switch even if this binary is already running or the control plane is unreachable", "false");
 const switched = {
-  200: json("the new epoch serves, or the old one has ended; or it runs already (unchanged)", "Switched"),
-  202: json("switched, and a hot restart is asked for", "Switched"),
+  200: json("the stage requested by `wait` was reached, or this binary is already running (unchanged)", "Switched"),
+  202: json("the binary was switched and a hot restart was requested", "Switched"),
   400: badParameter,
-  404: problem("there is no such service, or no such executable"),
+  404: problem("no such service or binary"),
   409: refusedByState,
   412: stale,
   503: closing,
@@ -34,11 +41,11 @@ export const binaryOperations: readonly Operation[] = [
     id: "binaries",
     method: "GET",
     path: "/v1/services/{name}/binaries",
-    summary: "The executables that were pushed, newest first, and which of them runs",
+    summary: "List the stored Envoy binaries, newest first, and show which one is running",
     role: "read",
     headers: ["if-none-match"],
     answers: {
-      200: json("as they are now", "Binaries"),
+      200: json("the stored binaries", "Binaries"),
       304: unchangedSince,
       404: unknownService,
       409: problem("the service has no binary_dir"),
@@ -48,16 +55,15 @@ export const binaryOperations: readonly Operation[] = [
     id: "push",
     method: "PUT",
     path: "/v1/services/{name}/binary",
-    summary:
-      "Another executable: taken in as it comes, checked (size, digest, signature, what a handoff asks), put in its slot, and hot restarted into",
+    summary: "Upload an Envoy binary, verify it (size, digest, signature, preflight), store it and hot restart into it",
     role: "admin",
     query: {
       sha256: {
-        description: "what its digest must be; the same as what runs is answered without reading it",
+        description: "the expected digest; if it matches the running binary, the body is not read",
         pattern: "^[0-9a-f]{64}$",
-        expected: "64 hexadecimal digits in lower case",
+        expected: "64 lower-case hexadecimal digits",
       },
-      size: { description: "how many bytes it must have", pattern: "^[1-9][0-9]{0,14}$", expected: "a whole number" },
+      size: { description: "the expected size in bytes", pattern: "^[1-9][0-9]{0,14}$", expected: "a whole number" },
       wait,
       force: forceSwitch,
       drained: drainedSwitch,
@@ -68,21 +74,21 @@ export const binaryOperations: readonly Operation[] = [
     answers: {
       ...switched,
       413: problem("the binary is larger than 1 GiB"),
-      422: problem("size, digest or signature are wrong"),
-      507: problem("the disk has no room for it"),
+      422: problem("the size, digest or signature is wrong"),
+      507: problem("not enough disk space"),
     },
   },
   {
     id: "rollbackBinary",
     method: "POST",
     path: "/v1/services/{name}/binary/rollback",
-    summary: "Back to an executable that is in its slot: the one before, or the one that `to` names",
+    summary: "Roll back to the previous stored binary, or to the one given by `to`",
     role: "admin",
     query: {
       to: {
-        description: "the beginning of its digest, or `installed` for envoy_path",
+        description: "a digest prefix, or `installed` for envoy_path",
         pattern: "^([0-9a-f]{4,64}|installed)$",
-        expected: "4 to 64 hexadecimal digits in lower case, or installed",
+        expected: "4 to 64 lower-case hexadecimal digits, or installed",
       },
       wait,
       force: forceSwitch,

@@ -1,5 +1,3 @@
-// Owns: the API as OpenAPI 3.1, made of its operations and schemas. Must not: describe an operation itself.
-
 import * as z from "zod";
 import { exportFieldMeta } from "../../config/fields/json_schema.ts";
 import { version } from "../../base/version.ts";
@@ -8,6 +6,7 @@ import { schemas } from "./schemas.ts";
 
 type Json = Record<string, unknown>;
 
+/** Builds the OpenAPI 3.1 document from the table of operations and their schemas. */
 export function openApi(): Json {
   const paths: Record<string, Json> = {};
   for (const operation of operations) {
@@ -20,7 +19,8 @@ export function openApi(): Json {
       title: "epochd",
       version,
       description:
-        "Configuration and hot restarts of the Envoys of one supervisor. The unix socket needs no login; over TCP a key or a client certificate identifies the client.",
+        "Configures and hot restarts the Envoys of one supervisor. The unix socket needs no authentication. " +
+        "Over TCP, clients authenticate with an API key or a client certificate.",
       license: { name: "Apache-2.0", identifier: "Apache-2.0" },
     },
     servers: [{ url: "/" }],
@@ -29,7 +29,7 @@ export function openApi(): Json {
     components: {
       schemas: Object.fromEntries(Object.entries(schemas).map(([name, schema]) => [name, jsonSchema(schema)])),
       securitySchemes: {
-        key: { type: "http", scheme: "bearer", description: "an API key, made by `epochd key create`" },
+        key: { type: "http", scheme: "bearer", description: "an API key created by `epochd key create`" },
         certificate: { type: "mutualTLS" },
       },
     },
@@ -84,19 +84,19 @@ function describeOperation(
   };
 }
 
-/** What any request may get: from the listener, or from authentication. */
+/** Error responses that any operation can return, from the HTTP server or from authentication. */
 const always: Readonly<Record<number, Answer>> = {
   ...Object.fromEntries(
     ([
-      [400, "no HTTP, or a wrong parameter"],
-      [401, "no client is known by this key or certificate"],
-      [403, "the role is not enough"],
+      [400, "malformed request or invalid parameter"],
+      [401, "missing or unknown key or certificate"],
+      [403, "the client's role does not allow this operation"],
       [
         413,
         "the body is too large",
       ],
-      [431, "the head is too large"],
-      [503, "the API closes, or has too much to do"],
+      [431, "the request headers are too large"],
+      [503, "the API is shutting down or overloaded"],
     ] as const)
       .map(([status, description]) => [status, { description, schema: "Problem", type: problemType }] as const),
   ),
@@ -104,19 +104,22 @@ const always: Readonly<Record<number, Answer>> = {
 
 const headerOf: Readonly<Record<NonNullable<Operation["headers"]>[number], Json>> = {
   "epochd-signature": {
-    description: "the minisign signature file, in base64; needed where binary_public_keys has a key",
+    description: "the minisign signature file in base64; required if binary_public_keys is set",
     schema: { type: "string", maxLength: 8192 },
   },
   "if-match": {
-    description: "ETags; the request counts only where one of them is what runs",
+    description: "ETags; the request is applied only if one of them matches the current state",
     schema: { type: "string" },
   },
-  "if-none-match": { description: "ETags; 304 where one of them is what there is", schema: { type: "string" } },
+  "if-none-match": {
+    description: "ETags; returns 304 if one of them matches the current state",
+    schema: { type: "string" },
+  },
   "idempotency-key": {
-    description: "the same key asks for nothing new, and gets the outcome of what it asked for first",
+    description: "a repeated request with the same key starts nothing and returns the outcome of the first",
     schema: { type: "string", minLength: 1, maxLength: 255 },
   },
-  "last-event-id": { description: "goes on after this event", schema: { type: "string" } },
+  "last-event-id": { description: "resume the stream after this event", schema: { type: "string" } },
 };
 
 function describeAnswer({ description, schema, type }: Answer): Json {

@@ -1,4 +1,8 @@
-// Owns: what an operation of the API is made of, and the parts that several share. Must not: list operations, or import a library.
+/**
+ * Types for defining API operations, and the parameters and responses that several operations share.
+ *
+ * @module
+ */
 
 import type { Role } from "../../settings/client_role.ts";
 
@@ -8,9 +12,9 @@ export type Parameter = {
   readonly default: string;
 } | {
   readonly description: string;
-  /** A whole match. */
+  /** A regular expression that must match the whole value. */
   readonly pattern: string;
-  /** The pattern for people. */
+  /** The pattern in words, for error messages and documentation. */
   readonly expected: string;
 };
 
@@ -37,7 +41,7 @@ export type SchemaName =
 
 export interface Answer {
   readonly description: string;
-  /** Absent: text or HTML, or a schema that is said elsewhere. */
+  /** Absent for text, HTML, and JSON whose schema is defined elsewhere. */
   readonly schema?: SchemaName;
   readonly type?: string;
 }
@@ -45,13 +49,13 @@ export interface Answer {
 export interface Operation {
   readonly id: string;
   readonly method: "GET" | "POST" | "PUT" | "PATCH";
-  /** `{name}` is the only kind of variable. */
+  /** The path template. `{name}` is the only supported variable. */
   readonly path: string;
   readonly summary: string;
-  /** `none`: every client. */
+  /** The minimum role. `none` allows unauthenticated clients. */
   readonly role: Role | "none";
   readonly query?: Readonly<Record<string, Parameter>>;
-  /** What else it reads of the request. */
+  /** The request headers that the operation reads. */
   readonly headers?: readonly (
     | "epochd-signature"
     | "if-match"
@@ -60,7 +64,7 @@ export interface Operation {
     | "last-event-id"
   )[];
   readonly body?: { readonly schema: SchemaName; readonly types: readonly string[]; readonly required: boolean };
-  /** Instead of `body`: bytes of any length, taken in as they come. */
+  /** Set instead of `body` if the request body is streamed and may be of any length. */
   readonly stream?: { readonly type: string };
   readonly answers: Readonly<Record<number, Answer>>;
 }
@@ -78,25 +82,26 @@ export const yesNo = (description: string, value: "true" | "false"): Parameter =
 };
 export const wait: Parameter = {
   description:
-    "hold the answer: accepted, until the new epochs serve (live), until the old ones have ended (drained), or until the traffic has been judged (verdict)",
+    "when to respond: once the request is accepted, the new epochs are serving (live), the old ones have exited " +
+    "(drained), or the new epochs' traffic has been evaluated (verdict)",
   choices: ["accepted", "live", "drained", "verdict"],
   default: "accepted",
 };
 export const force = yesNo(
-  "go on although a serving epoch's control plane is away, or a file that the bootstrap names is not accepted",
+  "proceed even if the control plane is unreachable or Envoy rejects a file that the bootstrap references",
   "false",
 );
-export const dryRun = yesNo("check everything, run preflight, and say what would happen", "false");
+export const dryRun = yesNo("validate, run preflight and report what would happen, without changing anything", "false");
 export const persist: Parameter = {
-  description: "write the change into epochd.yaml; default: as api.persist says",
+  description: "write the change to epochd.yaml; `default` follows api.persist",
   choices: ["true", "false", "default"],
   default: "default",
 };
 
 export const reason: Parameter = {
-  description: "why it is asked for: kept in the audit log, in the ledger and in the history",
+  description: "the reason for the request, recorded in the audit log and the history",
   pattern: "^[^\\x00-\\x1f\\x7f]{1,200}$",
-  expected: "1 to 200 characters in one line",
+  expected: "1 to 200 characters on one line",
 };
 
 export const scrapeParameters: Readonly<Record<string, Parameter>> = {
@@ -106,25 +111,28 @@ export const scrapeParameters: Readonly<Record<string, Parameter>> = {
     expected: "no value, true or 1",
   },
   filter: {
-    description: "only the statistics whose name in Envoy matches",
+    description: "only the statistics whose internal Envoy name matches",
     pattern: "^[ -~]{0,1000}$",
     expected: "an RE2 expression of at most 1000 ASCII characters",
   },
 };
 
-export const badParameter = problem("a parameter, a header or the body is wrong");
-export const unknownService = problem("there is no such service");
+export const badParameter = problem("invalid parameter, header or body");
+export const unknownService = problem("no such service");
 export const refusedByState = problem(
-  "refused in the present state; `type` names the refusal, and nothing was changed",
+  "refused in the current state, nothing was changed; `type` gives the reason",
 );
-export const stale = problem("If-Match names another state than the one that runs");
-export const invalid = problem("not a valid configuration; `problems` has one entry for each problem");
-export const waitOver = problem("no outcome in time; the request goes on");
-export const closing = problem("the API closes, or has too much to do");
-export const unchangedSince: Answer = { description: "what If-None-Match names is what there is" };
+export const stale = problem("If-Match does not match the current state");
+export const invalid = problem("invalid configuration; `problems` lists the errors");
+export const waitOver = problem("timed out waiting for the outcome; the operation continues");
+export const closing = problem("the API is shutting down or overloaded");
+export const unchangedSince: Answer = { description: "not modified: If-None-Match matches the current state" };
 export const changed = {
-  200: json("taken, and done as far as it was waited for; or what would happen (dry_run)", "Change"),
-  202: json("taken; `request` names each new epoch that was asked for", "Change"),
+  200: json(
+    "the change was applied and the stage requested by `wait` was reached, or the result of a dry run",
+    "Change",
+  ),
+  202: json("the change was applied; `request` identifies each requested hot restart", "Change"),
   400: badParameter,
   409: refusedByState,
   412: stale,

@@ -1,5 +1,9 @@
-// Owns: every operation of the API, once: routing, who may, checked parameters and OpenAPI come from this table.
-// Must not: answer, or import a library.
+/**
+ * The table of API operations. Routing, authorisation, parameter validation and the OpenAPI document are derived from
+ * it.
+ *
+ * @module
+ */
 
 import { binaryOperations } from "./binary_operations.ts";
 import {
@@ -32,47 +36,50 @@ export const operations: readonly Operation[] = [
     id: "status",
     method: "GET",
     path: "/v1/status",
-    summary: "Every service with its epochs, and the configuration",
+    summary: "Get the status of all services, their epochs and the configuration",
     role: "read",
-    query: { connections: yesNo("also ask Envoy for its connections, at most once a second for all clients", "false") },
+    query: { connections: yesNo("include connection counts from Envoy, cached for one second", "false") },
     headers: ["if-none-match"],
-    answers: { 200: json("as it is now", "Status"), 304: unchangedSince, 400: badParameter },
+    answers: { 200: json("the current status", "Status"), 304: unchangedSince, 400: badParameter },
   },
   {
     id: "epochs",
     method: "GET",
     path: "/v1/services/{name}/epochs",
-    summary: "The living epochs of one service, newest first",
+    summary: "List the running epochs of a service, newest first",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("as they are now", "Epochs"), 304: unchangedSince, 404: unknownService },
+    answers: { 200: json("the running epochs", "Epochs"), 304: unchangedSince, 404: unknownService },
   },
   {
     id: "restart",
     method: "POST",
     path: "/v1/services/{name}/restart",
-    summary: "A new epoch of one service, whatever changed",
+    summary: "Hot restart a service, whether or not anything changed",
     role: "operate",
     query: {
       wait,
       force,
-      drained: yesNo("drain what serves, end it and start afresh: no handoff, connections end", "false"),
-      gated: yesNo("wait at the gate of the fleet, as a changed file does", "false"),
-      takeover: yesNo(
-        "serve in this slot of the pod instead of the other one, with `drained` when the other slot's Envoy has ended; only where this slot stands by",
+      drained: yesNo(
+        "cold restart: drain and stop the serving Envoy, then start a new one; connections are closed",
         "false",
       ),
-      dry_run: yesNo("say what it would cut, and do nothing", "false"),
+      gated: yesNo("wait for the fleet gate's approval, as a file change does", "false"),
+      takeover: yesNo(
+        "make this standby slot take over from the pod's other slot; with `drained`, after the other slot's Envoy has exited",
+        "false",
+      ),
+      dry_run: yesNo("report how many connections a cold restart would close, without restarting", "false"),
       reason,
     },
     headers: ["idempotency-key"],
     answers: {
-      200: json("the new epoch serves, the old one has ended, or what a drained restart would cut", "Restarted"),
+      200: json("the stage requested by `wait` was reached, or the result of a dry run", "Restarted"),
       202: json("accepted", "Restarted"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,
-      422: problem("Idempotency-Key was used for another request"),
+      422: problem("Idempotency-Key was already used for a different request"),
       503: closing,
       504: waitOver,
     },
@@ -81,11 +88,11 @@ export const operations: readonly Operation[] = [
     id: "finishDrain",
     method: "POST",
     path: "/v1/services/{name}/drain/finish",
-    summary: "End the epoch that drains before its time, with the connections that it still holds",
+    summary: "Terminate the draining epoch now, closing its remaining connections",
     role: "operate",
     query: { reason },
     answers: {
-      202: json("this epoch ends", "Finished"),
+      202: json("the epoch is being terminated", "Finished"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,
@@ -95,15 +102,15 @@ export const operations: readonly Operation[] = [
     id: "releasePlace",
     method: "POST",
     path: "/v1/services/{name}/gate/release",
-    summary: "Give back the place that this node holds in its fleet, also where a handoff failed: other nodes go on",
+    summary: "Release this node's fleet lock, even after a failed handoff, so that other nodes can proceed",
     role: "operate",
     query: { reason },
     answers: {
-      200: json("given back, or there was none", "Released"),
+      200: json("the lock was released or was not held", "Released"),
       400: badParameter,
       404: unknownService,
-      409: problem("the service has no gate"),
-      503: problem("the gate does not answer, or the API closes"),
+      409: problem("the service has no fleet gate"),
+      503: problem("the fleet gate is unreachable, or the API is shutting down"),
       504: waitOver,
     },
   },
@@ -112,68 +119,67 @@ export const operations: readonly Operation[] = [
     id: "getConfig",
     method: "GET",
     path: "/v1/config",
-    summary: "The configuration that runs, with every default",
+    summary: "Get the running configuration, including defaults",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("PUT takes it back as it is", "Config"), 304: unchangedSince },
+    answers: { 200: json("the configuration, in a form that PUT accepts unchanged", "Config"), 304: unchangedSince },
   },
   {
     id: "putConfig",
     method: "PUT",
     path: "/v1/config",
-    summary: "Another configuration; what it leaves out gets its default",
+    summary: "Replace the configuration; omitted fields get their defaults",
     role: "admin",
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "Config", types: jsonBody, required: true },
-    answers: { ...changed, 415: problem("another content type is expected") },
+    answers: { ...changed, 415: problem("unsupported content type") },
   },
   {
     id: "patchConfig",
     method: "PATCH",
     path: "/v1/config",
-    summary:
-      "A part of the configuration (JSON merge patch, RFC 7396): null gives a field its default, or removes a service",
+    summary: "Change part of the configuration (JSON merge patch, RFC 7396); null resets a field or removes a service",
     role: "admin",
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    answers: { ...changed, 415: problem("another content type is expected") },
+    answers: { ...changed, 415: problem("unsupported content type") },
   },
   {
     id: "getServices",
     method: "GET",
     path: "/v1/config/services",
-    summary: "The configuration of every service",
+    summary: "Get the configuration of all services",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("by name", "Services"), 304: unchangedSince },
+    answers: { 200: json("the services' configurations by name", "Services"), 304: unchangedSince },
   },
   {
     id: "getService",
     method: "GET",
     path: "/v1/config/services/{name}",
-    summary: "The configuration of one service, with every default",
+    summary: "Get the configuration of one service, including defaults",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("as it runs", "Service"), 304: unchangedSince, 404: unknownService },
+    answers: { 200: json("the service's running configuration", "Service"), 304: unchangedSince, 404: unknownService },
   },
   {
     id: "patchService",
     method: "PATCH",
     path: "/v1/config/services/{name}",
-    summary: "A part of one service's configuration (JSON merge patch, RFC 7396)",
+    summary: "Change part of one service's configuration (JSON merge patch, RFC 7396)",
     role: "admin",
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    answers: { ...changed, 404: unknownService, 415: problem("another content type is expected") },
+    answers: { ...changed, 404: unknownService, 415: problem("unsupported content type") },
   },
   {
     id: "reload",
     method: "POST",
     path: "/v1/config/reload",
-    summary: "Read epochd.yaml again and give every service a new epoch, as SIGHUP does",
+    summary: "Reread epochd.yaml and hot restart every service, as SIGHUP does",
     role: "operate",
     query: { dry_run: dryRun, wait, force, reason },
     headers: ["if-match"],
@@ -184,32 +190,31 @@ export const operations: readonly Operation[] = [
     method: "POST",
     path: "/v1/config/rollback",
     summary:
-      "Back to an earlier configuration: `to` is its number or the beginning of its digest; without it, the one before",
+      "Roll back to an earlier configuration; `to` is its number or digest prefix and defaults to the previous one",
     role: "admin",
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "Rollback", types: jsonBody, required: false },
     answers: {
       ...changed,
-      404: problem("no such configuration is kept"),
-      415: problem("another content type is expected"),
+      404: problem("no such configuration in the history"),
+      415: problem("unsupported content type"),
     },
   },
   {
     id: "upgrade",
     method: "POST",
     path: "/v1/upgrade",
-    summary:
-      "Another executable of epochd takes over every service; the status tells what becomes of it, also at the new one",
+    summary: "Start another epochd executable that takes over all services; progress is reported in the status",
     role: "admin",
-    query: { dry_run: yesNo("check everything and start nothing", "false"), reason },
+    query: { dry_run: yesNo("run all checks without starting the new supervisor", "false"), reason },
     body: { schema: "Upgrade", types: jsonBody, required: true },
     answers: {
-      200: json("nothing stands in the way (dry_run)", "Upgraded"),
+      200: json("all checks passed (dry_run)", "Upgraded"),
       202: json("the new supervisor was started with this pid", "Upgraded"),
       400: badParameter,
       409: refusedByState,
-      415: problem("another content type is expected"),
+      415: problem("unsupported content type"),
       503: closing,
     },
   },
@@ -217,7 +222,7 @@ export const operations: readonly Operation[] = [
     id: "schema",
     method: "GET",
     path: "/v1/config/schema",
-    summary: "JSON Schema of epochd.yaml; x-lifecycle says how a change takes effect",
+    summary: "Get the JSON Schema of epochd.yaml; x-lifecycle shows how a change to each field takes effect",
     role: "read",
     headers: ["if-none-match"],
     answers: { 200: { description: "JSON Schema 2020-12", type: "application/schema+json" }, 304: unchangedSince },
@@ -226,11 +231,11 @@ export const operations: readonly Operation[] = [
     id: "history",
     method: "GET",
     path: "/v1/history",
-    summary: "The last handoffs, configurations that were accepted, and changes of it that were refused, newest first",
+    summary: "List recent handoffs, accepted configurations and refused configuration changes, newest first",
     role: "read",
     query: {
       kind: {
-        description: "which of them; the list of the other kind is empty",
+        description: "which kind of entries to return; the other lists are empty",
         choices: ["all", "handoff", "configuration"],
         default: "all",
       },
@@ -238,7 +243,7 @@ export const operations: readonly Operation[] = [
     headers: ["if-none-match"],
     answers: {
       200: json(
-        "at most 100 handoffs, 20 configurations and 20 refusals since the start of this supervisor",
+        "up to 100 handoffs, 20 configurations, and 20 refusals since this supervisor started",
         "History",
       ),
       304: unchangedSince,
@@ -250,55 +255,62 @@ export const operations: readonly Operation[] = [
     method: "GET",
     path: "/v1/events",
     summary:
-      "What happens, as server-sent events; Last-Event-ID goes on after one, 0 begins with the oldest that is held",
+      "Stream events as server-sent events; Last-Event-ID resumes after an event, and 0 replays all buffered events",
     role: "read",
-    query: { follow: yesNo("go on with what happens; false ends after what is held", "true") },
+    query: { follow: yesNo("keep streaming new events; false closes the stream after the buffered ones", "true") },
     headers: ["last-event-id"],
-    answers: { 200: { description: "one event a fact", type: "text/event-stream" }, 400: badParameter, 503: closing },
+    answers: { 200: { description: "the event stream", type: "text/event-stream" }, 400: badParameter, 503: closing },
   },
   {
     id: "metrics",
     method: "GET",
     path: "/metrics",
-    summary: "Metrics of epochd in Prometheus' text format",
+    summary: "Get epochd's metrics in the Prometheus text format",
     role: "read",
-    answers: { 200: { description: "docs/metrics.md lists them", type: "text/plain" } },
+    answers: { 200: { description: "the metrics listed in docs/metrics.md", type: "text/plain" } },
   },
   {
     id: "envoyMetrics",
     method: "GET",
     path: "/v1/services/{name}/envoy/metrics",
-    summary: "Envoy's own metrics in Prometheus' text format, with counters and histograms that go on across epochs",
+    summary:
+      "Get Envoy's metrics in the Prometheus text format, with counters and histograms that continue across hot restarts",
     role: "read",
     query: scrapeParameters,
     answers: {
-      200: { description: "as Envoy's `/stats/prometheus` prints them; gzip if accepted", type: "text/plain" },
+      200: {
+        description: "the format of Envoy's `/stats/prometheus`, gzipped if the client accepts it",
+        type: "text/plain",
+      },
       400: badParameter,
       404: unknownService,
-      503: problem("Envoy does not answer"),
+      503: problem("Envoy is not responding"),
     },
   },
   {
     id: "healthz",
     method: "GET",
     path: "/healthz",
-    summary: "Whether the supervisor works",
+    summary: "Check that the supervisor is responsive",
     role: "read",
-    answers: { 200: { description: "it does", type: "text/plain" } },
+    answers: { 200: { description: "the supervisor is responsive", type: "text/plain" } },
   },
   {
     id: "readyz",
     method: "GET",
     path: "/readyz",
-    summary: "Whether every service is ready",
+    summary: "Check that all services are ready",
     role: "read",
-    answers: { 200: { description: "they are", type: "text/plain" }, 503: problem("one is not") },
+    answers: {
+      200: { description: "all services are ready", type: "text/plain" },
+      503: problem("at least one service is not ready"),
+    },
   },
   {
     id: "openapi",
     method: "GET",
     path: "/openapi.json",
-    summary: "This description, OpenAPI 3.1",
+    summary: "Get this API's OpenAPI 3.1 document",
     role: "read",
     headers: ["if-none-match"],
     answers: { 200: { description: "OpenAPI 3.1", type: "application/json" }, 304: unchangedSince },
@@ -307,29 +319,28 @@ export const operations: readonly Operation[] = [
     id: "reference",
     method: "GET",
     path: "/reference",
-    summary: "This description for people, one page without outside resources",
+    summary: "Get this API's reference as a self-contained HTML page",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: { description: "a page", type: "text/html" }, 304: unchangedSince },
+    answers: { 200: { description: "an HTML page", type: "text/html" }, 304: unchangedSince },
   },
   {
     id: "page",
     method: "GET",
     path: "/",
-    summary:
-      "Status for people: epochs, connections, handoffs, live; without data of its own, so it needs no role, and asks for a key",
+    summary: "Get the live status page; it needs no role because it contains no data and prompts for an API key",
     role: "none",
     headers: ["if-none-match"],
-    answers: { 200: { description: "a page", type: "text/html" }, 304: unchangedSince },
+    answers: { 200: { description: "an HTML page", type: "text/html" }, 304: unchangedSince },
   },
 ];
 
-/** Hono's form of a path. */
+/** Converts an operation's path template to Hono's route syntax. */
 export function routeOf({ path }: Operation): string {
   return path.replaceAll(/\{(\w+)\}/g, ":$1");
 }
 
-/** Whether a request's body is taken in as it comes. */
+/** Returns whether the operation for this method and request target streams its body instead of buffering it. */
 export function isStreamed(method: string, target: string): boolean {
   const path = target.split("?", 1)[0]!;
   return operations.some((operation) =>
@@ -337,7 +348,7 @@ export function isStreamed(method: string, target: string): boolean {
   );
 }
 
-/** The methods that a path takes; empty where nothing is there. */
+/** Returns the HTTP methods allowed on a path, or an empty list for an unknown path. */
 export function methodsAt(path: string): readonly string[] {
   return operations.filter((operation) => patternOf(operation).test(path)).map(({ method }) => method);
 }

@@ -1,12 +1,19 @@
-// Owns: reading query, body and conditions of a request, checked against the operation. Must not: know what they mean.
+/**
+ * Parses a request's query, body and conditional headers, and validates them against its operation.
+ *
+ * @module
+ */
 
 import type { Operation } from "./operations.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { messageOf } from "../../base/errors.ts";
 
-/** Every parameter of the operation, with its default; empty where it has none. */
+/**
+ * A value for every query parameter of an operation. An omitted parameter has its default, or else the empty string.
+ */
 export type Query = Readonly<Record<string, string>>;
 
+/** Parses the query string. Returns a 400 response for an unknown, repeated or invalid parameter. */
 export function readQuery(operation: Pick<Operation, "query">, request: Request): Query | Response {
   const known = operation.query ?? {};
   const given = new Map<string, string>();
@@ -15,7 +22,7 @@ export function readQuery(operation: Pick<Operation, "query">, request: Request)
       const names = Object.keys(known).join(", ");
       return bad(`unknown parameter ${name}: expected ${names === "" ? "none" : names}`);
     }
-    if (given.has(name)) return bad(`${name} stands there twice`);
+    if (given.has(name)) return bad(`parameter ${name} is given twice`);
     const parameter = known[name]!;
     if ("choices" in parameter) {
       const { choices } = parameter;
@@ -33,13 +40,16 @@ export function readQuery(operation: Pick<Operation, "query">, request: Request)
   );
 }
 
-/** The body as JSON, undefined where there is none and none is needed. */
+/**
+ * Parses the body as a JSON object, or returns an error response. `value` is undefined if the operation takes no JSON
+ * body or an optional one is omitted.
+ */
 export async function readBody(
   operation: Operation,
   request: Request,
 ): Promise<{ readonly value: unknown } | Response> {
   const { body } = operation;
-  // Its handler takes it as it comes.
+  // The handler reads a streamed body itself.
   if (operation.stream !== undefined) return { value: undefined };
   const text = await request.text();
   if (body === undefined || (text === "" && !body.required)) return { value: undefined };
@@ -53,13 +63,13 @@ export async function readBody(
   try {
     value = JSON.parse(text);
   } catch (error) {
-    return bad(`the body is no JSON: ${messageOf(error)}`);
+    return bad(`the body is not valid JSON: ${messageOf(error)}`);
   }
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return bad("the body is no JSON object");
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return bad("the body is not a JSON object");
   return { value };
 }
 
-/** Absent without If-Match. */
+/** Returns a predicate that tests ETags against the If-Match header, or undefined if the request has none. */
 export function ifMatch(request: Request): ((etags: readonly string[]) => boolean) | undefined {
   const header = request.headers.get("if-match");
   if (header === null) return undefined;
@@ -67,14 +77,14 @@ export function ifMatch(request: Request): ((etags: readonly string[]) => boolea
   return (etags) => wanted.includes("*") || wanted.some((tag) => etags.includes(tag));
 }
 
-/** Weak ones (`W/"..."`) match nothing that is written to (RFC 9110, 13.1.1). */
+/** Parses an If-Match header. Weak tags (`W/"..."`) become empty strings, since they never match (RFC 9110, 13.1.1). */
 function tagsOf(header: string): readonly string[] {
   return header.split(",").map((tag) => tag.trim()).map((tag) =>
     /^"([^"]*)"$/.exec(tag)?.[1] ?? (tag === "*" ? "*" : "")
   );
 }
 
-/** Answers 304 where the client has it already. */
+/** Sets the response's ETag, or returns 304 instead if it matches the request's If-None-Match. */
 export function withEtag(request: Request, etag: string, response: Response): Response {
   const wanted = request.headers.get("if-none-match");
   const tags = wanted?.split(",").map((tag) => tag.trim().replace(/^W\//, "")) ?? [];
@@ -87,7 +97,7 @@ export function withEtag(request: Request, etag: string, response: Response): Re
 
 const MOST_DEPTH = 32;
 
-/** Before it is parsed: what goes through it calls itself for each level. */
+/** Checks the nesting depth before parsing, because the code that processes the body is recursive. */
 function isTooDeep(text: string): boolean {
   let depth = 0;
   let inString = false;
@@ -104,6 +114,7 @@ function isTooDeep(text: string): boolean {
   return false;
 }
 
+/** Returns a 400 `bad_parameter` response. */
 export function bad(detail: string): Response {
   return problemResponse({ status: 400, name: "bad_parameter", detail });
 }

@@ -1,10 +1,8 @@
-// Owns: the API for people: one page of text, without script and without outside resources. Must not: say what the table of
-// operations doesn't.
-
 import { version } from "../../base/version.ts";
 import { configFieldRows } from "../../config/fields/schema.ts";
 import { type Operation, operations } from "./operations.ts";
 
+/** Renders the API reference from the table of operations, as one HTML page without scripts or external resources. */
 export function referencePage(): string {
   const rows = operations.map(describeOperation).join("\n");
   const fields = configFieldRows().map((row) =>
@@ -24,8 +22,8 @@ table{border-collapse:collapse;width:100%}th,td{text-align:left;vertical-align:t
 .m{display:inline-block;min-width:4rem;font-weight:600}.r{float:right;opacity:.7}
 </style></head><body>
 <h1>epochd ${html(version)}: API</h1>
-<p>The unix socket needs no login. Over TCP a key (<code>Authorization: Bearer ...</code>, made by <code>epochd key create</code>) or a
-client certificate says who asks; the role that an operation needs stands at its right. For programs: <a href="openapi.json">openapi.json</a>,
+<p>The unix socket needs no authentication. Over TCP, use a key (<code>Authorization: Bearer ...</code>, from <code>epochd key create</code>) or a
+client certificate. The role that an operation requires is shown on its right. Machine-readable: <a href="openapi.json">openapi.json</a>,
 <a href="v1/config/schema">the schema of epochd.yaml</a>.</p>
 ${rows}
 <h1>Configuration</h1>

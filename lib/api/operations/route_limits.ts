@@ -1,12 +1,11 @@
-// Owns: how much and how long the API's routes take. Must not: enforce it.
-
+/** Limits and timeouts for the API's route handlers. */
 export interface RouteLimits {
   readonly eventStreams: number;
   readonly heartbeatMs: number;
   readonly backlogEvents: number;
-  /** For the supervisor to say that it took a request. */
+  /** How long to wait for the supervisor to accept a restart request. */
   readonly acceptMs: number;
-  /** For a request with `wait=live` or `wait=drained`. */
+  /** How long to wait for the outcome of a request with `wait=live` or `wait=drained`. */
   readonly waitMs: number;
 }
 

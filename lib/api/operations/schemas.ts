@@ -1,5 +1,9 @@
-// Owns: the shapes of what the API takes and gives, for OpenAPI. Each answer is tied to its type: a field that one of the two lacks
-// does not compile. Must not: check answers (the types do), or be loaded for anything else.
+/**
+ * Request and response schemas for the OpenAPI document. They are not used for validation. `satisfies Shape<T>` makes
+ * it a compile error if a schema and its TypeScript type have different fields.
+ *
+ * @module
+ */
 
 import * as z from "zod";
 import { configSchema } from "../../config/fields/schema.ts";
@@ -17,10 +21,10 @@ import type { History, PastConfig, PastHandoff, PastRefusal, UpgradeResponse } f
 import type { Until } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
 
-/** A record as the event stream sends it. */
+/** A recorded fact as it appears in the event stream. */
 type ToldFact = RecordedFact & { readonly level: string; readonly message: string };
 
-/** A schema for every field of T, and none beside; optional where the field is. */
+/** Requires exactly one schema for each field of T, optional if the field is. */
 type Shape<T> = { readonly [K in keyof T]-?: Record<never, never> extends Pick<T, K> ? z.ZodOptional : z.ZodType };
 
 const count = z.int().nonnegative();
@@ -33,13 +37,13 @@ const epoch = z.looseObject(
     attempt: count,
     role: z.string(),
     pid: count.optional(),
-    version: z.string().optional().describe("Envoy's, absent until LIVE"),
+    version: z.string().optional().describe("Envoy version; absent until LIVE"),
     bootstrapDigest: z.string(),
     binaryDigest: z.string(),
     admin: z.string(),
     ageMs: ms,
     liveForMs: ms.optional(),
-    endsInMs: ms.optional().describe("of a predecessor: when its successor ends it"),
+    endsInMs: ms.optional().describe("for a draining epoch, the time until its successor terminates it"),
   } satisfies Shape<EpochStatus>,
 );
 
@@ -48,66 +52,76 @@ const waiting = z.looseObject(
     sources: z.array(z.string()),
     forMs: ms,
     reason: z.enum(["handoff", "predecessor_drains", "hung", "min_gap", "jitter", "gate"]).optional()
-      .describe("absent where no epoch serves yet"),
-    why: z.string().optional().describe("what the gate of the fleet says, or why it does not answer"),
-    startsInMs: ms.optional().describe("at the latest"),
-    handoff: count.optional().describe("the handoff that is under way before it"),
-    epoch: count.optional().describe("the epoch that drains before it"),
-    refusal: refusal.optional().describe("why its turn will refuse it, unless the content changes until then"),
+      .describe("what the restart is waiting for; absent if no epoch is serving yet"),
+    why: z.string().optional().describe("the fleet gate's message, or why it is unreachable"),
+    startsInMs: ms.optional().describe("maximum time until the handoff starts"),
+    handoff: count.optional().describe("the handoff in progress that must finish first"),
+    epoch: count.optional().describe("the draining epoch that must exit first"),
+    refusal: refusal.optional().describe("why the handoff will be refused unless the files change first"),
   } satisfies Shape<WaitingStatus>,
 );
-const waitsFor = waiting.optional().describe("of a request that was accepted: what it waits for");
+const waitsFor = waiting.optional().describe("what the accepted request is waiting for");
 
 const service = z.looseObject(
   {
     phase: z.string(),
     step: z.string().optional(),
     ready: z.boolean(),
-    note: z.string().optional().describe("why it is not ready, or what is odd although it is"),
+    note: z.string().optional().describe("why the service is not ready, or a warning if it is"),
     epochs: z.array(epoch),
-    outlivesSupervisor: z.boolean().optional().describe("its Envoys outlive this supervisor"),
+    outlivesSupervisor: z.boolean().optional().describe(
+      "whether the service's Envoys keep running if this supervisor dies",
+    ),
     keptSockets: z.enum(["files", "abstract"]).optional()
-      .describe("its hot restart sockets until a drained restart, although hot_restart_sockets asks for others"),
+      .describe(
+        "the kind of hot restart sockets in use until the next cold restart, if it differs from hot_restart_sockets",
+      ),
     standIn: z.looseObject({ epoch: count, pid: count, forMs: ms }).optional()
-      .describe("answers the newest epoch in place of its predecessor, which died while it drained or was ended empty"),
+      .describe("the process that answers hot restart RPCs in place of a predecessor that exited early"),
     drain: z.looseObject({
       epoch: count,
       heldBy: z.enum(["connections", "listener", "unseen", "nothing"]),
       connections: count,
-      problem: z.string().optional().describe("why it has no stand-in, without which it is not ended"),
-    }).optional().describe("with `drain: until_empty`: what keeps the predecessor from its end"),
+      problem: z.string().optional().describe(
+        "why no stand-in could be started, which prevents terminating the predecessor early",
+      ),
+    }).optional().describe("with `drain: until_empty`, what keeps the predecessor running"),
     verdict: z.looseObject(
       {
         epoch: count,
         handoff: count,
-        outcome: z.enum(["awaited", "good", "bad", "none"]).describe("none: the traffic does not tell"),
-        inMs: ms.optional().describe("while it is awaited, until its window is over"),
-        why: z.string().optional().describe("the numbers, once it is in"),
+        outcome: z.enum(["awaited", "good", "bad", "none"]).describe("none means inconclusive"),
+        inMs: ms.optional().describe("time left in the evaluation window"),
+        why: z.string().optional().describe("the statistics behind the verdict"),
         agoMs: ms.optional(),
         back: z.looseObject({ kind: z.enum(["follows", "serves"]), epoch: count.optional() }).optional()
-          .describe("of a bad one: what served before comes back, or serves by now as `epoch`"),
+          .describe("after a bad verdict, whether the rollback is pending or already serving as `epoch`"),
       } satisfies Shape<VerdictStatus>,
-    ).optional().describe("what the traffic says of the epoch of the last handoff (`verdict_window`)"),
+    ).optional().describe("evaluation of the traffic after the last handoff (`verdict_window`)"),
     gate: z.looseObject({
       place: z.enum(["none", "held", "kept"]),
       forMs: ms.optional(),
-      why: z.string().optional().describe("of a place that is kept: what failed"),
-    }).optional().describe("the node's place in its fleet; absent without a gate"),
+      why: z.string().optional().describe("the failure for which the lock is kept"),
+    }).optional().describe("this node's fleet lock; absent without a fleet gate"),
     loaded: z.looseObject({
       listeners: count,
       clusters: count,
-      controlPlane: z.looseObject({ connected: z.boolean(), forMs: ms }).optional().describe("over gRPC"),
-      rejected: z.array(z.string()).describe("xDS subscriptions whose last update it rejected, by Envoy's statistics"),
-    }).optional().describe("what the newest epoch has"),
+      controlPlane: z.looseObject({ connected: z.boolean(), forMs: ms }).optional().describe(
+        "state of the gRPC connection to the control plane",
+      ),
+      rejected: z.array(z.string()).describe(
+        "xDS subscriptions whose last update was rejected, named as in Envoy's statistics",
+      ),
+    }).optional().describe("resources loaded by the serving epoch"),
     handoffs: count,
-    refusals: count.describe("handoffs that were refused before anything was forked"),
+    refusals: count.describe("number of handoffs refused before an Envoy was started"),
     waiting: waiting.optional(),
     refused: z.array(z.looseObject({
       refusal,
       bootstrapDigest: z.string().optional(),
       binaryDigest: z.string().optional(),
       mark: z.string().optional().describe(
-        "of the permission by which it came, where the gate of the fleet gave one with a mark",
+        "identifies the fleet gate's approval of this bootstrap, if the approval had a mark",
       ),
       agoMs: ms,
     })),
@@ -123,9 +137,9 @@ const config = z.looseObject(
     digest: z.string(),
     path: z.string().optional(),
     differences: z.array(z.looseObject({ field: z.string(), running: value.optional(), file: value.optional() }))
-      .optional().describe("where running and file differ"),
+      .optional().describe("fields that differ between the running configuration and the file"),
     refused: z.looseObject({ name: z.string(), detail: z.string(), wallMs: ms }).optional()
-      .describe("a file that was not taken"),
+      .describe("why the current content of the file was refused"),
   } satisfies Shape<ConfigSummary>,
 );
 
@@ -149,17 +163,19 @@ const change = z.looseObject(
           action: z.enum(["none", "dynamic", "hot_restart", "add", "remove"]),
           request: z.string().optional(),
           waiting: waitsFor,
-          connections: count.optional().describe("open now, of the epoch that would be replaced or end (dry_run)"),
+          connections: count.optional().describe(
+            "for a dry run, the open connections of the epoch that would be replaced or stopped",
+          ),
           outcome: z.enum(["live", "drained", "verdict"]).optional(),
         } satisfies Shape<ServiceOutcome & { readonly outcome?: Until }>,
       ),
     ),
-    digest: z.string().describe("of the configuration that runs then, its ETag"),
-    persisted: z.boolean().describe("whether epochd.yaml says the same"),
+    digest: z.string().describe("digest and ETag of the resulting configuration"),
+    persisted: z.boolean().describe("whether epochd.yaml matches the resulting configuration"),
   } satisfies Shape<Omit<ChangeDone, "kind">>,
 );
 
-/** Answers are read by `output`, questions by `input`. */
+/** The schemas that operations refer to by name. */
 export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   Change: change,
   Config: configSchema,
@@ -180,14 +196,14 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
         {
           kind: z.literal("handoff"),
           service: z.string(),
-          handoff: count.optional().describe("absent where another supervisor's epoch was joined"),
+          handoff: count.optional().describe("handoff number; absent for a takeover from another supervisor"),
           from: z.int(),
           to: count,
-          slot: z.enum(["a", "b"]).optional().describe("which slot of the pod took over, or tried to"),
+          slot: z.enum(["a", "b"]).optional().describe("the pod slot that took over or tried to"),
           source: z.string(),
           who: z.string().optional(),
-          peer: z.string().optional().describe("the process behind who, where it asked by the unix socket"),
-          reason: z.string().optional().describe("as who asked gave it"),
+          peer: z.string().optional().describe("the client's process, if the request came over the unix socket"),
+          reason: z.string().optional().describe("the reason given by the requester"),
           beganAt: z.iso.datetime(),
           outcome: z.enum(["under_way", "done", "failed", "cut_short"]),
           refusal: refusal.optional(),
@@ -199,10 +215,12 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           startMs: ms.optional(),
           liveMs: ms.optional(),
           drainMs: ms.optional(),
-          connectionsAtDrain: count.optional().describe("the predecessor's, when its drain began"),
-          connectionsAtEnd: count.optional().describe("the predecessor's, as Envoy told it last before its end"),
+          connectionsAtDrain: count.optional().describe("the predecessor's connections when its drain began"),
+          connectionsAtEnd: count.optional().describe(
+            "the predecessor's connections as last reported before it exited",
+          ),
           requests: z.array(z.string()),
-          pid: count.optional().describe("of the supervisor that wrote it"),
+          pid: count.optional().describe("pid of the supervisor that wrote the entry"),
         } satisfies Shape<PastHandoff>,
       )),
       configurations: z.array(z.looseObject(
@@ -214,7 +232,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           who: z.string(),
           source: z.string(),
           why: z.string(),
-          reason: z.string().optional().describe("as who asked gave it"),
+          reason: z.string().optional().describe("the reason given by the requester"),
           running: z.boolean(),
         } satisfies Shape<PastConfig>,
       )),
@@ -229,7 +247,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
         } satisfies Shape<
           PastRefusal
         >,
-      )).describe("changes of the configuration that were not taken"),
+      )).describe("refused configuration changes"),
     } satisfies Shape<History>,
   ),
   MergePatch: z.record(z.string(), z.unknown()).describe("JSON merge patch (RFC 7396)"),
@@ -254,12 +272,12 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   Released: z.looseObject({ service: z.string(), outcome: z.literal("released") }),
   Restarted: z.looseObject({
     service: z.string(),
-    request: z.string().optional().describe("absent where nothing was asked for (dry_run)"),
+    request: z.string().optional().describe("request id; absent for a dry run"),
     outcome: z.enum(["planned", "accepted", "live", "drained", "verdict"]),
-    verdict: z.enum(["good", "none"]).optional().describe("a bad one is a refusal, verdict_bad"),
-    why: z.string().optional().describe("of the verdict: the numbers"),
+    verdict: z.enum(["good", "none"]).optional().describe("a bad verdict is returned as the refusal verdict_bad"),
+    why: z.string().optional().describe("the statistics behind the verdict"),
     waiting: waitsFor,
-    connections: count.optional().describe("open now; absent where Envoy did not say"),
+    connections: count.optional().describe("open connections; absent if Envoy did not respond"),
     drainTimeMs: ms.optional(),
     from: count.optional(),
     to: count.optional(),
@@ -272,7 +290,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     outcome: z.enum(["unchanged", "accepted", "live", "drained", "verdict"]),
     verdict: z.enum(["good", "none"]).optional(),
     why: z.string().optional(),
-    digest: z.string().optional().describe("absent: the installed one"),
+    digest: z.string().optional().describe("absent for the installed binary"),
     version: z.string().optional(),
     request: z.string().optional(),
     waiting: waitsFor,
@@ -285,7 +303,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     {
       service: z.string(),
       directory: z.string(),
-      installed: z.string().describe("envoy_path: what runs where there is no current"),
+      installed: z.string().describe("envoy_path, which runs if there is no `current` link"),
       trial: z.looseObject({ to: z.string().optional(), live: z.boolean() }).optional(),
       slots: z.array(z.looseObject(
         {
@@ -316,30 +334,32 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
         z.string(),
         z.looseObject({ active: count, draining: count.optional() } satisfies Shape<ConnectionCount>),
       ).optional()
-        .describe("with connections=true: of every epoch, and of these the predecessor's"),
-      executable: z.string().optional().describe("the file that the supervisor runs"),
+        .describe("with connections=true, each service's total connections and those of its draining epoch"),
+      executable: z.string().optional().describe("path of the supervisor's executable"),
       upgrade: z.looseObject(
         {
           phase: z.enum(["starting", "taken_over", "failed"]),
           executable: z.string(),
           version: z.string(),
           pid: count,
-          services: z.record(z.string(), z.string()).optional().describe("what the new supervisor says of them"),
-          detail: z.string().optional().describe("why it failed"),
+          services: z.record(z.string(), z.string()).optional().describe(
+            "the phase of each service in the new supervisor",
+          ),
+          detail: z.string().optional().describe("why the upgrade failed"),
         } satisfies Shape<UpgradeStatus>,
-      ).optional().describe("the last upgrade of epochd that was begun here"),
+      ).optional().describe("the most recent upgrade of epochd that this supervisor started"),
     } satisfies Shape<SupervisorStatus>,
   ),
   Upgrade: z.strictObject({
     // deno-lint-ignore no-control-regex
     executable: z.string().regex(/^\/[^\u0000]*$/)
-      .describe("absolute path of another epochd, as the supervisor sees it"),
+      .describe("absolute path of the new epochd in the supervisor's file system"),
   }),
   Upgraded: z.looseObject(
     {
       executable: z.string(),
       version: z.string(),
-      pid: count.optional().describe("of the new supervisor"),
+      pid: count.optional().describe("pid of the new supervisor"),
     } satisfies Shape<UpgradeResponse>,
   ),
 };

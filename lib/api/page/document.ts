@@ -1,5 +1,3 @@
-// Owns: a page as it is sent: one file, its policy, its ETag. Must not: know what it shows, or hold data: a page asks for that by itself.
-
 import { sha256 } from "../../base/content.ts";
 import { style } from "./style.ts";
 
@@ -11,7 +9,7 @@ export interface Page {
 
 export interface Content {
   readonly title: string;
-  /** What is in `body`, the script apart. */
+  /** The HTML inside `<body>`, without the script. */
   readonly body: string;
   readonly script: string;
 }
@@ -19,6 +17,7 @@ export interface Content {
 const icon =
   "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Crect x='1' y='2' width='10' height='5' rx='1' fill='%23e0a11b'/%3E%3Crect x='5' y='9' width='10' height='5' rx='1' fill='%232c9c6a'/%3E%3C/svg%3E";
 
+/** Builds a self-contained HTML page with its ETag and security headers. */
 export async function pageOf({ title, body, script }: Content): Promise<Page> {
   const html = `<!doctype html>
 <html lang="en">
@@ -36,7 +35,7 @@ ${body}
 </html>
 `;
   const [scriptHash, styleHash] = await Promise.all([sha256Base64(script), sha256Base64(style)]);
-  // Nothing but what stands in this file runs, and it asks no other server than this listener.
+  // Allow only this page's own inline script and style, and requests only to this server.
   const policy = [
     "default-src 'none'",
     `script-src 'sha256-${scriptHash}'`,

@@ -1,61 +1,62 @@
-// Owns: how the status page draws what script.ts has asked for. Must not: ask, or use innerHTML.
-// Plain JavaScript without a template's ` and ${, for it is sent as it stands.
-
+/**
+ * Browser code that renders the status page from the state that script.ts fetches. It must not use innerHTML. It is
+ * sent verbatim, so it must be plain JavaScript without template literals.
+ */
 export const drawing = String.raw`
 function draw() {
   const { status } = state;
   byId("problem").hidden = state.problem === "" || !byId("login").hidden;
-  byId("problem").textContent = "What is shown is of " + time(state.askedAt) + ": " + state.problem;
+  byId("problem").textContent = "Cannot refresh, showing data from " + time(state.fetchedAt) + ": " + state.problem;
   if (!status) return;
   const names = Object.keys(status.services);
   const ready = names.filter((name) => status.services[name].ready).length;
   document.title = (ready === names.length ? "ready" : "NOT READY") + " - epochd";
   byId("what").textContent = "version " + status.version + ", pid " + status.pid + ", up " + span(Date.now() - status.startedAtMs) + (status.stopping ? ", stopping" : "");
-  byId("services").replaceChildren(...configNotices(status.config), ...names.map((name) => card(name, status.services[name])));
-  byId("handoffs").replaceChildren(...handoffRows());
-  byId("events").replaceChildren(...state.events.map(eventLine));
-  drawSparks();
+  byId("services").replaceChildren(...renderConfigNotices(status.config), ...names.map((name) => renderServiceCard(name, status.services[name])));
+  byId("handoffs").replaceChildren(...renderHandoffRows());
+  byId("events").replaceChildren(...state.events.map(renderEvent));
+  drawSparklines();
 }
 
-function configNotices(config) {
+function renderConfigNotices(config) {
   if (!config) return [];
   const notices = [];
-  if (config.refused) notices.push(make("p", "notice warn", "The configuration file was not taken (" + config.refused.name + "): " + config.refused.detail));
-  if (config.differences) notices.push(make("p", "notice warn", "Running and file differ: " + config.differences.map(({ field }) => field).join(", ")));
+  if (config.refused) notices.push(make("p", "notice warn", "The configuration file was refused (" + config.refused.name + "): " + config.refused.detail));
+  if (config.differences) notices.push(make("p", "notice warn", "The running configuration differs from the file: " + config.differences.map(({ field }) => field).join(", ")));
   return notices;
 }
 
-function card(name, service) {
+function renderServiceCard(name, service) {
   const section = make("section", "card");
   const head = make("div", "head");
   head.append(make("h2", "", name), make("span", "badge " + (service.ready ? "good" : "bad"), service.ready ? "ready" : "not ready"),
     make("span", "soft", service.phase.replaceAll("_", " ") + (service.step ? " (" + service.step.replaceAll("_", " ") + ")" : "")));
-  if (service.waiting) head.append(make("span", "badge warn", "a trigger by " + service.waiting.sources.join(", ") + " waits" + whyWaits(service.waiting)));
+  if (service.waiting) head.append(make("span", "badge warn", "hot restart (" + service.waiting.sources.join(", ") + ") is queued" + describeWaiting(service.waiting)));
   section.append(head);
   if (service.note) section.append(make("p", "notice " + (service.ready ? "warn" : "bad"), service.note));
   const { liveForMs = Infinity } = service.epochs.find(({ role }) => role === "newest") ?? {};
-  // Before it was LIVE, it is history.
+  // Hide refusals from before the serving epoch became LIVE.
   for (const { refusal, agoMs } of service.refused.filter(({ agoMs }) => agoMs <= liveForMs)) {
     section.append(make("p", "notice warn", "Refused " + span(agoMs) + " ago (" + refusal.name + "): " + refusal.detail));
   }
-  section.append(figures(name, service), timeline(name));
+  section.append(renderFigures(name, service), renderTimeline(name));
   return section;
 }
 
-function whyWaits({ reason, startsInMs, handoff, epoch, refusal, why: said }) {
+function describeWaiting({ reason, startsInMs, handoff, epoch, refusal, why: gateMessage }) {
   const why = {
-    handoff: handoff === undefined ? "a handoff is under way" : "handoff " + handoff + " is under way",
-    predecessor_drains: epoch === undefined ? "a predecessor drains" : "epoch " + epoch + " drains",
-    hung: "the serving epoch does not answer",
-    min_gap: "the least gap runs",
-    jitter: "a random delay runs",
-    gate: "at the gate of the fleet" + (said === undefined ? "" : ": " + said),
-  }[reason] || "no epoch serves yet";
+    handoff: handoff === undefined ? "a handoff is in progress" : "handoff " + handoff + " is in progress",
+    predecessor_drains: epoch === undefined ? "the previous epoch is draining" : "epoch " + epoch + " is draining",
+    hung: "the serving epoch is unresponsive",
+    min_gap: "min_gap has not elapsed",
+    jitter: "waiting for the jitter delay",
+    gate: "waiting for the fleet gate" + (gateMessage === undefined ? "" : ": " + gateMessage),
+  }[reason] || "no epoch is serving yet";
   return ": " + why + (startsInMs === undefined ? "" : ", starts in about " + span(startsInMs)) +
     (refusal === undefined ? "" : ", and will be refused (" + refusal.name + "): " + refusal.detail);
 }
 
-function figures(name, service) {
+function renderFigures(name, service) {
   const row = make("div", "figures");
   const figure = (value, label, more) => {
     const node = make("div", "figure");
@@ -64,7 +65,7 @@ function figures(name, service) {
     row.append(node);
   };
   const newest = service.epochs.find(({ role }) => role === "newest");
-  figure(newest ? newest.epoch : "-", newest ? "epoch, Envoy " + (newest.version || "?") + ", for " + span(newest.liveForMs || 0) : "no epoch serves");
+  figure(newest ? newest.epoch : "-", newest ? "epoch, Envoy " + (newest.version || "?") + ", for " + span(newest.liveForMs || 0) : "no epoch is serving");
   const connectionCount = (state.status.connections || {})[name];
   const spark = make("canvas");
   spark.dataset.service = name;
@@ -77,16 +78,16 @@ function figures(name, service) {
     const whole = (drains.endsInMs || 0) + ((newest && newest.liveForMs) || 0);
     fill.style.width = whole ? 100 * (drains.endsInMs || 0) / whole + "%" : "0";
     bar.append(fill);
-    figure(held, "connections of epoch " + drains.epoch + ", which drains" + (drains.endsInMs === undefined ? "" : " and ends in " + span(drains.endsInMs)), bar);
+    figure(held, "connections of draining epoch " + drains.epoch + (drains.endsInMs === undefined ? "" : ", which exits in " + span(drains.endsInMs)), bar);
   }
-  figure(service.handoffs, "handoffs since the start" + (service.refusals ? ", " + service.refusals + " refused" : ""));
+  figure(service.handoffs, "handoffs since startup" + (service.refusals ? ", " + service.refusals + " refused" : ""));
   return row;
 }
 
-function timeline(name) {
+function renderTimeline(name) {
   const box = make("div");
   const title = make("h3", "", "Epochs");
-  title.append(spanButtons());
+  title.append(renderRangeButtons());
   box.append(title);
   const now = Date.now();
   const from = now - state.spanMs;
@@ -111,8 +112,8 @@ function timeline(name) {
       mark.style.left = "min(calc(100% - 4px), " + place(end) + "%)";
       track.append(mark);
     }
-    const what = epoch.ended === undefined ? (epoch.drains ? "drains" : epoch.live ? "serves" : "starts") : epoch.died ? "died" : "ended";
-    track.title = "epoch " + epoch.epoch + " " + what + (epoch.spawned ? ", started " + time(epoch.spawned) : "") + (epoch.ended ? ", ended " + time(epoch.ended) : "");
+    const what = epoch.ended === undefined ? (epoch.drains ? "draining" : epoch.live ? "serving" : "starting") : epoch.died ? "died" : "exited";
+    track.title = "epoch " + epoch.epoch + " " + what + (epoch.spawned ? ", started " + time(epoch.spawned) : "") + (epoch.ended ? ", exited " + time(epoch.ended) : "");
     const label = make("div", "name", "epoch " + epoch.epoch + " ");
     label.append(make("span", "soft", what));
     row.append(label, track);
@@ -121,14 +122,14 @@ function timeline(name) {
   const axis = make("div", "axis");
   axis.append(make("span", "", time(from)), make("span", "", time(from + state.spanMs / 2)), make("span", "", "now"));
   const legend = make("div", "legend");
-  for (const [className, text] of [["begin", "starts"], ["serve", "serves"], ["drain", "drains"], ["died", "died"]]) legend.append(make("i", className), text);
+  for (const [className, text] of [["begin", "starting"], ["serve", "serving"], ["drain", "draining"], ["died", "died"]]) legend.append(make("i", className), text);
   box.append(axis, legend);
   return box;
 }
 
 const spans = [["2 min", 120e3], ["15 min", 900e3], ["1 h", 3600e3], ["6 h", 21600e3]];
 
-function spanButtons() {
+function renderRangeButtons() {
   const box = make("span", "spans");
   for (const [label, ms] of spans) {
     const button = make("button", "", label);
@@ -143,11 +144,11 @@ function spanButtons() {
 }
 
 const outcomes = { done: "good", failed: "bad", cut_short: "warn", under_way: "warn" };
-function drained({ connectionsAtDrain, connectionsAtEnd = "?", outcome }) {
+function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd = "?", outcome }) {
   return connectionsAtDrain === undefined ? "-" : connectionsAtDrain + ", " + connectionsAtEnd + (outcome === "done" ? " cut" : " left");
 }
 
-function handoffRows() {
+function renderHandoffRows() {
   return state.handoffs.slice(0, 12).map((entry) => {
     const row = make("tr");
     const cell = (text, className) => row.append(make("td", className || "", text));
@@ -159,21 +160,21 @@ function handoffRows() {
     cell((entry.who || entry.source));
     cell(entry.liveMs === undefined ? "-" : span(entry.liveMs));
     cell(entry.drainMs === undefined ? "-" : span(entry.drainMs));
-    cell(drained(entry));
+    cell(formatDrainCounts(entry));
     cell(entry.refusal ? entry.refusal.name + ": " + entry.refusal.detail : entry.envoyVersion ? "Envoy " + entry.envoyVersion : "", "wide");
     return row;
   });
 }
 
 const tones = { warn: "warn", error: "bad" };
-function eventLine({ seq, service, wallMs, fact, level, message }) {
+function renderEvent({ seq, service, wallMs, fact, level, message }) {
   const line = make("div");
   line.append(make("time", "", time(wallMs)), make("span", "soft", service + " "), make("span", tones[level] ? "tone " + tones[level] : "", message));
   line.title = "event " + seq + ", " + JSON.stringify(fact);
   return line;
 }
 
-function drawSparks() {
+function drawSparklines() {
   for (const canvas of document.querySelectorAll("canvas")) {
     const counts = (state.counts.get(canvas.dataset.service) || []).slice(-180);
     if (counts.length < 2) continue;

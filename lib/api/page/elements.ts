@@ -1,6 +1,7 @@
-// Owns: what the scripts of all pages make elements and texts by. Must not: ask, or use innerHTML: a text of elsewhere stays text.
-// Plain JavaScript without a template's ` and ${, for it is sent as it stands.
-
+/**
+ * Browser helpers that create elements and format times. They set textContent and never innerHTML, so untrusted text
+ * stays text. The code is sent verbatim, so it must be plain JavaScript without template literals.
+ */
 export const elements = String.raw`
 const byId = (id) => document.getElementById(id);
 const make = (tag, className, text) => {

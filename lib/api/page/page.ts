@@ -1,5 +1,3 @@
-// Owns: the status page: what stands in it before it has asked for anything. Must not: hold data.
-
 import { type Page, pageOf } from "./document.ts";
 import { script } from "./script.ts";
 
@@ -18,9 +16,9 @@ const body = `<header>
 </form>
 <div id="services"><noscript>This page needs JavaScript; <code>epochd status --watch</code> shows the same.</noscript></div>
 <section class="card">
-<h2>Last handoffs</h2>
+<h2>Recent handoffs</h2>
 <div class="scroll"><table>
-<thead><tr><th>began</th><th>epochs</th><th>outcome</th><th>by</th><th>LIVE after</th><th>drained</th><th>connections</th><th></th></tr></thead>
+<thead><tr><th>started</th><th>epochs</th><th>outcome</th><th>requested by</th><th>LIVE after</th><th>drained</th><th>connections</th><th></th></tr></thead>
 <tbody id="handoffs"></tbody>
 </table></div>
 </section>
@@ -32,6 +30,9 @@ const body = `<header>
 
 let made: Promise<Page> | undefined;
 
+/**
+ * Returns the status page, building it on first use. The page contains no data. Its script fetches that from the API.
+ */
 export function statusPage(): Promise<Page> {
   return made ??= pageOf({ title: "epochd", body, script });
 }

@@ -1,5 +1,4 @@
-// Owns: how the status page looks, by day and by night. Must not: load anything.
-
+/** The status page's stylesheet, with light and dark themes. It loads no external resources. */
 export const style = `
 :root {
   color-scheme: light dark;

@@ -1,5 +1,3 @@
-// Owns: what the API answers about executables as data: list, push, roll back. Must not: decide what may be switched.
-
 import type { RefusalName } from "../../core/model/refusal.ts";
 import { digestOf } from "../../runtime/configuration/config_summary.ts";
 import type { Switched, SwitchOptions, Upload } from "../../runtime/binaries/binaries.ts";
@@ -11,7 +9,7 @@ import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { unknownService, waitsFor } from "./service_routes.ts";
 import { waiter } from "./wait.ts";
 
-/** Others: 409, the state says no. */
+/** HTTP status by refusal. All other refusals are 409. */
 const statuses: Partial<Record<RefusalName, number>> = {
   binary_too_large: 413,
   digest_differs: 422,
@@ -23,6 +21,7 @@ const statuses: Partial<Record<RefusalName, number>> = {
   upload_broken: 400,
 };
 
+/** Returns the handlers that list, push and roll back Envoy binaries, keyed by operation id. */
 export function binaryHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
   const { binaries, control } = context;
   const unknown = (name: string) => unknownService(name, Object.keys(control.status().services));
@@ -51,12 +50,16 @@ export function binaryHandlers(context: ApiContext): Readonly<Record<string, Han
 function uploadOf({ request, name, query: { sha256, size } }: Asked): Upload | Response {
   const length = request.headers.get("content-length");
   if (size !== "" && length !== null && Number(size) !== Number(length)) {
-    const detail = `size=${size}: Content-Length says ${length}`;
+    const detail = `size=${size} does not match Content-Length ${length}`;
     return refusedResponse({ name: "size_differs", detail }, name);
   }
   const sizeBytes = size === "" ? length : size;
   if (sizeBytes === null && request.headers.get("transfer-encoding") === null) {
-    return problemResponse({ status: 411, name: "length_required", detail: "expected Content-Length or chunks" });
+    return problemResponse({
+      status: 411,
+      name: "length_required",
+      detail: "expected Content-Length or chunked transfer encoding",
+    });
   }
   const given = request.headers.get("epochd-signature");
   const signature = given === null ? undefined : decode(given);
@@ -66,9 +69,9 @@ function uploadOf({ request, name, query: { sha256, size } }: Asked): Upload | R
   }
   return {
     pieces: request.body ?? new ReadableStream({ start: (controller) => controller.close() }),
-    ...(sizeBytes === null ? {} : { sizeBytes: Number(sizeBytes) }),
-    ...(sha256 === "" ? {} : { sha256: sha256! }),
-    ...(signature === undefined ? {} : { signature }),
+    sizeBytes: sizeBytes === null ? undefined : Number(sizeBytes),
+    sha256: sha256 || undefined,
+    signature,
   };
 }
 
@@ -91,11 +94,11 @@ async function change(
   if (matches !== undefined) {
     const listed = await binaries.list(name);
     if (listed?.kind === "listed" && !matches([digestOf({ service: name, ...listed.list })])) {
-      const detail = "If-Match names other executables than there are";
+      const detail = "If-Match does not match the current list of binaries";
       return problemResponse({ status: 412, name: "etag_differs", detail, service: name });
     }
   }
-  // Subscribed before the trigger, or its first facts would be missed.
+  // Subscribe before triggering the restart, or its first facts would be missed.
   const waiting = waiter(control, gone);
   try {
     const switched = await act({ force: query.force === "true", drained: query.drained === "true", gone });
@@ -126,9 +129,9 @@ function switchedResponse(
 ): Response {
   if (outcome === undefined) {
     if (gone.aborted) {
-      return problemResponse({ status: 503, name: "closing", detail: "the API closes", service, request });
+      return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
     }
-    const detail = `no outcome within ${waitMs / 1000} s, request ${request} goes on`;
+    const detail = `no outcome within ${waitMs / 1000} s; request ${request} is still in progress`;
     return problemResponse({ status: 504, name: "wait_over", detail, service, request });
   }
   if (outcome.kind === "refused") return refusalResponse(outcome.refusal, service, request);

@@ -1,5 +1,3 @@
-// Owns: what the API answers about the configuration: read, change, reload, roll back, history. Must not: decide what may change.
-
 import type { ChangeDone, ChangeOutcome, ConfigRefusal } from "../../config/rules/change.ts";
 import { refuseChange } from "../../config/rules/change.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
@@ -17,6 +15,10 @@ import { problemResponse } from "../../http/problem_json.ts";
 import { unknownService, waitsFor } from "./service_routes.ts";
 import { type Waiter, waiter } from "./wait.ts";
 
+/**
+ * Returns the handlers that read, change, reload and roll back the configuration and list its history, keyed by
+ * operation id.
+ */
 export function configHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
   const { configuration } = context;
   const written = () => configuration.running.written;
@@ -43,7 +45,9 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Han
       if (!Object.hasOwn(written().services, name)) return unknownService(name, Object.keys(written().services));
       return change(context, asked, (options) =>
         configuration.edit((document, now) => {
-          if (!Object.hasOwn(now.services, name)) return refuseChange("unknown_service", `no service ${name} any more`);
+          if (!Object.hasOwn(now.services, name)) {
+            return refuseChange("unknown_service", `service ${name} no longer exists`);
+          }
           return { kind: "asked", sections: mergePatch(document, { services: { [name]: body } }) as Sections };
         }, { ...options, source: "patch" }), name);
     },
@@ -52,7 +56,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Han
       const { to, ...others } = (asked.body ?? {}) as Readonly<Record<string, unknown>>;
       const isName = to === undefined || typeof to === "string" || (typeof to === "number" && Number.isInteger(to));
       if (!isName || Object.keys(others).length > 0) {
-        const detail = 'the body is wrong: expected {"to": NUMBER or DIGEST}, or nothing';
+        const detail = 'invalid body: expected {"to": NUMBER or DIGEST}, or no body';
         return problemResponse({ status: 400, name: "bad_parameter", detail });
       }
       const target = to === undefined ? undefined : String(to);
@@ -70,7 +74,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Han
           kind: "configuration",
           ...entry,
           at: new Date(wallMs).toISOString(),
-          // One that came back has two entries: the newer one is why it runs.
+          // A restored configuration has several entries with the same digest. Mark only the newest as running.
           running: at === runs,
         })),
         refusals: kind === "handoff" ? [] : configuration.refusals.map((entry) => ({ kind: "refusal", ...entry })),
@@ -84,7 +88,10 @@ const MOST_HANDOFFS = 100;
 
 type Change = (options: Omit<ChangeOptions, "source">) => Promise<ChangeOutcome>;
 
-/** `service`: whose own ETag If-Match may name. */
+/**
+ * Applies a configuration change and builds the response. If `service` is given, If-Match may also name that service's
+ * ETag.
+ */
 async function change(context: ApiContext, asked: Asked, act: Change, service?: string): Promise<Response> {
   const { query, identity, request, gone } = asked;
   const matches = ifMatch(request);
@@ -94,12 +101,10 @@ async function change(context: ApiContext, asked: Asked, act: Change, service?: 
       who: identity.peer ?? identity.who,
       dryRun: query.dry_run === "true",
       force: query.force === "true",
-      ...(query.reason === "" || query.reason === undefined ? {} : { reason: query.reason }),
-      ...(query.persist === "true" || query.persist === "false" ? { persist: query.persist === "true" } : {}),
-      ...(matches === undefined ? {} : {
-        ifMatch: (digest: string, services: Readonly<Record<string, string>>) =>
-          matches(service === undefined ? [digest] : [digest, services[service] ?? ""]),
-      }),
+      reason: query.reason || undefined,
+      persist: query.persist === "true" || query.persist === "false" ? query.persist === "true" : undefined,
+      ifMatch: matches &&
+        ((digest, services) => matches(service === undefined ? [digest] : [digest, services[service] ?? ""])),
     });
     if (outcome.kind === "refused") return refusedResponse(outcome.refusal);
     for (const { request } of Object.values(outcome.services)) {
@@ -122,12 +127,7 @@ const statuses: Partial<Record<ConfigRefusal["name"], number>> = {
 
 function refusedResponse(refusal: ConfigRefusal): Response {
   const { name, detail, problems, fields, service, refusal: cause } = refusal;
-  const more = {
-    ...(cause === undefined ? {} : { refusal: cause }),
-    ...(service === undefined ? {} : { service }),
-    ...(problems === undefined ? {} : { problems }),
-    ...(fields === undefined ? {} : { fields }),
-  };
+  const more = { refusal: cause, service, problems, fields };
   return problemResponse({ status: statuses[name] ?? 409, name, detail, ...more });
 }
 
@@ -158,9 +158,11 @@ async function doneResponse(
   const late = outcomes.find(([, outcome]) => outcome === undefined);
   if (late !== undefined) {
     if (gone.aborted) {
-      return problemResponse({ status: 503, name: "closing", detail: "the API closes", service: late[0] });
+      return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service: late[0] });
     }
-    const detail = `the configuration is taken, service ${late[0]} has no outcome within ${limits.waitMs / 1000} s`;
+    const detail = `the configuration was applied, but service ${late[0]} had no outcome within ${
+      limits.waitMs / 1000
+    } s`;
     return problemResponse({ status: 504, name: "wait_over", detail, service: late[0] });
   }
   const services = { ...body.services } as Record<string, unknown>;
@@ -177,7 +179,7 @@ async function doneResponse(
     return problemResponse({
       status: 409,
       name: "handoff_failed",
-      detail: `the configuration is taken, the new epoch of service ${failed[0]} is not: ${detail}`,
+      detail: `the configuration was applied, but the new epoch of service ${failed[0]} failed: ${detail}`,
       refusal: name,
       service: failed[0],
     });
@@ -194,7 +196,10 @@ function changed(
   return response;
 }
 
-/** What GET showed as a default and PUT brings back unchanged stays a default, and is not written into the file. */
+/**
+ * Removes the defaults that a client read with GET and sent back unchanged with PUT, so that they are not written to
+ * the file.
+ */
 function withoutEchoes(asked: Sections, document: Sections, written: SerializedConfig): Sections {
   const prune = (value: unknown, path: readonly string[], depth: number): unknown => {
     if (depth === 0 || typeof value !== "object" || value === null || Array.isArray(value)) return value;

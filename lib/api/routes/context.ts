@@ -1,4 +1,8 @@
-// Owns: what every handler of the API works with. Must not: answer.
+/**
+ * Types shared by all API route handlers.
+ *
+ * @module
+ */
 
 import type { Observed } from "../../observe/observed.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
@@ -13,12 +17,12 @@ import type { Quota } from "../auth/quota.ts";
 import type { Query } from "../operations/parameters.ts";
 import type { RouteLimits } from "../operations/route_limits.ts";
 
-/** What the connection tells of a request. */
+/** Per-request information that the listener passes to the router. */
 export interface Client {
   readonly gone: AbortSignal;
   readonly identify: Identify;
   readonly quota: Quota;
-  /** Absent: TLS, where the certificate says which names this listener has. */
+  /** Validates the Host header. Absent with TLS, where the server certificate already restricts the host names. */
   readonly otherName?: (request: Request) => HttpProblem | undefined;
 }
 
@@ -31,17 +35,17 @@ export interface ApiContext {
   readonly configuration: Configuration;
   readonly observed: Observed;
   readonly binaries: Binaries;
-  /** Absent: this supervisor can't be upgraded. */
+  /** Absent if this supervisor cannot be upgraded. */
   readonly upgrade?: UpgradeControl;
   readonly limits: RouteLimits;
   readonly tell: (fact: SupervisorFact) => void;
   readonly denials: DenialLog;
 }
 
-/** One request, checked against its operation. */
+/** A request that has been validated against its operation. */
 export interface Asked {
   readonly request: Request;
-  /** The variable of the path. */
+  /** The `{name}` variable of the path, which is a service name. */
   readonly name: string;
   readonly query: Query;
   readonly body: unknown;

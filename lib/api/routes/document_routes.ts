@@ -1,10 +1,10 @@
-// Owns: what describes the API and the configuration: JSON Schema, OpenAPI, the reference page. Must not: load them before they
-// are asked for.
-
 import { digestOf } from "../../runtime/configuration/config_summary.ts";
 import type { Handle } from "./context.ts";
 import { withEtag } from "../operations/parameters.ts";
 
+/**
+ * Returns the handlers for the JSON Schema, the OpenAPI document and the reference page. Each is loaded on first use.
+ */
 export function documentHandlers(): Readonly<Record<string, Handle>> {
   return {
     schema: once("application/schema+json", async () => {
@@ -22,7 +22,7 @@ export function documentHandlers(): Readonly<Record<string, Handle>> {
   };
 }
 
-/** Made at the first question, and kept: it is the same for the life of this program. */
+/** Returns a handler that builds a document on the first request and caches it for the life of the process. */
 function once(type: string, make: () => Promise<string>): Handle {
   let made: Promise<{ readonly text: string; readonly etag: string }> | undefined;
   return async ({ request }) => {
@@ -34,6 +34,6 @@ function once(type: string, make: () => Promise<string>): Handle {
 
 function headersOf(type: string): Record<string, string> {
   if (!type.startsWith("text/html")) return { "content-type": type };
-  // No script, nothing from elsewhere: the page is text and its own style.
+  // The page needs only its inline style, so forbid scripts and external resources.
   return { "content-type": type, "content-security-policy": "default-src 'none'; style-src 'unsafe-inline'" };
 }

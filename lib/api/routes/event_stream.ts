@@ -1,6 +1,3 @@
-// Owns: the event stream: records as server-sent events, with a bounded backlog a reader.
-// Must not: hold more for a slow reader than its bound: it is cut off and comes back with Last-Event-ID.
-
 import { describe } from "../../observe/log/describe.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
@@ -9,21 +6,27 @@ import { toJson } from "../../http/json.ts";
 export interface EventStreamOptions {
   readonly afterSeq?: number;
   readonly heartbeatMs: number;
-  /** False: ends after what is held. */
+  /** If false, the stream closes after the buffered events. */
   readonly follow?: boolean;
   readonly backlogEvents: number;
-  /** Ends the stream: the client has gone or the server closes. */
+  /** Closes the stream. Aborts when the client disconnects or the server shuts down. */
   readonly signal: AbortSignal;
 }
 
 const encoder = new TextEncoder();
 
-/** With level and text as the log has them, for readers that know no facts. */
+/**
+ * Formats a fact as a server-sent event. Includes the log level and message for clients that do not interpret facts.
+ */
 export function formatEvent(record: RecordedFact): string {
   const { level, message } = describe(record.fact);
   return `id: ${record.seq}\nevent: ${record.fact.kind}\ndata: ${toJson({ ...record, level, message })}\n\n`;
 }
 
+/**
+ * Streams facts as server-sent events. A client that falls more than `backlogEvents` behind is disconnected, and can
+ * resume with Last-Event-ID.
+ */
 export function eventStream(control: Control, options: EventStreamOptions): ReadableStream<Uint8Array> {
   let stop = () => {};
   return new ReadableStream<Uint8Array>({
@@ -40,7 +43,7 @@ export function eventStream(control: Control, options: EventStreamOptions): Read
         if ((controller.desiredSize ?? 0) <= 0) return end();
         controller.enqueue(encoder.encode(text));
       };
-      // Tells the client at once that it is subscribed.
+      // Send a comment immediately, so that the client knows that it is subscribed.
       put(": epochd events\n\n");
       const unsubscribe = control.subscribe((record) => put(formatEvent(record)), options.afterSeq);
       const heartbeat = setInterval(() => put(": alive\n\n"), options.heartbeatMs);
@@ -58,7 +61,10 @@ export function eventStream(control: Control, options: EventStreamOptions): Read
   }, new CountQueuingStrategy({ highWaterMark: options.backlogEvents }));
 }
 
-/** Where a reader that comes back goes on; an id of an earlier supervisor means everything that is held. */
+/**
+ * Returns the sequence number to resume after. An id beyond the newest event comes from an earlier supervisor and
+ * yields 0, which replays all buffered events.
+ */
 export function resumeAfter(lastEventId: string | null, control: Control): number | undefined {
   if (lastEventId === null || !/^\d{1,15}$/.test(lastEventId)) return undefined;
   const newest = control.recent().at(-1)?.seq ?? 0;

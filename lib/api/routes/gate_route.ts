@@ -1,5 +1,3 @@
-// Owns: giving back a node's place in its fleet because a person says so. Must not: know a kind of gate.
-
 import { jsonResponse } from "../../http/json.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { Fact } from "../../core/model/fact.ts";
@@ -7,9 +5,10 @@ import type { Control } from "../../runtime/control.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";
 import { unknownService } from "./service_routes.ts";
 
-/** Two questions to a gate that is slow. */
+/** Long enough for two requests to a slow fleet gate. */
 const ANSWER_MS = 12_000;
 
+/** Returns the handler with which an operator releases this node's fleet lock. */
 export function gateHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
   return { releasePlace: (asked) => releasePlace(context, asked) };
 }
@@ -18,7 +17,7 @@ async function releasePlace({ control }: ApiContext, { name: service, gone }: As
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
   if (services[service]!.gate === undefined) {
-    const detail = `service ${service} has no gate, expected one by --gate-url or --gate-approved`;
+    const detail = `service ${service} has no fleet gate; set one with --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
   const answer = answerOf(control, service, gone);
@@ -26,14 +25,17 @@ async function releasePlace({ control }: ApiContext, { name: service, gone }: As
   const fact = await answer;
   if (fact?.kind === "gate_left") return jsonResponse({ service, outcome: "released" });
   if (fact?.kind === "gate_away") {
-    const detail = `give back the place in the fleet: ${fact.problem}; epochd tries on`;
+    const detail = `cannot release the fleet lock: ${fact.problem}; epochd keeps retrying`;
     return problemResponse({ status: 503, name: "gate_away", detail, service });
   }
-  const detail = "the gate of the fleet has not answered yet, epochd tries on";
+  const detail = "the fleet gate has not responded yet; epochd keeps retrying";
   return problemResponse({ status: 504, name: "wait_over", detail, service });
 }
 
-/** Subscribed before the place is given back. */
+/**
+ * Resolves to the fact that reports the result of the release, or to undefined on timeout or disconnect. Call it before
+ * releasing the lock.
+ */
 function answerOf(control: Control, service: string, gone: AbortSignal): Promise<Fact | undefined> {
   return new Promise((resolve) => {
     const settle = (fact: Fact | undefined) => {

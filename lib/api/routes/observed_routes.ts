@@ -1,4 +1,8 @@
-// Owns: what the API answers out of what was seen: metrics, and the page that shows it. Must not: load them before they are asked for.
+/**
+ * Handlers for epochd's metrics, Envoy's metrics and the status page.
+ *
+ * @module
+ */
 
 import type { ApiContext, Handle } from "./context.ts";
 import type { Observed, ScrapeRequest } from "../../observe/observed.ts";
@@ -7,6 +11,7 @@ import { scrapeParameters } from "../operations/operation_parts.ts";
 import { bad, readQuery, withEtag } from "../operations/parameters.ts";
 import { unknownService } from "./service_routes.ts";
 
+/** Responds to a scrape of epochd's own metrics, for the API and for the metrics listener. */
 export async function metricsResponse(observed: Observed): Promise<Response> {
   const { text, type } = await observed.metrics();
   return new Response(text, { headers: { "content-type": type, "cache-control": "no-store" } });
@@ -38,7 +43,7 @@ export async function envoyMetricsResponse(
     case "invalid_filter":
       return bad(`filter=${filter}: expected an RE2 expression, Envoy reports: ${scrape.problem}`);
     case "unavailable": {
-      const detail = `ask Envoy for its metrics: ${scrape.problem}`;
+      const detail = `cannot read Envoy's metrics: ${scrape.problem}`;
       return problemResponse({ status: 503, name: "envoy_silent", detail, service });
     }
     case "scraped": {
@@ -81,6 +86,7 @@ function acceptsGzip(request: Request): boolean {
   return codings.some((coding) => /^gzip(;|$)/.test(coding) && !/;q=0(\.0*)?$/.test(coding));
 }
 
+/** Returns the handlers for metrics and the status page, keyed by operation id. */
 export function observedHandlers({ observed }: ApiContext): Readonly<Record<string, Handle>> {
   return {
     metrics: () => metricsResponse(observed),

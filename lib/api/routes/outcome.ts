@@ -1,14 +1,18 @@
-// Owns: what became of one request for a new epoch, told from the facts that name it. Must not: wait or know HTTP.
+/**
+ * Derives the outcome of a restart request from the facts that carry its request id.
+ *
+ * @module
+ */
 
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 
 /**
- * `accepted`: it waits or runs. `live`: the new epoch serves. `drained`: and its predecessor has ended. `verdict`: and its traffic has been
- * compared with its predecessor's.
+ * The stage of a restart to wait for. `accepted`: it is queued or running. `live`: the new epoch is serving. `drained`:
+ * the predecessor has also exited. `verdict`: the new epoch's traffic has been compared with the predecessor's.
  */
 export type Until = "accepted" | Waited;
-/** As `--wait` has it. */
+/** The values of `--wait`. */
 export type Waited = "live" | "drained" | "verdict";
 
 export type Outcome =
@@ -30,7 +34,10 @@ export type Outcome =
   }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-/** Feed it every record in order; it answers once, at the outcome that is waited for. */
+/**
+ * Returns a function to call with every fact in order. It returns the request's outcome once the `until` stage is
+ * reached or the request fails, and undefined before that.
+ */
 export function followRequest(
   service: string,
   request: string,
@@ -41,7 +48,7 @@ export function followRequest(
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if (fact.kind === "ended") {
-      return { kind: "refused", refusal: refusal("stopping", `service ${service} has ended: ${fact.reason}`) };
+      return { kind: "refused", refusal: refusal("stopping", `service ${service} has stopped: ${fact.reason}`) };
     }
     if (!("requests" in fact) || !fact.requests.includes(request)) return undefined;
     switch (fact.kind) {
@@ -64,7 +71,7 @@ export function followRequest(
           from: fact.from,
           to: fact.to,
           drainedMs: fact.drainedMs,
-          ...(tookMs === undefined ? {} : { tookMs }),
+          tookMs,
         };
       case "trigger_accepted":
       case "trigger_coalesced":

@@ -1,5 +1,3 @@
-// Owns: the way of a request: known, let in, checked, answered, written down. Must not: know sockets, or any answer.
-
 import { oneLine } from "../../observe/words.ts";
 import { type Context, Hono } from "hono";
 import { hasRole } from "../../settings/client_role.ts";
@@ -17,6 +15,12 @@ import { gateHandlers } from "./gate_route.ts";
 import { serviceHandlers } from "./service_routes.ts";
 import { upgradeHandlers } from "./upgrade_routes.ts";
 
+/**
+ * Builds the API's router. Each request is authenticated, authorised, validated, handled and, unless it is a GET,
+ * audited.
+ *
+ * @throws {Error} If an operation has no handler.
+ */
 export function routes(context: ApiContext, onBug: (error: Error) => void): Hono<Env> {
   const app = new Hono<Env>();
   const routeOfRequest = new WeakMap<Request, string>();
@@ -44,7 +48,7 @@ export function routes(context: ApiContext, onBug: (error: Error) => void): Hono
     });
   }
   app.notFound((c) => {
-    // A client that is not let in does not learn which routes there are.
+    // Authenticate first, so that an unknown client cannot discover which routes exist.
     const { role, who } = c.env.identify(c.req.raw);
     const foreign = c.env.otherName?.(c.req.raw);
     if (foreign !== undefined) return deny(context, who, c, foreign);
@@ -56,19 +60,22 @@ export function routes(context: ApiContext, onBug: (error: Error) => void): Hono
     const response = problemResponse({
       status: 405,
       name: "method_not_allowed",
-      detail: `${c.req.path} takes ${methods.join(", ")}`,
+      detail: `${c.req.path} allows only ${methods.join(", ")}`,
     });
     response.headers.set("allow", methods.join(", "));
     return response;
   });
   app.onError((error) => {
     onBug(error);
-    return problemResponse({ status: 500, name: "bug", detail: "a bug in epochd, its log has the details" });
+    return problemResponse({ status: 500, name: "bug", detail: "internal error in epochd; see its log for details" });
   });
   return app;
 }
 
-/** The methods that are told apart in metrics: a client may send any word. */
+/**
+ * The methods that get their own metrics label. Clients can send arbitrary methods, so all others are counted as
+ * `other`.
+ */
 const known: ReadonlySet<string> = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]);
 
 const unknownClient: HttpProblem = {
@@ -80,7 +87,7 @@ const unknownClient: HttpProblem = {
 const tooMany: HttpProblem = {
   status: 503,
   name: "too_many_requests",
-  detail: "this client has too many requests under way, try again",
+  detail: "this client has too many requests in progress, try again",
 };
 
 async function answer(
@@ -141,7 +148,7 @@ function deny({ denials }: ApiContext, who: string, c: Context<Env>, problem: Ht
   return response;
 }
 
-/** Every write, with what became of it. */
+/** Writes a modifying request and its outcome to the audit log. */
 async function audit(
   { tell }: ApiContext,
   { who, peer }: Identity,
@@ -159,12 +166,12 @@ async function audit(
     status,
     outcome: String(outcome),
     ...(dryRun ? { dryRun } : {}),
-    ...(peer === undefined ? {} : { peer }),
+    peer,
     ...reasonOf(c),
   });
 }
 
-/** The reason has a field of its own. */
+/** Formats method, path and query for the audit log, without `reason`, which has its own field. */
 function actionOf(c: Context<Env>): string {
   const url = new URL(c.req.url);
   url.searchParams.delete("reason");

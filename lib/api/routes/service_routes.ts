@@ -1,5 +1,3 @@
-// Owns: what the API answers about services at work: status, epochs, restart, events, health. Must not: change configurations.
-
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { Control, SupervisorStatus } from "../../runtime/control.ts";
 import type { ApiContext, Asked, Handle } from "./context.ts";
@@ -12,6 +10,7 @@ import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { waiter } from "./wait.ts";
 import { digestOf } from "../../runtime/configuration/config_summary.ts";
 
+/** Returns the handlers for status, epochs, restarts, drains, events and health checks, keyed by operation id. */
 export function serviceHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
   const { control, configuration } = context;
   const keys = new IdempotencyKeys();
@@ -21,9 +20,13 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
     status: async ({ request, query }) => {
       const connections = query.connections === "true" ? await context.observed.connections() : undefined;
       const { status: upgrade, runningExecutable: executable } = context.upgrade ?? {};
-      const itself = { ...(executable && { executable }), ...(upgrade && { upgrade }) };
-      const now = { ...control.status(), config: configuration.summary(), ...itself };
-      const status: SupervisorStatus = { ...now, ...(connections === undefined ? {} : { connections }) };
+      const status: SupervisorStatus = {
+        ...control.status(),
+        config: configuration.summary(),
+        executable: executable || undefined,
+        upgrade,
+        connections,
+      };
       return withEtag(request, digestOf(toJson(status)), jsonResponse(status));
     },
     epochs: ({ request, name }) => {
@@ -44,7 +47,7 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
       if (full !== undefined) return problemResponse({ status: 503, name: "too_many_streams", detail: full });
       const afterSeq = resumeAfter(request.headers.get("last-event-id"), control);
       const follow = query.follow !== "false";
-      const options = { heartbeatMs, backlogEvents, signal, follow, ...(afterSeq === undefined ? {} : { afterSeq }) };
+      const options = { heartbeatMs, backlogEvents, signal, follow, afterSeq };
       return new Response(eventStream(control, options), {
         headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
       });
@@ -52,17 +55,19 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
   };
 }
 
-/** What a request that was just accepted waits for; nothing where its turn has come. */
+/** Returns what the service's queued restart is waiting for, or an empty object if none is queued. */
 export function waitsFor(control: Control, service: string): { readonly waiting?: WaitingStatus } {
   const { services } = control.status();
   const waiting = Object.hasOwn(services, service) ? services[service]!.waiting : undefined;
   return waiting === undefined ? {} : { waiting };
 }
 
+/** Returns a 200 response with a UTF-8 text body. */
 export function text(body: string, type = "text/plain"): Response {
   return new Response(body, { headers: { "content-type": `${type}; charset=utf-8` } });
 }
 
+/** Returns a 404 response that lists the known services. */
 export function unknownService(service: string, known: readonly string[]): Response {
   const detail = `no service ${service}, expected one of: ${known.join(", ")}`;
   return problemResponse({ status: 404, name: "unknown_service", detail, service });
@@ -92,12 +97,12 @@ async function restart(context: ApiContext, keys: IdempotencyKeys, asked: Asked)
   const what = JSON.stringify([service, force, drained, takeover, gated]);
   const before = keys.find(key);
   if (before !== undefined && before.asked !== what) {
-    const detail = "Idempotency-Key was used for another request: expected a new one";
+    const detail = "Idempotency-Key was already used for a different request: use a new key";
     return problemResponse({ status: 422, name: "idempotency_key_reused", detail, service, request: before.request });
   }
   const newest = control.recent().at(-1)?.seq ?? 0;
   const oldest = control.recent()[0]?.seq ?? 0;
-  // Subscribed before the trigger, or its first facts would be missed.
+  // Subscribe before triggering the restart, or its first facts would be missed.
   const waiting = waiter(control, gone, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
@@ -106,7 +111,7 @@ async function restart(context: ApiContext, keys: IdempotencyKeys, asked: Asked)
     if (request === undefined) return unknownService(service, Object.keys(control.status().services));
     context.observed.credit(request, identity.who, query.reason || undefined, identity.peer);
     if (before === undefined) keys.remember(key, { asked: what, request, afterSeq: newest });
-    // What happened so long ago that no record holds it will not be told again.
+    // If the original request's facts have left the buffer, its outcome may never arrive, so wait only briefly.
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
     const boundMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
     const outcome = await waiting.outcome(service, request, until, boundMs);
@@ -118,7 +123,9 @@ async function restart(context: ApiContext, keys: IdempotencyKeys, asked: Asked)
   }
 }
 
-/** How many connections a drained restart would cut, if no client closed its own. */
+/**
+ * Responds to a dry run with the number of connections that a cold restart would close if no client disconnected first.
+ */
 async function planned({ control, configuration, observed }: ApiContext, service: string): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
@@ -138,15 +145,15 @@ function restartAnswer(
 ): Response {
   if (outcome === undefined && until !== "accepted") {
     if (gone.aborted) {
-      return problemResponse({ status: 503, name: "closing", detail: "the API closes", service, request });
+      return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
     }
-    const detail = `no outcome within ${limits.waitMs / 1000} s, request ${request} goes on`;
+    const detail = `no outcome within ${limits.waitMs / 1000} s; request ${request} is still in progress`;
     return problemResponse({ status: 504, name: "wait_over", detail, service, request });
   }
   if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, request);
   const { kind, ...values } = outcome ?? { kind: "accepted" as const };
   if (kind !== "accepted") return jsonResponse({ service, request, outcome: kind, ...values });
-  // One that was asked for before may be over, and what waits now another one.
+  // A replayed request may have finished long ago, in which case the queued restart belongs to another request.
   const waits = isNew ? waitsFor(control, service) : {};
   return jsonResponse({ service, request, outcome: kind, ...waits }, 202);
 }

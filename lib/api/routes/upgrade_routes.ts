@@ -1,10 +1,9 @@
-// Owns: what the API answers to the wish for another executable of epochd. Must not: check or start it.
-
 import type { ApiContext, Asked, Handle } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
 import { bad } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 
+/** Returns the handler that starts an upgrade of epochd. */
 export function upgradeHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
   return { upgrade: (asked) => upgrade(context, asked) };
 }
@@ -12,13 +11,13 @@ export function upgradeHandlers(context: ApiContext): Readonly<Record<string, Ha
 async function upgrade({ upgrade }: ApiContext, { body, query, identity }: Asked): Promise<Response> {
   const { executable, ...others } = body as Readonly<Record<string, unknown>>;
   if (typeof executable !== "string" || Object.keys(others).length > 0) {
-    return bad('the body is wrong: expected {"executable": FILE}');
+    return bad('invalid body: expected {"executable": FILE}');
   }
   if (!executable.startsWith("/") || executable.includes("\0")) {
     return bad(`executable ${JSON.stringify(executable)}: expected an absolute path`);
   }
   if (upgrade === undefined) {
-    return problemResponse({ status: 409, name: "not_upgradable", detail: "this supervisor can't be upgraded" });
+    return problemResponse({ status: 409, name: "not_upgradable", detail: "this supervisor cannot be upgraded" });
   }
   const outcome = await upgrade.begin(executable, identity.who, query.dry_run === "true");
   if (outcome.kind === "refused") {

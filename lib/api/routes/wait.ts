@@ -1,5 +1,3 @@
-// Owns: waiting for what becomes of requests, without missing what happens before their names are known. Must not: ask.
-
 import { refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
@@ -8,14 +6,17 @@ import { followRequest, type Outcome, type Until } from "./outcome.ts";
 type Follow = (record: RecordedFact) => Outcome | undefined;
 
 export interface Waiter {
-  /** Undefined: not in time, or the client has gone. */
+  /** Waits for the outcome of a restart request. Resolves to undefined on timeout or if the client disconnects. */
   outcome(service: string, request: string, until: Until, boundMs: number): Promise<Outcome | undefined>;
-  /** Of a service that is started, not replaced. */
+  /** Waits for a newly added service to become LIVE or to stop. */
   started(service: string, boundMs: number): Promise<Outcome | undefined>;
   close(): void;
 }
 
-/** Begin it before anything is asked. `afterSeq`: what is held of the past counts too. */
+/**
+ * Starts recording facts, so that an outcome is not missed if it occurs before the request id is known. Call it before
+ * making the request. With `afterSeq`, buffered facts after that number are included.
+ */
 export function waiter(control: Control, gone: AbortSignal, afterSeq?: number): Waiter {
   const seen: RecordedFact[] = [];
   const watching = new Set<(record: RecordedFact) => void>();
@@ -58,6 +59,6 @@ function followStart(service: string): Follow {
     if (subject !== service) return undefined;
     if (fact.kind === "epoch_live") return { kind: "live", from: fact.epoch, to: fact.epoch, tookMs: fact.tookMs };
     if (fact.kind !== "ended") return undefined;
-    return { kind: "refused", refusal: refusal("child_died", `service ${service} has ended: ${fact.reason}`) };
+    return { kind: "refused", refusal: refusal("child_died", `service ${service} has stopped: ${fact.reason}`) };
   };
 }

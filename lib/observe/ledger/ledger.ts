@@ -1,5 +1,8 @@
-// Owns: what a handoff was, from its beginning to the end of its predecessor, built from facts. Must not: write, ask, or decide
-// what a handoff is.
+/**
+ * Builds handoff history entries from facts. An entry is open from the start of a handoff until the predecessor exits.
+ *
+ * @module
+ */
 
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
@@ -8,67 +11,70 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
-/** Times are milliseconds; `beganAt` is ISO 8601. */
+/** One handoff, as stored in `handoffs.jsonl`. Durations are in milliseconds, and `beganAt` is ISO 8601. */
 export interface LedgerEntry {
   readonly service: string;
-  /** Counted from 1 by each supervisor; absent where another pod's epoch was joined. */
+  /** Handoff number, counted from 1 by each supervisor. Absent if the handoff took over from a peer's epoch. */
   readonly handoff?: number;
   readonly from: number;
   readonly to: number;
-  /** Which slot of the pod took over, or tried to. */
+  /** The pod slot that took over or tried to. */
   readonly slot?: PodSlot;
-  /** `join`: this supervisor began by taking over from another pod's. */
+  /** What triggered the handoff. `join` means that this supervisor started by taking over from a peer. */
   readonly source: TriggerSource | "join";
   readonly requests: readonly string[];
-  /** The client of the API, the signal or the watched file behind it. */
+  /** The API client, signal or watched file that requested the handoff. */
   readonly who?: string;
-  /** The process behind `who`, where it asked by the unix socket. */
+  /** The client's process credentials, if the request came over the unix socket. */
   readonly peer?: string;
-  /** The reason, as the caller gave it; of `source` verdict: the numbers that spoke against the epoch before. */
+  /** The reason that the caller gave. If `source` is `verdict`, the traffic statistics that caused the rollback. */
   readonly reason?: string;
   readonly beganAt: string;
   readonly outcome: "under_way" | "done" | "failed" | "cut_short";
   readonly refusal?: Refusal;
   readonly bootstrapDigest?: string;
   readonly binaryDigest?: string;
-  /** Of the predecessor and the successor. */
+  /** Envoy version of the predecessor. `envoyVersion` is that of the successor. */
   readonly fromVersion?: string;
   readonly envoyVersion?: string;
   readonly preflightMs?: number;
   readonly startMs?: number;
   readonly liveMs?: number;
   readonly drainMs?: number;
-  /** Of the predecessor when the drain began; at its end, as Envoy told it last (up to its stats_flush_interval before). */
+  /**
+   * The predecessor's open connections when its drain began. `connectionsAtEnd` is the last count that Envoy reported
+   * before the predecessor exited, which can be up to `stats_flush_interval` old.
+   */
   readonly connectionsAtDrain?: number;
   readonly connectionsAtEnd?: number;
-  /** Which supervisor wrote it. */
+  /** PID of the supervisor that wrote the entry. */
   readonly pid?: number;
 }
 
 export type OpenEntry = { -readonly [K in keyof LedgerEntry]: LedgerEntry[K] };
 
-/** What a fact did to an entry. */
+/** A change that a fact made to a history entry. */
 export interface Taken {
   readonly kind: "began" | "live" | "ended";
   readonly entry: OpenEntry;
 }
 
+/** Tracks the handoffs in progress and fills in their history entries as facts arrive. Does no I/O. */
 export class LedgerBook {
   readonly #open = new Map<string, OpenEntry>();
-  /** Of the epoch that became LIVE last, by service. */
+  /** Envoy version of the epoch that most recently became LIVE, by service. */
   readonly #versions = new Map<string, string>();
-  /** Why what served before comes back, by service. */
+  /** Explanation of the most recent traffic verdict, by service. Becomes the `reason` of a rollback. */
   readonly #verdicts = new Map<string, string>();
 
-  /** Every entry that this fact has begun, changed for good or ended. */
+  /** Applies one fact and returns the entries that it opened, marked LIVE or closed. */
   take(record: RecordedFact): readonly Taken[] {
     const { service, fact } = record;
     switch (fact.kind) {
       case "handoff_began": {
         const { handoff, from, to, slot, source, requests } = fact;
         const reason = source === "verdict" ? this.#verdicts.get(service) : undefined;
-        const also = { ...(slot && { slot }), ...(reason === undefined ? {} : { reason }) };
-        return [this.#begin(record, { handoff, from, to, source, requests, ...also })];
+        return [this.#begin(record, { handoff, from, to, source, requests, slot, reason })];
       }
       case "epoch_judged":
         this.#verdicts.set(service, fact.why);
@@ -84,7 +90,7 @@ export class LedgerBook {
       case "handoff_failed":
         return this.#end(this.#find(service, fact.handoff), { outcome: "failed", refusal: fact.refusal });
       case "ended":
-        // epochd does not see the end of an epoch that still drains.
+        // The service has stopped, so epochd will not see a draining predecessor exit.
         return this.#of(service).flatMap((entry) => this.#end(entry, { outcome: "cut_short" }));
       case "epoch_live":
         return this.#live(record, fact);
@@ -93,12 +99,12 @@ export class LedgerBook {
     }
   }
 
-  /** What is under way, newest first. */
+  /** Returns the handoffs in progress, newest first. */
   open(): readonly LedgerEntry[] {
     return [...this.#open.values()].reverse();
   }
 
-  /** The end of the supervisor. */
+  /** Closes all open entries as `cut_short` and returns them. Called when the supervisor exits. */
   cutShort(): readonly LedgerEntry[] {
     const all = [...this.#open.values()];
     return all.flatMap((entry) => this.#end(entry, { outcome: "cut_short" })).map(({ entry }) => entry);
@@ -114,7 +120,7 @@ export class LedgerBook {
       ...rest,
       beganAt: new Date(wallMs).toISOString(),
       outcome: "under_way",
-      ...(fromVersion === undefined ? {} : { fromVersion }),
+      fromVersion,
     };
     this.#open.set(keyOf(service, rest.handoff), entry);
     return { kind: "began", entry };
@@ -132,13 +138,16 @@ export class LedgerBook {
     return [{ kind: "live", entry }];
   }
 
-  /** Another pod's epoch is joined: the same steps, told by other facts. */
+  /**
+   * Tracks a handoff from a peer's epoch, which the core reports with different facts than a local handoff. Returns
+   * undefined if the fact is not about one.
+   */
   #ofPods(record: RecordedFact): readonly Taken[] | undefined {
     const { service, fact } = record;
     const entry = this.#find(service, undefined);
     if (fact.kind === "start_began") {
       const before = this.#end(entry, { outcome: "cut_short" });
-      // A takeover between two slots has its entry already.
+      // A takeover between two slots already has an entry, opened by `handoff_began`.
       if (fact.cause !== "join" || this.#starting(service) !== undefined) return before;
       return [...before, this.#begin(record, { from: fact.epoch - 1, to: fact.epoch, source: "join", requests: [] })];
     }
@@ -189,7 +198,7 @@ export class LedgerBook {
     return [...this.#open.values()].filter((entry) => entry.service === service);
   }
 
-  /** The one whose successor is not LIVE yet. */
+  /** Returns the service's open entry whose successor is not LIVE yet. */
   #starting(service: string): OpenEntry | undefined {
     const newest = this.#of(service).at(-1);
     return newest?.liveMs === undefined ? newest : undefined;
@@ -200,7 +209,7 @@ function keyOf(service: string, handoff: number | undefined): string {
   return `${service} ${handoff ?? "join"}`;
 }
 
-/** Clocks count in nanoseconds; a tenth of a millisecond is what a reader can use. */
+/** Rounds to a tenth of a millisecond. The clock's nanosecond precision is noise to a reader. */
 function tenths(ms: number): number {
   return Math.round(ms * 10) / 10;
 }

@@ -1,6 +1,3 @@
-// Owns: `handoffs.jsonl` in a state directory: one line a handoff, in order, rotated by size. Must not: let a full disk cost more than
-// lines.
-
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { LedgerEntry } from "./ledger.ts";
@@ -9,15 +6,19 @@ import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface LedgerFileOptions {
   readonly directory: string;
-  /** A full file becomes `handoffs.1.jsonl`; the one before it goes. */
+  /** Size at which the file is rotated to `handoffs.1.jsonl`, replacing the previous rotated file. */
   readonly maxBytes?: number;
-  /** Told once, and again after a line could be written. */
+  /** Called when a write fails. Not called again until a write has succeeded. */
   readonly problem: (problem: string) => void;
 }
 
-/** About 350 handoffs: all of it is read for each look at the history. */
+/** Holds about 350 handoffs. Kept small because every history request reads the whole file. */
 const DEFAULT_MAX_BYTES = 262_144;
 
+/**
+ * The handoff history in a state directory: `handoffs.jsonl`, one line per handoff, rotated by size. A failed write,
+ * for example on a full disk, loses the line but never throws.
+ */
 export class LedgerFile {
   readonly #path: string;
   readonly #older: string;
@@ -33,7 +34,7 @@ export class LedgerFile {
     return this.#queue.run(() => this.#write(entry));
   }
 
-  /** Newest first, at most `limit`; lines that a crash cut off are passed over. */
+  /** Returns up to `limit` entries, newest first. Skips lines that a crash truncated. */
   async read(limit: number): Promise<readonly LedgerEntry[]> {
     const texts = await Promise.all([this.#older, this.#path].map((path) => readText(path).catch(() => "")));
     return texts.flatMap((text) => text.split("\n")).flatMap(parseLine).slice(-limit).reverse();
@@ -44,7 +45,7 @@ export class LedgerFile {
       const { size, isFile } = await Deno.stat(this.#path).catch(() => ({ size: 0, isFile: true }));
       if (!isFile) throw new Error("is not a regular file");
       if (size >= (this.options.maxBytes ?? DEFAULT_MAX_BYTES)) await Deno.rename(this.#path, this.#older);
-      // What a crash cut off must not take this line along.
+      // If a crash truncated the last line, start a new one so that this entry stays parseable.
       const gap = size > 0 && !await endsWithLine(this.#path) ? "\n" : "";
       await Deno.writeTextFile(this.#path, `${gap}${JSON.stringify(entry)}\n`, { append: true, mode: 0o600 });
       this.#told = false;

@@ -1,6 +1,3 @@
-// Owns: keeping the ledger while services work: who is behind a handoff, the connections of its predecessor, and the line at its end.
-// Must not: hold anything up: what can't be asked in time is left out.
-
 import type { TriggerSource } from "../../core/model/event.ts";
 import { LedgerBook, type LedgerEntry, type OpenEntry } from "./ledger.ts";
 import { LedgerFile } from "./ledger_file.ts";
@@ -9,17 +6,17 @@ import type { RecordedFact } from "../record.ts";
 
 export interface LedgerKeeperOptions {
   readonly pid: number;
-  /** Where the ledger of a service lies. */
+  /** Returns the directory that holds a service's handoff history. */
   readonly directoryOf: (service: string) => string | undefined;
-  /** Asks Envoy, bounded. */
+  /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
   readonly problem: (problem: string) => void;
-  /** Of each entry that is written. */
+  /** Called with each completed entry as it is written. */
   readonly written?: (entry: LedgerEntry) => void;
   readonly pollMs?: number;
 }
 
-/** Each looks at a predecessor's connections, so that the last number before its end is known. */
+/** How often to poll a draining predecessor's connection count, so that the last value before it exits is known. */
 const DEFAULT_POLL_MS = 2_000;
 const MOST_CREDITS = 500;
 
@@ -27,24 +24,30 @@ const origins: Readonly<Record<TriggerSource | "join", string>> = {
   signal: "SIGHUP",
   bootstrap: "watched bootstrap",
   binary: "watched executable",
-  files: "watched file of the bootstrap",
+  files: "watched file referenced by the bootstrap",
   config: "watched epochd.yaml",
   api: "API",
   push: "pushed executable",
   recovery: "epochd",
-  rollback: "executable before",
+  rollback: "binary rollback",
   retry: "epochd",
-  slot: "slot that is to serve",
-  verdict: "verdict on the epoch before",
-  join: "start beside another supervisor",
+  slot: "active slot change",
+  verdict: "rollback after a bad verdict",
+  join: "takeover from another supervisor",
 };
 
+/** The API caller behind a request id. */
 interface Credit {
   readonly who: string;
   readonly reason: string | undefined;
   readonly peer: string | undefined;
 }
 
+/**
+ * Records the handoff history of running services. Adds the requester and the predecessor's connection counts to each
+ * entry, and writes it when the handoff completes. Never delays a handoff: a count that Envoy does not return in time
+ * is omitted.
+ */
 export class LedgerKeeper {
   readonly #book = new LedgerBook();
   readonly #files = new Map<string, LedgerFile>();
@@ -66,14 +69,14 @@ export class LedgerKeeper {
     if (this.#credits.size > MOST_CREDITS) this.#credits.delete(this.#credits.keys().next().value!);
   }
 
-  /** Newest first; what is under way comes first. */
+  /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
   async recent(services: readonly string[], limit: number): Promise<readonly LedgerEntry[]> {
     const kept = await Promise.all(services.map((service) => this.#fileOf(service)?.read(limit) ?? []));
     const past = kept.flat().sort((a, b) => a.beganAt < b.beganAt ? 1 : a.beganAt > b.beganAt ? -1 : 0);
     return [...this.#book.open().map((entry) => this.#credited(entry)), ...past].slice(0, limit);
   }
 
-  /** What still drains is cut short; resolves when all lines are written. */
+  /** Records handoffs that are still in progress as `cut_short`, and resolves when all entries are written. */
   async close(): Promise<void> {
     for (const entry of this.#book.cutShort()) this.#track(this.#write(entry));
     await Promise.all(this.#writing);
@@ -97,13 +100,14 @@ export class LedgerKeeper {
     const polls = this.#polls.get(entry);
     clearInterval(polls);
     this.#polls.delete(entry);
-    // Envoy keeps the number of the parent it has ended until its next flush: the last there is.
+    // After the parent exits, Envoy keeps reporting its connection count until the next stats flush. That is the most
+    // recent value available.
     const last = entry.outcome === "done"
       ? await this.options.connectionCount(entry.service).catch(() => undefined)
       : undefined;
     const atEnd = last?.draining !== undefined && last.draining > 0 ? last.draining : connectionsAtEnd;
     const { pid, written } = this.options;
-    const whole = { ...this.#credited(entry), ...(atEnd === undefined ? {} : { connectionsAtEnd: atEnd }), pid };
+    const whole = { ...this.#credited(entry), connectionsAtEnd: atEnd, pid };
     written?.(whole);
     await this.#fileOf(entry.service)?.append(whole);
   }

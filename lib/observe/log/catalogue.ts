@@ -1,112 +1,173 @@
-// Owns: level and text of every fact of the core, one row a kind. Must not: write or filter.
+/**
+ * Log level, fields and message for each fact that the core emits. docs/operations.md has a section for each.
+ *
+ * @module
+ */
 
 import type { Fact } from "../../core/model/fact.ts";
-import { gateRows } from "./gate_rows.ts";
-import { peerRows } from "./peer_rows.ts";
-import { readyRows } from "./ready_rows.ts";
 import type { Rows } from "./row.ts";
-import { slotRows } from "./slot_rows.ts";
-import { standInRows } from "./stand_in_rows.ts";
-import { verdictRows } from "./verdict_rows.ts";
 import { plural, shortDigest, showMs } from "../words.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
-const subjectText = { bootstrap: "bootstrap", binary: "Envoy's executable" } as const;
+const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 
 const deferredText = {
-  handoff: "a handoff is under way",
-  predecessor_drains: "the predecessor drains",
-  hung: "the serving epoch does not answer",
-  min_gap: "min_gap is not over",
-  jitter: "its random delay runs",
-  gate: "the gate of the fleet is asked",
+  handoff: "another handoff is in progress",
+  predecessor_drains: "the previous epoch is still draining",
+  hung: "the serving epoch is unresponsive",
+  min_gap: "min_gap has not elapsed since the last handoff",
+  jitter: "waiting for the random jitter delay",
+  gate: "waiting for approval from the fleet gate",
 } as const;
 
 const knownText = {
-  live_before: "the same plan was LIVE before",
-  runs_elsewhere: "another supervisor runs the same",
-  checked_before: "Envoy had checked this content before its turn",
+  live_before: "cached, this binary and configuration were LIVE before",
+  runs_elsewhere: "cached, another supervisor runs this binary and configuration",
+  checked_before: "cached, validated while the change was queued",
 } as const;
 
 const withdrawnText = {
   listeners_closed: (epoch: number) =>
-    `listeners of epoch ${epoch} are closed, by another program through its admin: connections are refused`,
+    `another program closed the listeners of epoch ${epoch} through the admin interface; new connections are refused`,
   listeners_removed: (epoch: number) =>
-    `epoch ${epoch} has no listener any more, its control plane removed them: connections are refused`,
-  health_failed: (epoch: number) => `health check of epoch ${epoch} was failed, by another program through its admin`,
+    `the control plane removed all listeners of epoch ${epoch}; new connections are refused`,
+  health_failed: (epoch: number) =>
+    `another program failed the health check of epoch ${epoch} through the admin interface; the service is not ready`,
 } as const;
 
 const deathText = {
-  exit: "epochd ends",
-  restart: "a fresh epoch follows",
-  revival: "its predecessor still drains, the same epoch starts again",
-  budget_used_up: "the crash budget is used up, epochd ends",
-  rollback: "the last good bootstrap and executable follow",
-  failover: "the other slot of the pod comes first",
+  exit: "epochd is exiting",
+  restart: "starting a new Envoy",
+  revival: "restarting the same epoch while its predecessor is still draining",
+  budget_used_up: "crash_budget is exhausted, so epochd is exiting",
+  rollback: "rolling back to the last good bootstrap and binary",
+  failover: "failing over to the pod's other slot",
 } as const;
+
+const supersededText = {
+  wait: "this supervisor is idle until it is stopped",
+  exit: "this supervisor is exiting",
+  stand_by: "this slot is now on standby",
+} as const;
+
+const endingText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
+
+const standInText = {
+  terminated: "the successor requested its termination",
+  bound_over: "its deadline passed",
+  not_needed: "no epoch needs it any more",
+} as const;
+
+const sourceText = {
+  signal: "SIGHUP",
+  bootstrap: "bootstrap changed",
+  binary: "Envoy binary changed",
+  files: "a file referenced by the bootstrap changed",
+  config: "epochd.yaml changed",
+  api: "API request",
+  push: "Envoy binary pushed",
+  recovery: "restoring the admin listener",
+  rollback: "Envoy binary rolled back",
+  retry: "retry",
+  slot: "active slot changed",
+  verdict: "rollback after a bad traffic verdict",
+} as const;
+
+const roleText = { child: "starting", newest: "serving", predecessor: "draining" } as const;
+
+const startCauseText = {
+  first: "",
+  crash: " after a crash",
+  revival: " again after a crash, while its predecessor is still draining",
+  join: " to take over from another supervisor's Envoy",
+  drained: " for a cold restart",
+} as const;
+
+const drainFormText = {
+  fail_health: "failing its health check",
+  listeners: "closing its listeners gracefully",
+  without_admin: "only waiting, because its admin interface is unavailable",
+} as const;
+
+const drainEndText = { quiet: "idle", time_over: "drain_time elapsed", asked_twice: "second stop request" } as const;
+
+const foundByText = { admin: "admin interface", beat: "heartbeat file", sockets: "hot restart sockets" } as const;
 
 export const catalogue: Rows<Fact> = {
   trigger_accepted: {
     level: "info",
     fields: { source: "text", requests: "list" },
-    message: (fact) => `accepted a trigger by ${fact.source}`,
+    message: (fact) => `hot restart requested (${sourceText[fact.source]})`,
   },
   trigger_coalesced: {
     level: "info",
     fields: { source: "text", requests: "list", waiting: "number" },
     message: ({ source, waiting }) =>
-      `joined a trigger by ${source} to what waits${waiting === 0 ? "" : ` (${plural(waiting, "request")})`}`,
+      `hot restart request (${sourceText[source]}) merged with the one already queued` +
+      (waiting === 0 ? "" : ` (${plural(waiting, "API request")} waiting)`),
   },
   trigger_deferred: {
     level: "info",
     fields: { reason: "text", waitMs: "ms" },
     message: (fact) =>
-      `trigger waits: ${deferredText[fact.reason]}${fact.waitMs === undefined ? "" : ` (${showMs(fact.waitMs)})`}`,
+      `hot restart delayed${fact.waitMs === undefined ? "" : ` by ${showMs(fact.waitMs)}`}: ${
+        deferredText[fact.reason]
+      }`,
   },
   trigger_dropped: {
-    // An edit that was put back asks for nothing any more.
+    // `unchanged` means that an edit was reverted before its handoff began, which is harmless.
     level: (fact) => fact.refusal.name === "unchanged" ? "info" : "warn",
     fields: { source: "text", requests: "list", refusal: "refusal" },
-    message: (fact) => `dropped a trigger by ${fact.source}: ${fact.refusal.detail}`,
+    message: (fact) => `hot restart request (${sourceText[fact.source]}) dropped: ${fact.refusal.detail}`,
   },
   content_changed: {
     level: "info",
     fields: { subject: "text", digest: "digest" },
-    message: (fact) => `${subjectText[fact.subject]} changed to ${shortDigest(fact.digest)}`,
+    message: (fact) => `${subjectText[fact.subject]} changed, new digest is ${shortDigest(fact.digest)}`,
   },
   content_unusable: {
     level: "warn",
     fields: { subject: "text", problem: "text" },
-    message: (fact) => `${subjectText[fact.subject]} can't be used: ${fact.problem}`,
+    message: (fact) =>
+      `the watched ${subjectText[fact.subject]} is unusable, so hot restarts will be refused: ${fact.problem}`,
   },
   content_back: {
     level: "info",
     fields: { subject: "text", digest: "digest" },
-    message: (fact) => `${subjectText[fact.subject]} is what already runs (${shortDigest(fact.digest)})`,
+    message: (fact) =>
+      `${subjectText[fact.subject]} matches the running one again (${
+        shortDigest(fact.digest)
+      }); no hot restart is needed`,
   },
   named_file_changed: {
     level: "info",
     fields: { path: "path" },
-    message: (fact) => `${fact.path}, which the bootstrap names, changed`,
+    message: (fact) => `${fact.path}, which the bootstrap references, has changed`,
   },
   watch_changed: {
     level: (fact) => fact.mode === "events" ? "info" : "warn",
     fields: { subject: "text", mode: "text", why: "text" },
     message: (fact) => {
-      const how = fact.mode === "mount" ? "polling, and never sees what replaces it outside" : fact.mode;
-      return `watching ${subjectText[fact.subject]} by ${how}: ${fact.why}`;
+      const how = fact.mode === "mount"
+        ? "polling (replacing the file outside its bind mount will not be detected)"
+        : fact.mode === "events"
+        ? "inotify"
+        : "polling";
+      return `watching the ${subjectText[fact.subject]} by ${how}: ${fact.why}`;
     },
   },
   start_began: {
     level: "info",
     fields: { epoch: "number", cause: "text" },
-    message: (fact) => `starting epoch ${fact.epoch}${fact.cause === "first" ? "" : ` (${fact.cause})`}`,
+    message: (fact) => `starting epoch ${fact.epoch}${startCauseText[fact.cause]}`,
   },
   handoff_began: {
     level: "info",
     fields: { handoff: "number", from: "number", to: "number", source: "text", requests: "list", slot: "text" },
     message: ({ handoff, from, to, source, slot }) =>
-      `handoff ${handoff} began: epoch ${from} to ${to}${slot === undefined ? "" : ` in slot ${slot}`}, by ${source}`,
+      `handoff ${handoff} started: epoch ${from} to ${to}${slot === undefined ? "" : ` in slot ${slot}`} (${
+        sourceText[source]
+      })`,
   },
   preflight_passed: {
     level: "info",
@@ -114,23 +175,25 @@ export const catalogue: Rows<Fact> = {
     message: (fact) =>
       `preflight passed in ${showMs(fact.tookMs)}${
         fact.known === undefined ? "" : ` (${knownText[fact.known]})`
-      }: bootstrap ${shortDigest(fact.bootstrapDigest)}, executable ${shortDigest(fact.binaryDigest)}`,
+      }: bootstrap ${shortDigest(fact.bootstrapDigest)}, binary ${shortDigest(fact.binaryDigest)}`,
   },
   preflight_refused: {
     level: "warn",
     fields: { refusal: "refusal", tookMs: "ms" },
-    message: (fact) => `preflight refused: ${fact.refusal.detail}`,
+    message: (fact) => `preflight failed, so no new Envoy was started: ${fact.refusal.detail}`,
   },
   control_plane_awaited: {
     level: "warn",
     fields: { epoch: "number", boundMs: "ms" },
     message: (fact) =>
-      `handoff waits up to ${showMs(fact.boundMs)} for the control plane, which epoch ${fact.epoch} has lost`,
+      `epoch ${fact.epoch} is disconnected from its control plane; delaying the handoff for up to ${
+        showMs(fact.boundMs)
+      }`,
   },
   epoch_spawned: {
     level: "info",
     fields: { epoch: "number", attempt: "number", pid: "number" },
-    message: (fact) => `epoch ${fact.epoch} has pid ${fact.pid}`,
+    message: (fact) => `epoch ${fact.epoch} started with pid ${fact.pid}`,
   },
   epoch_progress: {
     level: "info",
@@ -144,24 +207,25 @@ export const catalogue: Rows<Fact> = {
       `epoch ${fact.epoch} is LIVE after ${showMs(fact.tookMs)} (pid ${fact.pid}, Envoy ${envoyVersion(fact.version)})`,
   },
   epoch_exited: {
-    // Envoy that was asked to end exits with 0; one that was not is told by newest_died as well.
+    // Envoy exits with 0 when epochd terminates it. An unexpected exit with 0 is reported as an error by `newest_died`.
     level: ({ role, exit }) => role === "child" ? "warn" : role === "newest" && exit.code !== 0 ? "error" : "info",
     fields: { epoch: "number", attempt: "number", pid: "number", exit: "exit", role: "text", livedMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} (${fact.role}) has ended after ${showMs(fact.livedMs)}: ${formatExit(fact.exit)}`,
+      `epoch ${fact.epoch} (${roleText[fact.role]}) exited after ${showMs(fact.livedMs)}: ${formatExit(fact.exit)}`,
   },
   epoch_ending: {
     level: ({ role, signal }) => role === "newest" && signal === "SIGTERM" ? "info" : "warn",
     fields: { epoch: "number", pid: "number", signal: "text", role: "text" },
-    message: (fact) => `sent ${fact.signal} to epoch ${fact.epoch} (${fact.role})`,
+    message: (fact) => `sent ${fact.signal} to epoch ${fact.epoch} (${roleText[fact.role]})`,
   },
   drained_restart: {
     level: "warn",
     fields: { handoff: "number", epoch: "number", connections: "number", boundMs: "ms", requests: "list" },
     message: (fact) => {
-      const held = fact.connections === undefined ? "its connections" : plural(fact.connections, "connection");
-      const when = `after a drain of up to ${showMs(fact.boundMs)}`;
-      return `handoff ${fact.handoff} is a drained restart: epoch ${fact.epoch} ends ${when} with what is left of ${held}`;
+      const held = fact.connections === undefined ? "connections" : plural(fact.connections, "connection");
+      const when = `for up to ${showMs(fact.boundMs)}`;
+      return `handoff ${fact.handoff} is a cold restart: epoch ${fact.epoch} drains its ${held} ${when}, ` +
+        "then any still open are closed and a new Envoy starts";
     },
   },
   handoff_live: {
@@ -176,15 +240,15 @@ export const catalogue: Rows<Fact> = {
       verdictInMs: "ms",
     },
     message: (fact) => {
-      const what = fact.drainedFirst ? `epoch ${fact.from} has ended before it` : `epoch ${fact.from} drains`;
-      return `handoff ${fact.handoff}: epoch ${fact.to} serves after ${showMs(fact.tookMs)}, ${what}`;
+      const what = fact.drainedFirst ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;
+      return `handoff ${fact.handoff}: epoch ${fact.to} is serving after ${showMs(fact.tookMs)}, ${what}`;
     },
   },
   handoff_done: {
     level: "info",
     fields: { handoff: "number", from: "number", to: "number", requests: "list", drainedMs: "ms" },
     message: (fact) =>
-      `handoff ${fact.handoff} is done: epoch ${fact.from} has ended after a drain of ${showMs(fact.drainedMs)}`,
+      `handoff ${fact.handoff} completed: epoch ${fact.from} exited after draining for ${showMs(fact.drainedMs)}`,
   },
   handoff_failed: {
     level: "error",
@@ -196,28 +260,59 @@ export const catalogue: Rows<Fact> = {
     fields: { epoch: "number", listeners: "pair", clusters: "pair", lacks: "list" },
     message: (fact) => {
       const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters.join(" to ")}`;
-      const lacks = fact.lacks.length === 0 ? "" : `, no answer yet to ${fact.lacks.join(", ")}`;
-      return `epoch ${fact.epoch} has fewer than its predecessor: ${counts}${lacks}`;
+      const lacks = fact.lacks.length === 0 ? "" : `; no xDS response yet for ${fact.lacks.join(", ")}`;
+      return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${lacks}`;
     },
   },
-  ...verdictRows,
+  epoch_judged: {
+    level: ({ outcome }) => outcome === "bad" ? "error" : outcome === "none" ? "warn" : "info",
+    fields: {
+      epoch: "number",
+      handoff: "number",
+      requests: "list",
+      outcome: "text",
+      why: "text",
+      backInMs: "ms",
+    },
+    message: ({ epoch, outcome, why, backInMs }) => {
+      if (outcome !== "bad") {
+        return `${outcome === "good" ? "good" : "no"} verdict on the traffic of epoch ${epoch}: ${why}`;
+      }
+      const after = backInMs === 0
+        ? "immediately"
+        : `once its predecessor has drained (within ${showMs(backInMs ?? 0)})`;
+      const then = backInMs === undefined ? "there is nothing to roll back to" : `rolling back ${after}`;
+      return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${then}`;
+    },
+  },
+  verdict_withdrawn: {
+    level: "warn",
+    fields: { epoch: "number", handoff: "number", why: "text" },
+    message: ({ epoch, why }) =>
+      `withdrew the bad verdict on epoch ${epoch}, because errors continued after the rollback (${why}); ` +
+      "its bootstrap will be applied again",
+  },
   segment_repaired: {
     level: (fact) => fact.cleared ? "warn" : "debug",
     fields: { cleared: "boolean" },
-    message: (fact) => fact.cleared ? "cleared INITIALIZING in the shared segment" : "the shared segment is clean",
+    message: (fact) =>
+      fact.cleared
+        ? "cleared the INITIALIZING flag that a failed Envoy left in shared memory, so the next hot restart can proceed"
+        : "checked Envoy's shared memory: the INITIALIZING flag is not set",
   },
   segment_repair_failed: {
     level: "error",
     fields: { detail: "text" },
-    message: (fact) => `the shared segment could not be repaired: ${fact.detail}`,
+    message: (fact) =>
+      `cannot clear the INITIALIZING flag in Envoy's shared memory, so the next hot restart may fail: ${fact.detail}`,
   },
   admin_lost: {
     level: "warn",
     fields: { epoch: "number", policy: "text" },
     message: (fact) =>
       fact.policy === "keep"
-        ? `epoch ${fact.epoch} serves on without its admin`
-        : `epoch ${fact.epoch} serves on without its admin, a new epoch of its plan follows`,
+        ? `epoch ${fact.epoch} lost its admin listener and keeps serving without it (on_lost_admin is keep)`
+        : `epoch ${fact.epoch} lost its admin listener but is still serving; hot restarting it to restore the listener`,
   },
   epoch_withdrawn: {
     level: "error",
@@ -228,116 +323,363 @@ export const catalogue: Rows<Fact> = {
     level: "warn",
     fields: { epoch: "number" },
     message: (fact) =>
-      `epoch ${fact.epoch} is LIVE without a listener: not ready until its control plane sends one, or says that there is none`,
+      `epoch ${fact.epoch} is LIVE but has no listeners; the service is not ready until the control plane sends its listener configuration`,
   },
   update_rejected: {
     level: "warn",
     fields: { epoch: "number", subscriptions: "list" },
     message: (fact) =>
-      `epoch ${fact.epoch} rejected the last update of ${
+      `epoch ${fact.epoch} rejected the last xDS update of ${
         fact.subscriptions.join(", ")
-      } and serves with the one before; handoffs are refused until it takes one`,
+      } and keeps the previous version; ` + "hot restarts are refused until it accepts an update",
   },
   update_accepted: {
     level: "info",
     fields: { epoch: "number" },
-    message: (fact) => `epoch ${fact.epoch} has taken an update of what it had rejected`,
+    message: (fact) =>
+      `epoch ${fact.epoch} accepted new versions of the xDS resources it had rejected; hot restarts are allowed again`,
   },
   epoch_restored: {
     level: "info",
     fields: { epoch: "number" },
-    message: (fact) => `epoch ${fact.epoch} takes connections again`,
+    message: (fact) => `epoch ${fact.epoch} is accepting connections again`,
   },
   admin_back: {
     level: "info",
     fields: { epoch: "number", silentMs: "ms" },
-    message: (fact) => `admin of epoch ${fact.epoch} answers again after ${showMs(fact.silentMs)}`,
+    message: (fact) => `the admin interface of epoch ${fact.epoch} is responding again after ${showMs(fact.silentMs)}`,
   },
   epoch_hung: {
     level: "error",
     fields: { epoch: "number", silentMs: "ms", policy: "text", detail: "text" },
     message: (fact) =>
-      `epoch ${fact.epoch} has been silent for ${showMs(fact.silentMs)}, on_hang is ${fact.policy}: ${fact.detail}`,
+      `epoch ${fact.epoch} has been unresponsive for ${showMs(fact.silentMs)}; ` +
+      `${fact.policy === "kill" ? "killing it" : "the service is not ready until it responds"}: ${fact.detail}`,
   },
   predecessor_overdue: {
     level: "warn",
     fields: { epoch: "number", boundMs: "ms" },
-    message: (fact) => `epoch ${fact.epoch} should have ended after ${showMs(fact.boundMs)} and has not`,
+    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${showMs(fact.boundMs)}; killing it`,
   },
-  ...gateRows,
-  ...standInRows,
-  ...slotRows,
+  gate_closed: {
+    level: "info",
+    fields: { why: "text" },
+    message: (fact) => `hot restart is waiting for approval from the fleet gate: ${fact.why}`,
+  },
+  gate_away: {
+    // The first failure is only a warning, because the gate may just be restarting.
+    level: (fact) => fact.awayMs === 0 ? "warn" : "error",
+    fields: { problem: "text", awayMs: "ms", policy: "text" },
+    message: ({ problem, awayMs, policy }) => {
+      const what = awayMs === 0
+        ? "the fleet gate is unreachable"
+        : `the fleet gate has been unreachable for ${showMs(awayMs)}`;
+      return `${what}; the hot restart ${
+        policy === "wait" ? "waits for it" : "proceeds without it after gate_wait"
+      }: ${problem}`;
+    },
+  },
+  gate_passed: {
+    level: (fact) => fact.isAway ? "warn" : "info",
+    fields: { waitedMs: "ms", isAway: "boolean" },
+    message: ({ waitedMs, isAway }) =>
+      isAway
+        ? `proceeding with the hot restart without approval, because the fleet gate is unreachable after ${
+          showMs(waitedMs)
+        }`
+        : `the fleet gate approved the hot restart after ${showMs(waitedMs)}`,
+  },
+  gate_kept: {
+    level: "error",
+    fields: { why: "text" },
+    message: (fact) =>
+      `the change failed on this node, which keeps its fleet lock to stop the rollout to other nodes: ${fact.why}`,
+  },
+  gate_left: {
+    level: "info",
+    fields: { heldMs: "ms" },
+    message: (fact) => `released the fleet lock after ${showMs(fact.heldMs)}`,
+  },
+  predecessor_empty: {
+    level: "info",
+    fields: { epoch: "number", drainedMs: "ms" },
+    message: (fact) =>
+      `draining epoch ${fact.epoch} has no connections left after ${showMs(fact.drainedMs)}; terminating it early, ` +
+      `with a stand-in process answering the hot restart RPCs of epoch ${fact.epoch + 1}`,
+  },
+  drain_finished: {
+    level: "warn",
+    fields: { epoch: "number", drainedMs: "ms" },
+    message: (fact) =>
+      `terminating draining epoch ${fact.epoch} on request after ${
+        showMs(fact.drainedMs)
+      }, which closes its connections; ` + `a stand-in process answers the hot restart RPCs of epoch ${fact.epoch + 1}`,
+  },
+  predecessor_kept: {
+    level: "warn",
+    fields: { epoch: "number", problem: "text" },
+    message: (fact) =>
+      `cannot terminate draining epoch ${fact.epoch} early because no stand-in process could be started; ` +
+      `it may run until parent_shutdown_time: ${fact.problem}`,
+  },
+  stand_in_began: {
+    level: "warn",
+    fields: { epoch: "number", pid: "number", boundMs: "ms" },
+    message: (fact) =>
+      `draining epoch ${fact.epoch} exited early; started a stand-in process to answer the hot restart RPCs of ` +
+      `epoch ${fact.epoch + 1}, which would otherwise abort in about 10 s`,
+  },
+  stand_in_ended: {
+    level: "info",
+    fields: { epoch: "number", why: "text", stoodMs: "ms" },
+    message: (fact) =>
+      `the stand-in process for epoch ${fact.epoch} exited after ${showMs(fact.stoodMs)}: ${standInText[fact.why]}`,
+  },
+  stand_in_failed: {
+    level: "error",
+    fields: { epoch: "number", problem: "text", waitMs: "ms" },
+    message: (fact) =>
+      fact.waitMs === undefined
+        ? `cannot start a stand-in process for exited epoch ${fact.epoch}: ${fact.problem}; ` +
+          `epoch ${fact.epoch + 1} will abort in about 10 s`
+        : `cannot start a stand-in process for exited epoch ${fact.epoch}, retrying in ${
+          showMs(fact.waitMs)
+        }: ${fact.problem}`,
+  },
+  stands_by: {
+    level: "info",
+    fields: { slot: "text", epoch: "number" },
+    message: (fact) => `slot ${fact.slot} is on standby while ${epochText(fact.epoch)} serves in the pod's other slot`,
+  },
+  standby_checked: {
+    level: (fact) => fact.refusal === undefined ? "info" : "error",
+    fields: { slot: "text", refusal: "refusal" },
+    message: (fact) =>
+      fact.refusal === undefined
+        ? `standby slot ${fact.slot} passed preflight and can take over`
+        : `standby slot ${fact.slot} failed preflight and cannot take over: ${fact.refusal.detail}`,
+  },
+  makes_way: {
+    level: "warn",
+    fields: { slot: "text", epoch: "number" },
+    message: (fact) =>
+      `draining and stopping epoch ${fact.epoch} in slot ${fact.slot} for a cold restart in the pod's other slot; ` +
+      "connections will be interrupted",
+  },
+  fails_over: {
+    level: "error",
+    fields: { slot: "text", epoch: "number" },
+    message: (fact) =>
+      `${epochText(fact.epoch)} in the pod's other slot is gone; failing over by starting Envoy in slot ${fact.slot}`,
+  },
   third_generation: {
     level: "warn",
     fields: { ends: "number", successor: "number" },
-    message: (fact) => `epoch ${fact.successor} ends epoch ${fact.ends} at once, with the connections it still holds`,
+    message: (fact) =>
+      `starting epoch ${fact.successor} terminates epoch ${fact.ends}, which is still draining; its open connections are closed`,
   },
   newest_died: {
     level: "error",
     fields: { epoch: "number", exit: "exit", answer: "text" },
-    message: (fact) => `newest epoch ${fact.epoch} died (${formatExit(fact.exit)}): ${deathText[fact.answer]}`,
+    message: (fact) =>
+      `serving epoch ${fact.epoch} exited unexpectedly (${formatExit(fact.exit)}); ${deathText[fact.answer]}`,
   },
   service_gap: {
     level: "error",
     fields: { epoch: "number", refusedMs: "ms" },
-    message: (fact) => `connections were refused for ${showMs(fact.refusedMs)} until epoch ${fact.epoch} served`,
+    message: (fact) =>
+      `connections were refused for ${showMs(fact.refusedMs)} until epoch ${fact.epoch} started serving`,
   },
   restart_paused: {
     level: "warn",
     fields: { waitMs: "ms", used: "number", budget: "number" },
-    message: (fact) => `next start in ${showMs(fact.waitMs)}, restart ${fact.used} of ${fact.budget}`,
+    message: (fact) =>
+      `waiting ${showMs(fact.waitMs)} before restarting Envoy (restart ${fact.used} of ${fact.budget}); ` +
+      "new connections are refused until then",
   },
   retry_planned: {
     level: "info",
     fields: { waitMs: "ms", tries: "number", limit: "number" },
     message: (fact) =>
       fact.tries === 0
-        ? `next try in ${showMs(fact.waitMs)}: an absent control plane or a full disk is retried without a limit`
-        : `next try in ${showMs(fact.waitMs)}, ${fact.tries} of ${fact.limit}`,
+        ? `retrying the hot restart in ${showMs(fact.waitMs)}; ` +
+          "an unreachable control plane or a full disk does not count against retry_limit"
+        : `retrying the hot restart in ${showMs(fact.waitMs)} (retry ${fact.tries} of ${fact.limit})`,
   },
   stop_asked: {
     level: "info",
     fields: { source: "text", times: "number" },
-    message: (fact) => `asked to stop by ${fact.source}${fact.times > 1 ? ` (${fact.times} times)` : ""}`,
+    message: (fact) => `stop requested by ${fact.source}${fact.times > 1 ? ` (${fact.times} times)` : ""}`,
   },
   drain_began: {
     level: "info",
     fields: { epoch: "number", boundMs: "ms", form: "text" },
-    message: (fact) => `draining epoch ${fact.epoch} for up to ${showMs(fact.boundMs)} (${fact.form})`,
+    message: (fact) => `draining epoch ${fact.epoch} for up to ${showMs(fact.boundMs)} (${drainFormText[fact.form]})`,
   },
   drain_unanswered: {
     level: "warn",
     fields: { epoch: "number", detail: "text" },
-    message: (fact) => `epoch ${fact.epoch} did not take the request to drain: ${fact.detail}`,
+    message: (fact) =>
+      `the drain request to epoch ${fact.epoch} failed, so its clients are not asked to disconnect: ${fact.detail}`,
   },
   drain_ended: {
     level: "info",
     fields: { epoch: "number", connections: "number", why: "text" },
     message: (fact) =>
-      `drain of epoch ${fact.epoch} ended (${fact.why}) with ${
+      `drain of epoch ${fact.epoch} finished (${drainEndText[fact.why]}) with ${
         fact.connections === undefined ? "an unknown number of connections" : plural(fact.connections, "connection")
+      } open`,
+  },
+  ready_changed: {
+    level: (fact) => fact.ready ? "info" : "warn",
+    fields: { ready: "boolean", epoch: "number" },
+    message: (fact) =>
+      `service is ${fact.ready ? "ready" : "not ready"}${
+        fact.epoch === undefined ? "" : `, epoch ${fact.epoch} is serving`
       }`,
   },
-  ...readyRows,
+  marker_failed: {
+    level: "error",
+    fields: { problem: "text" },
+    message: (fact) => `cannot write the ready marker file, so the readiness probe will fail: ${fact.problem}`,
+  },
+  marker_back: {
+    level: "info",
+    fields: {},
+    message: () => "the ready marker file can be written again",
+  },
   binary_not_kept: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `could not keep the running executable for a rollback: ${fact.problem}`,
+    message: (fact) =>
+      `cannot retain the running Envoy binary, so a rollback may start a different one: ${fact.problem}`,
   },
-  ...peerRows,
+  handoff_lock_awaited: {
+    level: "warn",
+    fields: { waitedMs: "ms" },
+    message: (fact) =>
+      `cannot start Envoy yet: another supervisor holds handoff.lock (waited ${showMs(fact.waitedMs)})`,
+  },
+  predecessor_sought: {
+    level: "warn",
+    fields: { slots: "list", boundMs: "ms", why: "text" },
+    message: (fact) =>
+      `an Envoy is already running on this base id (socket index ${fact.slots.join(", ")}); ` +
+      `waiting up to ${showMs(fact.boundMs)} to identify its supervisor before starting (${fact.why})`,
+  },
+  predecessor_found: {
+    level: "info",
+    fields: { epoch: "number", by: "text", pod: "text" },
+    message: (fact) =>
+      `taking over from epoch ${fact.epoch}${fact.pod === undefined ? "" : ` of ${fact.pod}`}, ` +
+      `found through its ${foundByText[fact.by]}`,
+  },
+  settings_adopted: {
+    level: "info",
+    fields: { concurrency: "number", parentShutdownTimeMs: "ms", pod: "text" },
+    message: (fact) =>
+      `using settings compatible with the Envoy of ${fact.pod}: concurrency ${fact.concurrency}, ` +
+      `parent shutdown time ${showMs(fact.parentShutdownTimeMs)}`,
+  },
+  successor_attached: {
+    level: "info",
+    fields: { epoch: "number", to: "number" },
+    message: (fact) => `epoch ${fact.to} of another supervisor is taking over from epoch ${fact.epoch}`,
+  },
+  successor_awaited: {
+    level: "info",
+    fields: { epoch: "number", boundMs: "ms" },
+    message: (fact) =>
+      `another supervisor is starting a successor to epoch ${fact.epoch}; ` +
+      `delaying shutdown for up to ${showMs(fact.boundMs)} so that it can take over`,
+  },
+  successor_vanished: {
+    level: "error",
+    fields: { epoch: "number", wasLive: "boolean" },
+    message: (fact) =>
+      `epoch ${fact.epoch} of another supervisor disappeared ` +
+      (fact.wasLive
+        ? "after taking over; new connections are refused until an Envoy is started"
+        : "before it became LIVE; the takeover did not happen"),
+  },
+  superseded: {
+    level: "info",
+    fields: { epoch: "number", successor: "number", policy: "text" },
+    message: (fact) =>
+      `epoch ${fact.epoch} was replaced by epoch ${fact.successor} of another supervisor; ${
+        supersededText[fact.policy]
+      }`,
+  },
+  successor_left_alone: {
+    level: "warn",
+    fields: { epoch: "number", pod: "text" },
+    message: (fact) =>
+      `${fact.pod} has taken over from this pod and is serving as epoch ${fact.epoch}; ` +
+      "this pod will not start an Envoy while that one is running",
+  },
+  publish_failed: {
+    level: "error",
+    fields: { problem: "text" },
+    message: (fact) =>
+      `cannot publish this epoch in the shared state directory, so handoffs may be refused: ${fact.problem}`,
+  },
+  publish_back: {
+    level: "info",
+    fields: {},
+    message: () => "publishing this epoch in the shared state directory works again",
+  },
+  peer_ended: {
+    level: "info",
+    fields: { epoch: "number", drainedMs: "ms" },
+    message: (fact) =>
+      `epoch ${fact.epoch} of the previous supervisor exited after draining for ${showMs(fact.drainedMs)}`,
+  },
+  peer_lost: {
+    level: "error",
+    fields: { epoch: "number", drainedMs: "ms" },
+    message: (fact) =>
+      `epoch ${fact.epoch} of the previous supervisor exited unexpectedly ${showMs(fact.drainedMs)} into its drain; ` +
+      "its open connections were closed",
+  },
+  peer_overdue: {
+    level: "error",
+    fields: { epoch: "number", boundMs: "ms" },
+    message: (fact) =>
+      `epoch ${fact.epoch} of the previous supervisor is still running after ${showMs(fact.boundMs)}; ` +
+      "no longer waiting for it to exit",
+  },
+  orphan_awaited: {
+    level: "warn",
+    fields: { epoch: "number", pid: "number", boundMs: "ms" },
+    message: (fact) =>
+      `epoch ${fact.epoch} (pid ${fact.pid}) is still initialising and its supervisor has exited; ` +
+      `waiting up to ${showMs(fact.boundMs)} for it to become LIVE`,
+  },
+  orphan_ending: {
+    level: "warn",
+    fields: { epoch: "number", pid: "number", signal: "text", why: "text" },
+    message: (fact) =>
+      `sent ${fact.signal} to epoch ${fact.epoch} (pid ${fact.pid}), whose supervisor has exited, because ${
+        endingText[fact.why]
+      }`,
+  },
   logs_reopened: {
     level: "info",
     fields: { epochs: "list" },
-    message: (fact) => `asked epoch ${fact.epochs.join(", ")} to reopen its logs`,
+    message: (fact) => `signalled epoch ${fact.epochs.join(", ")} to reopen its access logs`,
   },
   late_answer: {
     level: "debug",
     fields: { of: "text", attempt: "number" },
-    message: (fact) => `ignored a late answer (${fact.of}) of attempt ${fact.attempt}`,
+    message: (fact) => `ignored a stale ${fact.of} result for attempt ${fact.attempt}, which is already over`,
   },
   ended: {
     level: (fact) => fact.exitCode === 0 ? "info" : "error",
     fields: { exitCode: "number", reason: "text" },
-    message: (fact) => `service ended with exit code ${fact.exitCode}: ${fact.reason}`,
+    message: (fact) => `service stopped with exit code ${fact.exitCode}: ${fact.reason}`,
   },
 };
+
+function epochText(epoch: number | undefined): string {
+  return epoch === undefined ? "the Envoy" : `epoch ${epoch}`;
+}

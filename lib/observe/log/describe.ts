@@ -1,6 +1,3 @@
-// Owns: one event as level, text and flat fields, whatever its kind: what a log line is made of.
-// Must not: write, or know the form of a line.
-
 import type { Fact } from "../../core/model/fact.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
@@ -9,17 +6,19 @@ import type { FieldKind, Level, Row } from "./row.ts";
 import { supervisorCatalogue } from "./supervisor_catalogue.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
+/** A fact as it is logged: level, message and flat JSON fields. */
 export interface Described {
   readonly level: Level;
   readonly message: string;
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-/** The row of a kind takes the fact of that kind; TypeScript can't follow that through an index. */
+/** Each row accepts only the fact of its own kind. TypeScript cannot verify that through an index, hence the cast. */
 const rows = { ...supervisorCatalogue, ...catalogue } as unknown as Readonly<
   Record<(Fact | SupervisorFact)["kind"], Row<Fact | SupervisorFact>>
 >;
 
+/** Returns the log level, message and fields for a core or supervisor fact. */
 export function describe(fact: Fact | SupervisorFact): Described {
   const row = rows[fact.kind];
   return {

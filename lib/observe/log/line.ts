@@ -1,5 +1,3 @@
-// Owns: the two forms of a log line. Must not: write or filter.
-
 import type { Described } from "./describe.ts";
 import { oneLine } from "../words.ts";
 
@@ -19,7 +17,10 @@ const LEVEL_WIDTH = 5;
 const colours = { debug: "\x1b[2m", info: "\x1b[36m", warn: "\x1b[33m", error: "\x1b[31m" } as const;
 const reset = "\x1b[0m";
 
-/** With its line end; whatever the values hold, it is one line. */
+/**
+ * Formats a log line as JSON or text, with a trailing newline. The result is one line even if values contain line
+ * breaks.
+ */
 export function formatLine(line: Line, { form, colour }: LineOptions): string {
   const { level, message, fields } = line.described;
   const time = new Date(line.wallMs).toISOString();
@@ -29,7 +30,7 @@ export function formatLine(line: Line, { form, colour }: LineOptions): string {
         time,
         level,
         event: line.event,
-        ...(line.service === undefined ? {} : { service: line.service }),
+        service: line.service,
         msg: message,
         ...fields,
       })

@@ -1,5 +1,9 @@
-// Owns: epochd's log: which lines are written, and a bounded queue of asynchronous writes.
-// Must not: block: a stderr that is not read costs lines, not time.
+/**
+ * epochd's own log. Writes are asynchronous and go through a bounded queue, so a blocked stderr drops lines instead of
+ * stalling the supervisor.
+ *
+ * @module
+ */
 
 import { describe } from "./describe.ts";
 import { formatLine, type LineOptions } from "./line.ts";
@@ -8,22 +12,22 @@ import type { Level } from "./row.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
 export interface Log {
-  /** What happened to a service. */
+  /** Logs a fact about a service. */
   fact(record: RecordedFact): void;
-  /** What happened to the supervisor. */
+  /** Logs a fact about the supervisor itself. */
   supervisor(fact: SupervisorFact): void;
-  /** From the next line on. */
+  /** Changes the level and format for subsequent lines. */
   use(options: LineOptions & { readonly level: Level }): void;
-  /** Since the start: lines that stderr took too slowly, or not at all. */
+  /** Returns how many lines have been dropped since startup because the output was too slow or failed. */
   droppedLines(): number;
-  /** Resolves when all is written, or after `boundMs`. */
+  /** Resolves when all queued lines are written, or after `timeoutMs`. */
   flush(boundMs: number): Promise<void>;
 }
 
 export interface LogOptions extends LineOptions {
   readonly level: Level;
   readonly wallMs?: () => number;
-  /** Resolves to how many bytes were taken, as `Deno.stderr.write`. */
+  /** Writes to the output and resolves to the number of bytes written. Defaults to `Deno.stderr.write`. */
   readonly write?: (bytes: Uint8Array) => Promise<number>;
   readonly queueBytes?: number;
 }
@@ -31,12 +35,13 @@ export interface LogOptions extends LineOptions {
 const ranks = { debug: 0, info: 1, warn: 2, error: 3 } as const;
 const DEFAULT_QUEUE_BYTES = 1_048_576;
 
-/** What `auto` means on this stderr. */
+/** Resolves the configured log format. `auto` means text on a terminal and JSON otherwise. */
 export function lineOptions(format: "auto" | "text" | "json", terminal: boolean, noColour: boolean): LineOptions {
   const form = format === "auto" ? (terminal ? "text" : "json") : format;
   return { form, colour: form === "text" && terminal && !noColour };
 }
 
+/** Creates a log that writes to `options.write`, or to stderr by default. */
 export function openLog(options: LogOptions): Log {
   let { level, form, colour } = options;
   const wallMs = options.wallMs ?? Date.now;
@@ -52,7 +57,7 @@ export function openLog(options: LogOptions): Log {
   function put(fact: RecordedFact["fact"] | SupervisorFact, atMs: number, service?: string): void {
     const described = describe(fact);
     if (ranks[described.level] < ranks[level]) return;
-    const line = { wallMs: atMs, event: fact.kind, described, ...(service === undefined ? {} : { service }) };
+    const line = { wallMs: atMs, event: fact.kind, described, service };
     queue.put(formatLine(line, { form, colour }));
   }
 
@@ -67,7 +72,10 @@ export function openLog(options: LogOptions): Log {
 
 const encoder = new TextEncoder();
 
-/** One write at a time; what does not fit is counted, and told as soon as there is room again. */
+/**
+ * Writes lines in order, one write at a time. Lines that do not fit in the queue are dropped, and their number is
+ * logged once there is room again.
+ */
 class WriteQueue {
   readonly #write: (bytes: Uint8Array) => Promise<number>;
   readonly #limitBytes: number;
@@ -117,13 +125,14 @@ class WriteQueue {
       this.#waiting = [];
       this.#dropped = 0;
       ok = await this.#writeAll(joined(lines));
-      // A stderr that is gone may come back (a log shipper that restarts): what it missed is told then.
+      // A failed output may recover, for example when a log shipper restarts. Count the lost lines to report them then.
       if (!ok) {
         const own = lines.length - (dropped > 0 ? 1 : 0);
         this.#dropped += own + dropped;
         this.droppedLines += own;
       }
-      // Only now: what is being written takes up room too, so that a blocked stderr holds one queue, not two.
+      // Update the size only after the write. Bytes in flight count against the limit, so a blocked output holds at
+      // most one queue's worth of memory.
       this.#waitingBytes = this.#waiting.reduce((sum, bytes) => sum + bytes.length, 0);
     }
     this.#idle = undefined;
@@ -151,4 +160,25 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
     at += part.length;
   }
   return whole;
+}
+
+/**
+ * Wraps a file log so that fatal errors and bugs are also written to stderr, where operators, systemd and kubelet look
+ * first.
+ */
+export function withLastWords(log: Log, stderr: Log): Log {
+  return {
+    ...log,
+    fact(record) {
+      log.fact(record);
+      if (record.fact.kind === "ended" && record.fact.exitCode !== 0) stderr.fact(record);
+    },
+    supervisor(fact) {
+      log.supervisor(fact);
+      if (fact.kind === "start_refused" || fact.kind === "bug") stderr.supervisor(fact);
+    },
+    async flush(boundMs) {
+      await Promise.all([log.flush(boundMs), stderr.flush(boundMs)]);
+    },
+  };
 }

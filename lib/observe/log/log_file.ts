@@ -1,20 +1,21 @@
-// Owns: the file that epochd's own log is appended to, and opening it anew where it was rotated. Must not: queue or count lines (log.ts
-// does, and writes one at a time).
-
 import { dirname } from "node:path";
 import { reason } from "../../base/errors.ts";
 
+/** The file that epochd's log is appended to, which can be reopened after rotation. Callers must not overlap writes. */
 export class LogFile {
   #file: Deno.FsFile | undefined;
-  /** The one before, while a line still goes there. */
+  /** The previous file, kept open until the write in flight completes. */
   #before: Deno.FsFile | undefined;
   #isWriting = false;
   #isStale = false;
 
-  /** `distrust`: why another user decides which file has this path; its problem is that of opening it. */
+  /**
+   * @param checkPath Returns an error message if another user could control which file the path refers to. The file is
+   *   then not opened.
+   */
   constructor(readonly path: string, readonly distrust: (path: string) => string | undefined = () => undefined) {}
 
-  /** At the start; the problem, where it can't be opened. */
+  /** Opens the file at startup. Returns an error message on failure. */
   open(): string | undefined {
     try {
       this.#file = this.#openNow();
@@ -24,7 +25,7 @@ export class LogFile {
     }
   }
 
-  /** From the next line on, lines go into what is at the path now. Where that can't be opened, each line tries, and the old file takes them. */
+  /** Reopens the path after log rotation. If that fails, lines still go to the old file and every write retries. */
   reopen(): void {
     this.#isStale = true;
     this.#renew();

@@ -1,19 +1,30 @@
-// Owns: what the catalogue says of one kind of event. Must not: know any kind.
+/**
+ * Types for the log catalogues, which define how each kind of fact is logged.
+ *
+ * @module
+ */
 
 export type Level = "debug" | "info" | "warn" | "error";
 
-/** What a field holds; `exit` becomes `exitCode` and `exitSignal` in a log line, `refusal` becomes `refusal` and `detail`. */
+/**
+ * The type of a fact's field. In a log line, `exit` is flattened to `exitCode` and `exitSignal`, and `refusal` to
+ * `refusal` and `detail`.
+ */
 export type FieldKind = "text" | "number" | "ms" | "boolean" | "digest" | "path" | "list" | "pair" | "exit" | "refusal";
 
+/** Defines how one kind of fact is logged. */
 export interface Row<F extends { readonly kind: string }> {
   readonly level: Level | ((fact: F) => Level);
-  /** Every field of the fact: a missing or superfluous one does not compile. */
+  /** The type of every field of the fact. A missing or extra field is a compile error. */
   readonly fields: { readonly [K in Exclude<keyof F, "kind">]-?: FieldKind };
-  /** For people: what happened, to what, with which value; no full stop. */
+  /**
+   * Returns the log message, without a final full stop. It states what happened to what and, for warnings and errors,
+   * the consequence.
+   */
   readonly message: (fact: F) => string;
 }
 
-/** One row a kind: a missing one does not compile. */
+/** One log definition for each kind of fact. A missing kind is a compile error. */
 export type Rows<F extends { readonly kind: string }> = {
   readonly [K in F["kind"]]: Row<Extract<F, { readonly kind: K }>>;
 };

@@ -1,4 +1,8 @@
-// Owns: level and text of every fact about the supervisor, one row a kind. Must not: write or filter.
+/**
+ * Log level, fields and message for each fact about the supervisor itself. docs/operations.md has a section for each.
+ *
+ * @module
+ */
 
 import { shortDigest } from "../words.ts";
 import type { Rows } from "./row.ts";
@@ -34,29 +38,31 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
         ...fact.added.map((name) => `service ${name} added`),
         ...fact.removed.map((name) => `service ${name} removed`),
       ];
-      const text = what.length === 0 ? "nothing differs" : what.join(", ");
-      return `configuration taken (${fact.verdict}, by ${askedBy(fact)}): ${text}${because(fact.reason)}`;
+      const text = what.length === 0 ? "no fields changed" : what.join(", ");
+      return `configuration applied (${fact.verdict}, requested by ${askedBy(fact)}): ${text}${because(fact.reason)}`;
     },
   },
   config_refused: {
     level: "warn",
     fields: { source: "text", who: "text", refusal: "text", detail: "text" },
-    message: (fact) => `configuration refused (${fact.refusal}, by ${askedBy(fact)}): ${fact.detail}`,
+    message: (fact) => `configuration change refused (${fact.refusal}, requested by ${askedBy(fact)}): ${fact.detail}`,
   },
   config_history_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `the history of configurations could not be kept: ${fact.problem}`,
+    message: (fact) =>
+      `cannot save this configuration to the history, so it will not be available for rollback: ${fact.problem}`,
   },
   config_watch_changed: {
     level: (fact) => fact.mode === "events" ? "debug" : "warn",
     fields: { mode: "text", why: "text" },
-    message: (fact) => `watching the configuration by ${fact.mode}: ${fact.why}`,
+    message: (fact) =>
+      `watching the configuration file by ${fact.mode === "events" ? "inotify" : "polling"}: ${fact.why}`,
   },
   service_not_added: {
     level: "error",
     fields: { name: "text", problem: "text" },
-    message: (fact) => `service ${fact.name} was not started: ${fact.problem}`,
+    message: (fact) => `cannot start the newly configured service ${fact.name}: ${fact.problem}`,
   },
   api_audit: {
     level: (fact) => fact.status < 400 ? "info" : "warn",
@@ -70,7 +76,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
       reason: "text",
     },
     message: ({ who, peer, action, status, outcome, dryRun, reason }) =>
-      `API: ${who}${peer === undefined ? "" : ` [${peer}]`} asked for ${
+      `API: ${who}${peer === undefined ? "" : ` [${peer}]`} requested ${
         dryRun ? "a dry run of " : ""
       }${action}: ${status} ${outcome}${because(reason)}`,
   },
@@ -78,48 +84,49 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     level: "warn",
     fields: { who: "text", count: "number", action: "text", status: "number", outcome: "text" },
     message: (fact) =>
-      `API: ${fact.who} was denied ${fact.count} times more, last ${fact.action}: ${fact.status} ${fact.outcome}`,
+      `API: denied ${fact.count} more requests from ${fact.who} in the last minute; ` +
+      `the last was ${fact.action}: ${fact.status} ${fact.outcome}`,
   },
   api_waits: {
     level: "warn",
     fields: { address: "text", problem: "text" },
-    message: (fact) => `API can't listen on ${fact.address} yet, trying again: ${fact.problem}`,
+    message: (fact) => `the API cannot listen on ${fact.address}, retrying: ${fact.problem}`,
   },
   metrics_listening: {
     level: "info",
     fields: { address: "text" },
-    message: (fact) => `metrics are at http://${fact.address}/metrics`,
+    message: (fact) => `serving metrics at http://${fact.address}/metrics`,
   },
   metrics_waits: {
     level: "warn",
     fields: { address: "text", problem: "text" },
-    message: (fact) => `metrics can't listen on ${fact.address} yet and try on: ${fact.problem}`,
+    message: (fact) => `the metrics endpoint cannot listen on ${fact.address}, retrying: ${fact.problem}`,
   },
   api_credentials_read: {
     level: "info",
     fields: { what: "text", count: "number" },
-    message: (fact) => `API read ${fact.what} (${fact.count})`,
+    message: (fact) => `loaded API ${fact.what} (${fact.count})`,
   },
   api_credentials_failed: {
     level: "error",
     fields: { what: "text", problem: "text" },
-    message: (fact) => `API can't take ${fact.what}: ${fact.problem}`,
+    message: (fact) => `cannot load API ${fact.what}: ${fact.problem}`,
   },
   executable_hashed: {
     level: "info",
     fields: { service: "text", name: "text", sha256: "text" },
-    message: (fact) => `${fact.service}: executable ${fact.name} has sha256 ${fact.sha256}`,
+    message: (fact) => `${fact.service}: the Envoy binary logged so far as ${fact.name} has sha256 ${fact.sha256}`,
   },
   named_files_watched: {
     level: "info",
     fields: { service: "text", files: "list" },
     message: ({ service, files }) =>
-      `${service}: watching ${files.length === 0 ? "no file, the bootstrap names none" : files.join(", ")}`,
+      `${service}: watching the files that the bootstrap references: ${files.length === 0 ? "none" : files.join(", ")}`,
   },
   start_refused: {
     level: "error",
     fields: { problem: "text" },
-    message: (fact) => `can't start: ${fact.problem}`,
+    message: (fact) => `epochd cannot start: ${fact.problem}`,
   },
   base_id_chosen: {
     level: "info",
@@ -129,83 +136,85 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
   concurrency_chosen: {
     level: "info",
     fields: { concurrency: "number", why: "text" },
-    message: (fact) => `every epoch gets --concurrency ${fact.concurrency}, ${fact.why}`,
+    message: (fact) => `every epoch runs with --concurrency ${fact.concurrency}, ${fact.why}`,
   },
   binary_switched: {
     level: "info",
     fields: { service: "text", to: "path", version: "text", source: "text" },
-    message: (fact) => `${fact.service}: current is now ${fact.to} (${fact.version}) by ${fact.source}, on trial`,
+    message: (fact) =>
+      `${fact.service}: switched the current Envoy binary to ${fact.to} (${fact.version}) by ${fact.source}; ` +
+      "it is rolled back if it crashes within binary_trial",
   },
   binary_proven: {
     level: "info",
     fields: { service: "text", digest: "path" },
-    message: (fact) => `${fact.service}: ${fact.digest} passed its trial and stays current`,
+    message: (fact) =>
+      `${fact.service}: Envoy binary ${fact.digest} ran for binary_trial without crashing and stays current`,
   },
   binary_undone: {
     level: "error",
     fields: { service: "text", from: "path", to: "path", why: "text" },
-    message: (fact) => `${fact.service}: current goes back from ${fact.from} to ${fact.to}: ${fact.why}`,
+    message: (fact) => `${fact.service}: rolled the Envoy binary back from ${fact.from} to ${fact.to}: ${fact.why}`,
   },
   binary_store_repaired: {
     level: "warn",
     fields: { service: "text", what: "text" },
-    message: (fact) => `${fact.service}: repaired slots: ${fact.what}`,
+    message: (fact) => `${fact.service}: repaired the Envoy binary store: ${fact.what}`,
   },
   binary_store_failed: {
     level: "error",
     fields: { service: "text", problem: "text" },
-    message: (fact) => `${fact.service}: slots: ${fact.problem}`,
+    message: (fact) =>
+      `${fact.service}: cannot update the Envoy binary store, so a restart may run a different binary: ${fact.problem}`,
   },
   launch_record_failed: {
     level: "warn",
     fields: { baseId: "number", epoch: "number", problem: "text" },
     message: ({ epoch, problem }) =>
-      `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free the disk, then run epochd restart`,
+      `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free disk space, then run epochd restart`,
   },
   orphans_ended: {
     level: "warn",
     fields: { baseId: "number", pids: "list" },
     message: (fact) =>
-      `Envoy ${
+      `terminated Envoy pid ${
         fact.pids.join(" and ")
-      } on base id ${fact.baseId} was left by a supervisor that was killed, and is ended`,
+      } on base id ${fact.baseId}, left behind by a supervisor that was killed`,
   },
   admitted_given_up: {
     level: "error",
     fields: { service: "text", bootstrap: "text" },
     message: ({ bootstrap }) =>
-      `bootstrap ${
-        shortDigest(bootstrap)
-      }, which the gate of the fleet let through last, did not start: another one follows`,
+      `Envoy failed to start with bootstrap ${shortDigest(bootstrap)}, the last one that the fleet gate approved; ` +
+      "falling back to the fleet's or the configured bootstrap",
   },
   fleet_bootstrap_taken: {
     level: "info",
     fields: { service: "text", bootstrap: "text" },
     message: ({ bootstrap }) =>
-      `the first epoch gets bootstrap ${shortDigest(bootstrap)}, which the whole fleet had last`,
+      `starting Envoy with bootstrap ${shortDigest(bootstrap)}, the last one rolled out to the whole fleet`,
   },
   good_bootstrap_taken: {
     level: "warn",
     fields: { service: "text", bootstrap: "text", refused: "text", why: "text" },
     message: ({ bootstrap, refused, why }) =>
-      `the configured bootstrap ${
-        shortDigest(refused)
-      } served here before and was taken back (${why}): the first epoch gets ${shortDigest(bootstrap)} again`,
+      `the configured bootstrap ${shortDigest(refused)} was rolled back on this node earlier (${why}); ` +
+      `starting Envoy with the last good bootstrap ${shortDigest(bootstrap)} instead`,
   },
   started_unadmitted: {
     level: "info",
     fields: { service: "text", why: "text" },
-    message: ({ why }) => `the first epoch gets the configured bootstrap, which no gate was asked for: ${why}`,
+    message: ({ why }) => `starting Envoy with the configured bootstrap, which the fleet gate has not approved: ${why}`,
   },
   slot_file_unusable: {
     level: "error",
     fields: { service: "text", problem: "text" },
-    message: (fact) => `which slot is to serve can't be read, the last wish stays: ${fact.problem}`,
+    message: (fact) => `cannot read the desired slot from slot_file, keeping the previous value: ${fact.problem}`,
   },
   stale_marker_removed: {
     level: "info",
     fields: { path: "path" },
-    message: (fact) => `removed the ready marker ${fact.path}, which an earlier run left`,
+    message: (fact) => `removed the stale ready marker ${fact.path} left by an earlier run`,
   },
   signal_received: {
     level: "info",
@@ -215,83 +224,89 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
   api_listening: {
     level: "info",
     fields: { path: "path" },
-    message: (fact) => `API listens on ${fact.path}`,
+    message: (fact) => `API listening on ${fact.path}`,
   },
   api_link_held: {
     level: "warn",
     fields: { path: "path", holder: "path", pid: "number", socket: "path" },
     message: ({ path, holder, pid, socket }) =>
-      `API listens on ${socket} only: ${path} is held by ${
-        pid === undefined ? "a process that" : `the supervisor with pid ${pid}, which`
-      } accepts on ${holder}; epochd takes the link over when that process ends`,
+      `API listening on ${socket} only: the link ${path} points to ${holder}, which is in use by ` +
+      `${pid === undefined ? "another process" : `the supervisor with pid ${pid}`}; ` +
+      "epochd takes over the link when that process exits",
   },
   api_failed: {
     level: "error",
     fields: { path: "path", problem: "text" },
-    message: (fact) => `API does not listen on ${fact.path}, traffic goes on without it: ${fact.problem}`,
+    message: (fact) =>
+      `the API cannot listen on ${fact.path} and is unavailable; Envoy traffic is not affected: ${fact.problem}`,
   },
   stale_socket_removed: {
     level: "info",
     fields: { path: "path" },
-    message: (fact) => `removed the socket ${fact.path} of a supervisor that has ended`,
+    message: (fact) => `removed the stale API socket ${fact.path} left by an earlier supervisor`,
   },
   log_lines_dropped: {
     level: "warn",
     fields: { lines: "number" },
-    message: (fact) => `dropped ${fact.lines} log lines, stderr took them too slowly`,
+    message: (fact) => `dropped ${fact.lines} log lines because the log output was too slow or failed`,
   },
   ledger_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `could not write a line of the handoff ledger: ${fact.problem}`,
+    message: (fact) => `cannot write to the handoff history, so a handoff will be missing from it: ${fact.problem}`,
   },
   traces_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `could not send traces of handoffs: ${fact.problem}`,
+    message: (fact) => `cannot export handoff traces: ${fact.problem}`,
   },
   envoy_counters_failed: {
     level: "warn",
     fields: { baseId: "number", problem: "text" },
-    message: (fact) => `could not carry Envoy's counters on, base id ${fact.baseId}: ${fact.problem}`,
+    message: (fact) =>
+      `cannot carry Envoy's counters across restarts (base id ${fact.baseId}), ` +
+      `so Prometheus may see a counter reset: ${fact.problem}`,
   },
   notify_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `could not notify the service manager (NOTIFY_SOCKET), traffic goes on: ${fact.problem}`,
+    message: (fact) =>
+      `cannot notify the service manager (NOTIFY_SOCKET); Envoy traffic is not affected: ${fact.problem}`,
   },
   upgrade_began: {
     level: "info",
     fields: { executable: "path", who: "text", version: "text", pid: "number" },
     message: (fact) =>
-      `upgrade of epochd to ${fact.version} (${fact.executable}, by ${fact.who}): started with pid ${fact.pid}`,
+      `upgrading epochd to ${fact.version} (${fact.executable}, requested by ${fact.who}): ` +
+      `the new supervisor has pid ${fact.pid}`,
   },
   upgrade_refused: {
     level: "warn",
     fields: { executable: "path", who: "text", refusal: "text", detail: "text" },
     message: (fact) =>
-      `upgrade of epochd to ${fact.executable} refused (${fact.refusal}, by ${fact.who}): ${fact.detail}`,
+      `upgrade of epochd to ${fact.executable} refused (${fact.refusal}, requested by ${fact.who}): ${fact.detail}`,
   },
   upgrade_taken_over: {
     level: "info",
     fields: { pid: "number", version: "text" },
-    message: (fact) => `epochd ${fact.version} with pid ${fact.pid} has taken over, the epochs of this epochd drain`,
+    message: (fact) =>
+      `epochd ${fact.version} with pid ${fact.pid} has taken over; this supervisor's Envoys are draining`,
   },
   upgrade_failed: {
     level: "error",
     fields: { pid: "number", version: "text", problem: "text" },
     message: (fact) =>
-      `upgrade to epochd ${fact.version} (pid ${fact.pid}) failed, this epochd goes on: ${fact.problem}`,
+      `upgrade to epochd ${fact.version} (pid ${fact.pid}) failed; this supervisor keeps running: ${fact.problem}`,
   },
   upgrade_handed_over: {
     level: "info",
     fields: { pid: "number" },
-    message: (fact) => `everything is handed over to the epochd with pid ${fact.pid}`,
+    message: (fact) => `upgrade complete: all services are now run by the epochd with pid ${fact.pid}`,
   },
   supervisor_ended: {
     level: (fact) => fact.exitCode === 0 ? "info" : "error",
     fields: { exitCode: "number" },
-    message: (fact) => `epochd ends with exit code ${fact.exitCode}`,
+    message: (fact) => `epochd is exiting with code ${fact.exitCode}`,
   },
   bug: {
     level: "error",
@@ -304,7 +319,7 @@ function because(reason: string | undefined): string {
   return reason === undefined ? "" : ` (reason: ${reason})`;
 }
 
-/** SIGHUP and the watched file say by themselves what they do. */
+/** Names the requester of a configuration change. For SIGHUP and the watched file, `who` already implies the source. */
 function askedBy({ source, who }: { readonly source: string; readonly who: string }): string {
-  return source === "signal" || source === "file" ? who : `${source} of ${who}`;
+  return source === "signal" || source === "file" ? who : `${who} via ${source}`;
 }

@@ -1,6 +1,7 @@
-// Owns: what happens to the supervisor itself rather than to a service, as data. Must not: hold texts.
-
 import type { WatchMode } from "../../core/model/event.ts";
+/**
+ * An event in the supervisor itself, as opposed to a fact from a service's state machine. `kind` is the log event name.
+ */
 export type SupervisorFact =
   | {
     readonly kind: "supervisor_started";
@@ -31,21 +32,27 @@ export type SupervisorFact =
   | { readonly kind: "config_history_failed"; readonly problem: string }
   | { readonly kind: "config_watch_changed"; readonly mode: WatchMode; readonly why: string }
   | { readonly kind: "service_not_added"; readonly name: string; readonly problem: string }
-  /** A write, or a denial: `action` is method and path, `who` the channel and the key or certificate. */
+  /**
+   * An API request that modifies something or was denied. `action` is the method and path. `who` is the transport and
+   * the client's key or certificate.
+   */
   | {
     readonly kind: "api_audit";
     readonly who: string;
     readonly action: string;
     readonly status: number;
     readonly outcome: string;
-    /** It was only asked what would happen. */
+    /** Set if the request was a dry run. */
     readonly dryRun?: true;
-    /** The process at the other end of the unix socket. */
+    /** The client's process credentials, if the request came over the unix socket. */
     readonly peer?: string;
-    /** The reason, as the caller gave it. */
+    /** The reason that the caller gave. */
     readonly reason?: string;
   }
-  /** `count` more denials of this client than lines of api_audit were written, in the last minute; the last of them. */
+  /**
+   * Summarises `count` denied requests from one client in the last minute that got no `api_audit` line. The other
+   * fields describe the last of them.
+   */
   | {
     readonly kind: "api_denials";
     readonly who: string;
@@ -59,9 +66,9 @@ export type SupervisorFact =
   | { readonly kind: "metrics_listening"; readonly address: string }
   | { readonly kind: "api_credentials_read"; readonly what: string; readonly count: number }
   | { readonly kind: "api_credentials_failed"; readonly what: string; readonly problem: string }
-  /** Facts until now have its `name`, from now on they have its sha256. */
+  /** The binary's SHA-256 is now known. Earlier facts identify the binary by `name`, later ones by `sha256`. */
   | { readonly kind: "executable_hashed"; readonly service: string; readonly name: string; readonly sha256: string }
-  /** Named by the bootstrap (`watch_files`). */
+  /** Lists the files that are watched because the bootstrap references them (`watch_files`). */
   | { readonly kind: "named_files_watched"; readonly service: string; readonly files: readonly string[] }
   | { readonly kind: "start_refused"; readonly problem: string }
   | { readonly kind: "base_id_chosen"; readonly baseId: number }
@@ -84,14 +91,13 @@ export type SupervisorFact =
   | { readonly kind: "binary_store_repaired"; readonly service: string; readonly what: string }
   | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
   | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
-  /** Envoys of this base id whose supervisor was killed before they would end with it. */
+  /** Envoys that a killed supervisor left running on this base id were terminated. */
   | { readonly kind: "orphans_ended"; readonly baseId: number; readonly pids: readonly string[] }
-  /** Which slot of the pod is to serve can't be read: the last wish stays. */
-  /** The bootstrap that the gate of the fleet let through last did not come up: what there is now starts. */
+  /** Envoy failed to start with the last bootstrap that the fleet gate approved, so another bootstrap is used. */
   | { readonly kind: "admitted_given_up"; readonly service: string; readonly bootstrap: string }
-  /** This node has no admitted bootstrap of its own: the first epoch gets that of the fleet, or what is configured. */
+  /** This node has no approved bootstrap of its own, so the first epoch uses the fleet's. */
   | { readonly kind: "fleet_bootstrap_taken"; readonly service: string; readonly bootstrap: string }
-  /** The configured bootstrap is `refused`, since it served here and was taken back. */
+  /** The configured bootstrap (`refused`) was rolled back on this node earlier, so the first epoch uses `bootstrap`. */
   | {
     readonly kind: "good_bootstrap_taken";
     readonly service: string;
@@ -104,7 +110,10 @@ export type SupervisorFact =
   | { readonly kind: "stale_marker_removed"; readonly path: string }
   | { readonly kind: "signal_received"; readonly signal: string }
   | { readonly kind: "api_listening"; readonly path: string }
-  /** A living supervisor has the link: this one listens on `socket` alone. `pid` in its own PID namespace. */
+  /**
+   * Another running supervisor owns the API socket link, so this one listens only on `socket`. `pid` is the owner's PID
+   * in its own PID namespace.
+   */
   | {
     readonly kind: "api_link_held";
     readonly path: string;
@@ -118,7 +127,7 @@ export type SupervisorFact =
   | { readonly kind: "ledger_failed"; readonly problem: string }
   | { readonly kind: "traces_failed"; readonly problem: string }
   | { readonly kind: "envoy_counters_failed"; readonly baseId: number; readonly problem: string }
-  /** The service manager (NOTIFY_SOCKET) can't be told. */
+  /** Sending to the service manager (NOTIFY_SOCKET) failed. */
   | { readonly kind: "notify_failed"; readonly problem: string }
   | {
     readonly kind: "upgrade_began";
@@ -134,15 +143,18 @@ export type SupervisorFact =
     readonly refusal: string;
     readonly detail: string;
   }
-  /** Every service of the new supervisor is LIVE; this one's epochs drain. */
+  /** All services of the new supervisor are LIVE, and this supervisor's epochs are draining. */
   | { readonly kind: "upgrade_taken_over"; readonly pid: number; readonly version: string }
   | { readonly kind: "upgrade_failed"; readonly pid: number; readonly version: string; readonly problem: string }
-  /** Nothing is left here: the new one is the main process from now on. */
+  /** This supervisor has no Envoys left, and the new supervisor is now the main process. */
   | { readonly kind: "upgrade_handed_over"; readonly pid: number }
   | { readonly kind: "supervisor_ended"; readonly exitCode: number }
   | { readonly kind: "bug"; readonly problem: string };
 
-/** What of it is in the event stream as well: changes that were asked for, and what became of them. No client can flood it with these. */
+/**
+ * Supervisor facts that also appear in the API's event stream: requested changes and their outcomes. Facts that any
+ * client could trigger in bulk, such as denials, are excluded.
+ */
 export const streamedKinds = [
   "config_applied",
   "config_refused",
@@ -157,6 +169,7 @@ export const streamedKinds = [
 ] as const;
 export type StreamedFact = Extract<SupervisorFact, { readonly kind: typeof streamedKinds[number] }>;
 
+/** Returns whether a supervisor fact belongs in the API's event stream. */
 export function isStreamed(fact: SupervisorFact): fact is StreamedFact {
   return (streamedKinds as readonly string[]).includes(fact.kind);
 }

@@ -1,17 +1,21 @@
-// Owns: one epoch's scrape with the sums of earlier epochs added: counters and histograms go on, gauges stay as they are. Pure.
-// Must not: ask Envoy, or hold more than a piece of the text.
+/**
+ * Keeps Envoy's Prometheus counters and histograms monotonic across hot restarts by adding what earlier epochs counted.
+ * Gauges are left unchanged. Scrapes are processed as a stream, one chunk at a time.
+ *
+ * @module
+ */
 
 import { Exposition, type Line } from "./exposition.ts";
 import { duplicateKey, type SeriesKey, seriesKey, type Sums } from "./sums.ts";
 
-/** What comes out, piece for piece, is the text that goes in with `sums` added. */
+/** Rewrites the text of one scrape, chunk by chunk, adding each series' offset to its value. */
 export class ContinuedScrape {
   readonly #exposition: Exposition;
   readonly #written = new Written();
-  /** Up to here the text of this piece is written. */
+  /** Position in the current chunk up to which the text has been copied to the output. */
   #passed = 0;
 
-  /** @param isPartial Whether Envoy left series out, as with `usedonly` or `filter`. */
+  /** @param isPartial Whether Envoy omitted series, as it does with `usedonly` or `filter`. */
   constructor(sums: Sums, { isPartial = false } = {}) {
     const findPlace = placeFinder(sums, isPartial);
     this.#exposition = new Exposition((bytes, lines) => {
@@ -38,7 +42,10 @@ export class ContinuedScrape {
   }
 }
 
-/** The last scrape of an epoch: what it has come to is in `sums` then, for the next one. In place: of 50,000 series a second table would be 3 MB. */
+/**
+ * Returns a parser for an epoch's final scrape, which stores each series' total in `offsets` for the next epoch.
+ * Updates the table in place, because a second table for 50,000 series would take 3 MB.
+ */
 export function lastScrape(sums: Sums): Exposition {
   const numberDuplicate = duplicateCounter();
   return new Exposition((bytes, lines) => {
@@ -70,22 +77,23 @@ function duplicateCounter(): (key: SeriesKey) => number {
   };
 }
 
-/** Returns a function that finds the place in `sums` of each line of one scrape, or -1. */
+/** Returns a function that maps each line of one scrape to its index in `offsets`, or to -1 if it has no entry. */
 function placeFinder(sums: Sums, isPartial: boolean): (bytes: Uint8Array, line: Line) => number {
   const numberDuplicate = duplicateCounter();
   return (bytes, { start, valueAt }) => {
     if (sums.size === 0) return -1;
     const key = seriesKey(bytes, start, valueAt);
     const isAmbiguous = sums.find(duplicateKey(key, 1)) >= 0;
-    // If some duplicates are left out, the order does not identify the others. They keep Envoy's own values.
+    // In a partial scrape, duplicates cannot be told apart by their order, so they keep Envoy's own values.
     if (isAmbiguous ? isPartial : sums.find(key) < 0) return -1;
     return sums.find(duplicateKey(key, numberDuplicate(key)));
   };
 }
 
 /**
- * The first scrape of its successor. Envoy gives a successor what its predecessor has counted since the last flush of statistics, and `lastScrape` has
- * that as well: so counters go on from what the successor says now. Histograms it does not hand over.
+ * Returns a parser for a successor's first scrape, which subtracts each counter's initial value from its offset. Envoy
+ * passes the successor what the predecessor counted since its last stats flush, and the final scrape already included
+ * that. Envoy does not pass on histograms.
  */
 export function firstScrape(sums: Sums): Exposition {
   const findPlace = placeFinder(sums, false);
@@ -100,8 +108,10 @@ export function firstScrape(sums: Sums): Exposition {
 }
 
 /**
- * What is to be added to each line. A metric that says less than before has begun anew, as that of a cluster does that was removed and added
- * again. Then its sum is dropped: Prometheus takes all that it finds after a fall for new, so a counter must fall to what is counted anew.
+ * Returns the offset to add to each line of one metric, and records the lines' current values.
+ *
+ * A value lower than the last one seen means that the metric was reset, as when a cluster is removed and added again.
+ * Its offset is then dropped, because Prometheus treats the whole value after a decrease as new increments.
  */
 function sumsOf(sums: Sums, places: readonly number[], lines: readonly Line[]): readonly number[] {
   const fell = lines.some(({ value }, at) => places[at]! >= 0 && value < sums.seenAt(places[at]!));
@@ -110,14 +120,15 @@ function sumsOf(sums: Sums, places: readonly number[], lines: readonly Line[]): 
     const place = places[at]!;
     const sum = place < 0 || fell ? 0 : sums.sumAt(place);
     if (place >= 0 && Number.isFinite(value)) sums.putAt(place, sum, value);
-    // Buckets are cumulative: one whose bound is new (`histogram_bucket_settings`) has at least what the one below it has.
+    // Buckets are cumulative, so a bucket with a new boundary (`histogram_bucket_settings`) needs at least the offset
+    // of the bucket below it.
     return at < lines.length - 2 ? below = Math.max(below, sum) : sum;
   });
 }
 
-/** Bytes that are put together: numbers grow. */
+/** A growable output buffer. The output can be longer than the input because values gain digits. */
 class Written {
-  /** Used again for each piece. */
+  /** Reused for every chunk. */
   #bytes = new Uint8Array(0);
   #length = 0;
 
@@ -127,7 +138,9 @@ class Written {
     this.#length += more.length;
   }
 
-  /** Bytes of its own for each number would be 50,000 buffers. */
+  /**
+   * Writes the digits directly, since encoding each number separately would allocate 50,000 buffers for a large scrape.
+   */
   addNumber(value: number): void {
     const text = String(value);
     this.#makeRoom(text.length);

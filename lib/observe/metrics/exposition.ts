@@ -1,7 +1,7 @@
-// Owns: finding counters and histograms in Prometheus' text format while it comes in pieces. Must not: hold more than one of them, or
-// change the text.
-
-/** Name, labels and a blank from `start` to `valueAt`, the value from there to `end`. */
+/**
+ * Byte positions of one sample line. The name, labels and a space run from `start` to `valueAt`, and the value from
+ * `valueAt` to `end`.
+ */
 export interface Line {
   readonly start: number;
   readonly valueAt: number;
@@ -10,28 +10,37 @@ export interface Line {
 }
 
 /**
- * Called with the one line of a counter, or with all lines of one histogram: its buckets from the lowest, its sum and its count, as Envoy
- * writes them (1.38.3 to 1.40.0).
+ * Receives the single line of a counter, or all lines of one histogram in the order in which Envoy writes them:
+ * ascending buckets, sum, count (1.38.3 to 1.40.0).
  */
 export type SeeMetric = (bytes: Uint8Array, lines: readonly Line[], type: "counter" | "histogram") => void;
 
 const [NEW_LINE, BLANK, HASH, BRACE] = [10, 32, 35, 123];
-/** Far more than any histogram has. */
+/** Size limit for one metric, far above that of any real histogram. */
 const MOST_BYTES = 1_048_576;
 const COUNT = new TextEncoder().encode("_count");
 const decoder = new TextDecoder();
 
+/**
+ * A streaming parser that finds counters and histograms in the Prometheus text format. Buffers at most one incomplete
+ * metric between chunks.
+ */
 export class Exposition {
-  /** Used again for each piece. Up to `#done` it has been passed on, the rest of a metric follows. */
+  /** Reused for every chunk. Bytes before `#done` have been returned, and the rest is an incomplete metric. */
   #bytes = new Uint8Array(0);
   #done = 0;
   #filled = 0;
-  /** What `# TYPE` said last; undefined where the lines are passed over. */
+  /** The type from the last `# TYPE` line, or undefined if lines of that type are skipped. */
   #type: "counter" | "histogram" | undefined;
 
   constructor(private readonly see: SeeMetric) {}
 
-  /** All of the text that is whole by now; `see` was called with these bytes. They are valid until the next call. */
+  /**
+   * Parses the next chunk and returns the text up to the end of the last complete metric. The callback's positions
+   * refer to the returned bytes, which are valid until the next call.
+   *
+   * @throws {Error} If a single metric exceeds 1 MiB.
+   */
   take(piece: Uint8Array): Uint8Array {
     const bytes = this.#append(piece);
     let [done, lines]: [number, Line[]] = [0, []];
@@ -50,7 +59,7 @@ export class Exposition {
       done = end + 1;
     }
     this.#done = done;
-    if (bytes.length - done > MOST_BYTES) throw new Error(`a metric of more than ${MOST_BYTES} bytes`);
+    if (bytes.length - done > MOST_BYTES) throw new Error(`a metric is larger than ${MOST_BYTES} bytes`);
     return bytes.subarray(0, done);
   }
 
@@ -63,7 +72,7 @@ export class Exposition {
     return this.#bytes.subarray(0, this.#filled);
   }
 
-  /** Whether the text may end here. */
+  /** Whether the input so far ends with a complete metric. */
   get isWhole(): boolean {
     return this.#done === this.#filled;
   }
@@ -74,14 +83,14 @@ export class Exposition {
   }
 }
 
-/** Envoy writes no time behind a value (1.38.3 to 1.40.0). */
+/** Locates the value after the line's last space. Envoy writes no timestamp after a value (1.38.3 to 1.40.0). */
 function lineOf(bytes: Uint8Array, start: number, end: number): Line {
   let valueAt = end;
   while (valueAt > start && bytes[valueAt - 1] !== BLANK) valueAt--;
   return { start, valueAt, end, value: valueOf(bytes, valueAt, end) };
 }
 
-/** Most are whole numbers, which need no text. */
+/** Parses a sample value. Most values are integers, which are parsed without allocating a string. */
 function valueOf(bytes: Uint8Array, valueAt: number, end: number): number {
   let value = 0;
   for (let at = valueAt; at < end; at++) {

@@ -1,5 +1,8 @@
-// Owns: what the facts of all services add up to, as Prometheus metrics. Must not: decide, or count anything that is no fact.
-// Loads prom-client: import it lazily.
+/**
+ * epochd's Prometheus metrics, derived from facts. Import this module lazily, because it loads prom-client.
+ *
+ * @module
+ */
 
 import client from "prom-client";
 import type { TriggerSource } from "../../core/model/event.ts";
@@ -10,7 +13,9 @@ import type { RecordedFact } from "../record.ts";
 import type { ApiRequest } from "../observed.ts";
 import { runtime, version } from "../../base/version.ts";
 
-/** Seconds: a start takes 0.05 s to a minute, a drain up to its parent shutdown time. */
+/**
+ * Histogram buckets in seconds. An Envoy start takes 0.05 s to a minute, and a drain up to the parent shutdown time.
+ */
 const START_BUCKETS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 const DRAIN_BUCKETS = [0.5, 1, 5, 10, 20, 30, 45, 60, 120, 300, 600];
 
@@ -31,77 +36,112 @@ const SOURCES: readonly TriggerSource[] = [
 
 export interface MetricsSources extends StatusSources {
   readonly droppedLogLines: () => number;
-  /** Since the start, by service. */
+  /** Returns the number of connections closed at the end of a drain since startup, by service. */
   readonly connectionsCut: () => ReadonlyMap<string, number>;
 }
 
+/** A Prometheus registry whose counters and histograms are updated by passing facts to `observe`. */
 export class Metrics {
   readonly registry = new client.Registry();
-  readonly #handoffs = this.#counter("epochd_handoffs_total", "Handoffs by source and result: live or failed", [
-    "service",
-    "source",
-    "result",
-  ]);
+  readonly #handoffs = this.#counter(
+    "epochd_handoffs_total",
+    "Hot restarts by trigger source and result (live or failed)",
+    [
+      "service",
+      "source",
+      "result",
+    ],
+  );
   readonly #triggers = this.#counter(
     "epochd_triggers_total",
-    "Triggers by source, and whether they were accepted, merged into one that waits (coalesced) or dropped",
+    "Hot restart requests by source and outcome: accepted, coalesced (merged with a queued request) or dropped",
     ["service", "source", "answer"],
   );
-  readonly #refusals = this.#counter("epochd_refusals_total", "What was refused, by the name of the refusal", [
+  readonly #refusals = this.#counter("epochd_refusals_total", "Hot restarts that were refused or failed, by reason", [
     "service",
     "reason",
   ]);
   readonly #exits = this.#counter(
     "epochd_child_exits_total",
-    "Ended Envoys by the role they had and how they ended: clean (exit code 0), failed, or the name of a signal",
+    "Envoy process exits by role and cause: clean (exit code 0), failed, or the name of a signal",
     ["service", "role", "how"],
   );
-  readonly #deaths = this.#counter("epochd_newest_deaths_total", "Serving epochs that died, by what epochd did then", [
-    "service",
-    "answer",
-  ]);
-  readonly #spawns = this.#counter("epochd_epochs_spawned_total", "Envoys started", ["service"]);
+  readonly #deaths = this.#counter(
+    "epochd_newest_deaths_total",
+    "Unexpected exits of the serving Envoy, by the recovery action taken",
+    [
+      "service",
+      "answer",
+    ],
+  );
+  readonly #spawns = this.#counter("epochd_epochs_spawned_total", "Envoy processes started", ["service"]);
   readonly #repairs = this.#counter(
     "epochd_segment_repairs_total",
-    "Checks of the shared segment after a failed child: clean, cleared (the flag was left set) or failed",
+    "Checks of Envoy's shared memory after a failed start, by result: clean, cleared (INITIALIZING flag was set) or failed",
     ["service", "result"],
   );
   readonly #standIns = this.#counter(
     "epochd_stand_ins_total",
-    "Stand-ins for epochs that died while they drained: began, or failed",
+    "Stand-in processes for Envoys that exited while draining, by result: began or failed",
     ["service", "result"],
   );
   readonly #verdicts = this.#counter(
     "epochd_verdicts_total",
-    "What the traffic said of the new epochs: good, bad, or none (it did not tell)",
+    "Traffic verdicts on new epochs: good, bad or none (inconclusive)",
     ["service", "outcome"],
   );
   readonly #watches = this.#counter(
     "epochd_watch_changes_total",
-    "Watches begun, lost and won back, by the mode they got",
+    "Times a file watch started or changed mode, by watched file and new mode",
     [
       "service",
       "subject",
       "mode",
     ],
   );
-  readonly #markers = this.#counter("epochd_marker_failures_total", "Times the ready marker could not be written", [
+  readonly #markers = this.#counter(
+    "epochd_marker_failures_total",
+    "Times the ready marker file could not be written",
+    [
+      "service",
+    ],
+  );
+  readonly #late = this.#counter(
+    "epochd_late_answers_total",
+    "Asynchronous results ignored because their attempt was already over",
+    ["service"],
+  );
+  readonly #hung = this.#counter("epochd_epoch_hangs_total", "Times the serving Envoy became unresponsive", [
     "service",
   ]);
-  readonly #late = this.#counter("epochd_late_answers_total", "Answers to attempts that were over", ["service"]);
-  readonly #hung = this.#counter("epochd_epoch_hangs_total", "Times the serving epoch fell silent", ["service"]);
   readonly #requests = this.#counter("epochd_api_requests_total", "Requests to epochd's own API", [
     "route",
     "method",
     "code",
   ]);
-  readonly #live = this.#histogram("epochd_epoch_start_seconds", "From the spawn of an Envoy to LIVE", START_BUCKETS);
-  readonly #preflight = this.#histogram("epochd_preflight_seconds", "Checks before a fork", START_BUCKETS);
-  readonly #handoff = this.#histogram("epochd_handoff_seconds", "From a handoff's turn to LIVE", START_BUCKETS);
-  readonly #drain = this.#histogram("epochd_drain_seconds", "From LIVE to the end of the predecessor", DRAIN_BUCKETS);
+  readonly #live = this.#histogram(
+    "epochd_epoch_start_seconds",
+    "Time from spawning an Envoy until it is LIVE",
+    START_BUCKETS,
+  );
+  readonly #preflight = this.#histogram(
+    "epochd_preflight_seconds",
+    "Duration of the preflight checks before an Envoy is started",
+    START_BUCKETS,
+  );
+  readonly #handoff = this.#histogram(
+    "epochd_handoff_seconds",
+    "Time from the start of a handoff until the new Envoy is LIVE",
+    START_BUCKETS,
+  );
+  readonly #drain = this.#histogram(
+    "epochd_drain_seconds",
+    "Time from the new Envoy becoming LIVE until its predecessor exits",
+    DRAIN_BUCKETS,
+  );
   readonly #gap = this.#histogram(
     "epochd_service_gap_seconds",
-    "Time in which no epoch accepted connections",
+    "Duration of outages in which no Envoy accepted connections",
     START_BUCKETS,
   );
   readonly #sources = new Map<string, TriggerSource>();
@@ -113,13 +153,13 @@ export class Metrics {
     const { droppedLogLines, connectionsCut, status } = asked;
     new client.Counter({
       name: "epochd_connections_cut_total",
-      help: "Downstream connections that a predecessor still held when its parent shutdown time was over",
+      help: "Downstream connections still open on a draining Envoy when its parent shutdown time expired",
       labelNames: ["service"],
       registers: [this.registry],
       collect() {
         this.reset();
         const cut = connectionsCut();
-        // Also of a service that is gone: a counter goes on.
+        // Include removed services, so that their counters do not disappear.
         for (const service of new Set([...Object.keys(status()), ...cut.keys()])) {
           this.inc({ service }, cut.get(service) ?? 0);
         }
@@ -127,7 +167,7 @@ export class Metrics {
     });
     new client.Counter({
       name: "epochd_log_lines_dropped_total",
-      help: "Lines of epochd's own log that stderr took too slowly, or not at all",
+      help: "Lines of epochd's own log dropped because the output was too slow or failed",
       registers: [this.registry],
       collect() {
         this.reset();
@@ -137,7 +177,7 @@ export class Metrics {
     addProcessMetrics(this.registry);
   }
 
-  /** The text of a scrape. */
+  /** Renders all metrics in the Prometheus text format and returns the text with its content type. */
   async text(): Promise<{ readonly text: string; readonly type: string }> {
     for (const service of Object.keys(this.asked.status())) this.#begin(service);
     return { text: await this.registry.metrics(), type: this.registry.contentType };
@@ -148,7 +188,7 @@ export class Metrics {
   }
 
   readonly observe = ({ service, fact }: RecordedFact): void => {
-    // Of the supervisor itself: no service begins with that.
+    // Supervisor facts have an empty service name and must not create per-service series.
     if (service === "") return;
     this.#begin(service);
     switch (fact.kind) {
@@ -220,7 +260,7 @@ export class Metrics {
     }
   }
 
-  /** Zero before the first: `increase()` sees the step from 0 to 1 only where the 0 was scraped. */
+  /** Creates a service's series with value 0. `increase()` only sees the step from 0 to 1 if the 0 was scraped. */
   #begin(service: string): void {
     if (this.#known.has(service)) return;
     this.#known.add(service);
@@ -241,7 +281,7 @@ export class Metrics {
   #info(): void {
     new client.Gauge({
       name: "epochd_build_info",
-      help: "Always 1; the labels say what runs",
+      help: "Always 1; the labels give the versions of epochd and its runtime",
       labelNames: ["version", "runtime"],
       registers: [this.registry],
     }).set({ version, runtime }, 1);
@@ -256,7 +296,7 @@ export class Metrics {
   }
 }
 
-/** `clean` is exit code 0: by protocol or by SIGTERM. */
+/** Returns the `how` label for an exit. `clean` is exit code 0, which follows both a hot restart and SIGTERM. */
 function howOf({ exit }: Extract<Fact, { kind: "epoch_exited" }>): string {
   if (exit.signal !== undefined) return exit.signal;
   if (exit.code === "unknown") return "unknown";

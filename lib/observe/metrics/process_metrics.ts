@@ -1,16 +1,17 @@
-// Owns: the process metrics that Prometheus expects of every program. Must not: use prom-client's own set, whose
-// nodejs_eventloop_* are NaN on Deno (2.6.10 to 2.9.8).
-
 import client from "prom-client";
 
-/** USER_HZ: 100 on every Linux that Deno runs on. */
+/** USER_HZ, which is 100 on every Linux platform that Deno supports. */
 const TICKS_PER_SECOND = 100;
 
+/**
+ * Registers the standard `process_*` metrics. prom-client's default set is not used because its `nodejs_eventloop_*`
+ * metrics are NaN on Deno (2.6.10 to 2.9.8).
+ */
 export function addProcessMetrics(registry: client.Registry): void {
   const registers = [registry];
   new client.Counter({
     name: "process_cpu_seconds_total",
-    help: "User and system CPU time of epochd, without Envoy's",
+    help: "User and system CPU time of epochd, excluding Envoy",
     registers,
     collect() {
       this.reset();
@@ -33,11 +34,14 @@ export function addProcessMetrics(registry: client.Registry): void {
       this.set([...Deno.readDirSync("/proc/self/fd")].length);
     },
   });
-  new client.Gauge({ name: "process_start_time_seconds", help: "Start of epochd, Unix seconds", registers })
+  new client.Gauge({ name: "process_start_time_seconds", help: "Start time of epochd in Unix seconds", registers })
     .set((Date.now() - performance.now()) / 1000);
 }
 
-/** Fields 14 and 15 of /proc/self/stat, counted after the name, which may hold blanks. */
+/**
+ * Returns user plus system CPU time from fields 14 and 15 of /proc/self/stat. Fields are counted from the end of the
+ * process name, which may contain spaces.
+ */
 function cpuSeconds(): number {
   const stat = Deno.readTextFileSync("/proc/self/stat");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");

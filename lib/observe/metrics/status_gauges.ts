@@ -1,5 +1,3 @@
-// Owns: what is so now of each service, as Prometheus gauges. Must not: count.
-
 import client from "prom-client";
 import type { Role } from "../../core/model/fact.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
@@ -20,13 +18,13 @@ const PHASES: readonly ServiceStatus["phase"][] = [
 ];
 
 export interface StatusSources {
-  /** What is so now, asked at each scrape. */
+  /** Returns the current status of each service. Called on every scrape. */
   readonly status: () => Readonly<Record<string, ServiceStatus>>;
-  /** Of predecessors, by service; asks Envoy, bounded. */
+  /** Returns the connection count of draining predecessors, by service. Queries Envoy with a timeout. */
   readonly connectionsDraining: () => Promise<Readonly<Record<string, number>>>;
 }
 
-/** Adds them to a registry; each is asked at each scrape. */
+/** Registers gauges for the current state of each service. Their values are computed on every scrape. */
 export function addStatusGauges(registry: client.Registry, { status, connectionsDraining }: StatusSources): void {
   const gauge = (
     name: string,
@@ -48,15 +46,15 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   const each = (set: (service: string, of: ServiceStatus) => void) => {
     for (const [service, of] of Object.entries(status())) set(service, of);
   };
-  gauge("epochd_ready", "1 while the service is ready, else 0", [], (metric) => {
+  gauge("epochd_ready", "1 if the service is ready, otherwise 0", [], (metric) => {
     each((service, { ready }) => metric.set({ service }, ready ? 1 : 0));
   });
-  gauge("epochd_phase", "1 for the phase that the service is in, 0 for the others", ["phase"], (metric) => {
+  gauge("epochd_phase", "1 for the service's current phase, 0 for the other phases", ["phase"], (metric) => {
     each((service, { phase }) => PHASES.forEach((one) => metric.set({ service, phase: one }, one === phase ? 1 : 0)));
   });
   gauge(
     "epochd_standby_able",
-    "Of a slot that stands by: 1 if it could take over, else 0",
+    "1 if this standby slot passed preflight and can take over, otherwise 0",
     [],
     (metric) => {
       each((service, { phase, step }) => {
@@ -64,22 +62,27 @@ export function addStatusGauges(registry: client.Registry, { status, connections
       });
     },
   );
-  gauge("epochd_epoch", "Number of the newest serving epoch", ["envoy_version"], (metric) => {
+  gauge("epochd_epoch", "Restart epoch of the serving Envoy", ["envoy_version"], (metric) => {
     each((service, { epochs }) => {
       const newest = epochs.find(({ role }) => role === "newest");
       if (newest !== undefined) metric.set({ service, envoy_version: newest.version ?? "" }, newest.epoch);
     });
   });
-  gauge("epochd_epochs", "Living Envoys by role: child (not LIVE yet), newest, predecessor (drains)", [
-    "role",
-  ], (metric) => {
-    each((service, { epochs }) =>
-      ROLES.forEach((role) => metric.set({ service, role }, epochs.filter((epoch) => epoch.role === role).length))
-    );
-  });
+  gauge(
+    "epochd_epochs",
+    "Running Envoy processes by role: child (starting), newest (serving) or predecessor (draining)",
+    [
+      "role",
+    ],
+    (metric) => {
+      each((service, { epochs }) =>
+        ROLES.forEach((role) => metric.set({ service, role }, epochs.filter((epoch) => epoch.role === role).length))
+      );
+    },
+  );
   gauge(
     "epochd_epoch_info",
-    "Always 1, of the newest serving epoch: sha256 of its bootstrap and of its executable (empty until it is known)",
+    "Always 1; the labels give the sha256 of the serving Envoy's bootstrap and binary (empty until computed)",
     ["bootstrap_digest", "executable_digest"],
     (metric) => {
       each((service, { epochs }) => {
@@ -93,7 +96,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   );
   gauge(
     "epochd_fleet_place",
-    "The node's place in its fleet: 1 while it is held, 1 while it is kept after a failure",
+    "1 for the state of this node's fleet lock: held (during a change) or kept (after a failure)",
     ["state"],
     (metric) => {
       each((service, { gate }) => {
@@ -102,20 +105,20 @@ export function addStatusGauges(registry: client.Registry, { status, connections
       });
     },
   );
-  gauge("epochd_trigger_waiting_seconds", "For how long a trigger has waited for its turn, by what it waits for", [
+  gauge("epochd_trigger_waiting_seconds", "How long the queued hot restart has been waiting, by reason", [
     "reason",
   ], (metric) => {
     each((service, { waiting }) => {
       if (waiting?.reason !== undefined) metric.set({ service, reason: waiting.reason }, waiting.forMs / 1000);
     });
   });
-  gauge("epochd_listeners", "Active listeners of the newest epoch", [], (metric) => {
+  gauge("epochd_listeners", "Active listeners of the serving Envoy", [], (metric) => {
     each((service, { loaded }) => loaded && metric.set({ service }, loaded.listeners));
   });
-  gauge("epochd_clusters", "Active clusters of the newest epoch", [], (metric) => {
+  gauge("epochd_clusters", "Active clusters of the serving Envoy", [], (metric) => {
     each((service, { loaded }) => loaded && metric.set({ service }, loaded.clusters));
   });
-  gauge("epochd_control_plane_connected", "1 while the newest epoch is connected to its control plane", [], (
+  gauge("epochd_control_plane_connected", "1 if the serving Envoy is connected to its control plane, otherwise 0", [], (
     metric,
   ) => {
     each((service, { loaded }) => {
@@ -124,7 +127,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   });
   gauge(
     "epochd_rejected_subscriptions",
-    "xDS subscriptions whose last update the newest epoch rejected: handoffs are refused",
+    "xDS subscriptions whose last update the serving Envoy rejected; hot restarts are refused while this is above 0",
     [],
     (metric) => {
       each((service, { loaded }) => loaded && metric.set({ service }, loaded.rejected.length));
@@ -132,7 +135,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   );
   gauge(
     "epochd_connections_draining",
-    "Downstream connections that a predecessor still holds: what is left at its parent shutdown time is cut",
+    "Downstream connections still open on the draining Envoy; they are closed at its parent shutdown time",
     [],
     async (metric) => {
       for (const [service, count] of Object.entries(await connectionsDraining())) {
@@ -142,7 +145,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   );
   gauge(
     "epochd_refused_contents",
-    "Refused bootstraps and executables that epochd does not try again by itself",
+    "Refused bootstraps and binaries that epochd will not retry automatically",
     [],
     (metric) => {
       each((service, { refused }) => metric.set({ service }, refused.length));

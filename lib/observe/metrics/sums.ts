@@ -1,9 +1,13 @@
-// Owns: what earlier epochs have counted, by series, in 48 to 96 bytes each however long its name is. Pure. Must not: know Envoy.
-// The names of 50,000 series are 7 MB. So a series is known by a hash of 64 bits: that two of 50,000 share one is as likely as 1 in 10^10.
+/**
+ * Stores counter offsets: what earlier epochs counted for each Prometheus series.
+ *
+ * The names of 50,000 series take 7 MB, so a series is identified by a 64-bit hash and takes 48 to 96 bytes. The
+ * probability of a collision among 50,000 series is 1 in 10^10. @module
+ */
 
 const LEAST_PLACES = 1_024;
 const ENTRY_BYTES = 24;
-/** Of a series whose sum has what the epoch of now has counted in it. */
+/** Stored as the last seen value to mark a series whose offset already includes the current epoch's count. */
 const ENDED = Number.NaN;
 
 /** A 64-bit hash of a series. */
@@ -12,18 +16,19 @@ export interface SeriesKey {
   readonly low: number;
 }
 
-/** The key of the series whose name and labels are `bytes` from `start` to `end`. */
+/** Hashes a series' name and labels, which are `bytes` from `start` to `end`. */
 export function seriesKey(bytes: Uint8Array, start: number, end: number): SeriesKey {
   return { high: highHash(bytes, start, end), low: lowHash(bytes, start, end) };
 }
 
-/** The key of a later series with the same name and labels. Occurrence 0 is the series itself. */
+/** Returns the key of a later series with the same name and labels. Occurrence 0 is the first such series. */
 export function duplicateKey({ high, low }: SeriesKey, occurrence: number): SeriesKey {
   return { high: (high + occurrence) >>> 0, low };
 }
 
+/** An open-addressing hash table from series key to the series' offset and its last seen value. */
 export class Sums {
-  /** Two for each place; of an empty one the second is 0. */
+  /** Two words per entry, high then low. A low word of 0 marks an empty entry. */
   #keys = new Uint32Array(2 * LEAST_PLACES);
   #sums = new Float64Array(LEAST_PLACES);
   #seen = new Float64Array(LEAST_PLACES);
@@ -33,7 +38,7 @@ export class Sums {
     return this.#size;
   }
 
-  /** The place of a series, or -1 if it has none. */
+  /** Returns the table index of a series, or -1 if it has no entry. */
   find({ high, low }: SeriesKey): number {
     const place = this.#placeOf(high, low);
     return this.#isEmpty(place) ? -1 : place;
@@ -43,7 +48,7 @@ export class Sums {
     return this.#sums[place]!;
   }
 
-  /** What the epoch of now had counted when it was last seen. */
+  /** Returns the series' value in the most recent scrape of the current epoch. */
   seenAt(place: number): number {
     return this.#seen[place]!;
   }
@@ -53,7 +58,7 @@ export class Sums {
     this.#seen[place] = seen;
   }
 
-  /** The epoch of now ends, and this series has come to `sum`, what earlier epochs have counted included. */
+  /** Records a series' total over all epochs, including the current one, which is being replaced. */
   end(key: SeriesKey, sum: number): void {
     const place = this.find(key);
     if (place >= 0) this.putAt(place, sum, ENDED);
@@ -61,9 +66,10 @@ export class Sums {
   }
 
   /**
-   * After `end` of all series: the next epoch has counted nothing yet. A series that the last one did not show any more is kept: Envoy makes some when
-   * they are first needed, such as that of a code 503, so it may come back. Of names that never do there would be ever more, so only where these are few,
-   * or fewer than the others.
+   * Starts a new epoch whose counts are all 0. Call it after `setFinalTotal` for every series in the final scrape.
+   *
+   * Series missing from that scrape are kept, because Envoy creates some lazily (the 503 counter, for example) and they
+   * may reappear. To limit growth, they are dropped once they outnumber both the other series and `MIN_CAPACITY`.
    */
   beginNext(): void {
     let ended = 0;
@@ -89,7 +95,7 @@ export class Sums {
     return new Uint8Array(view.buffer);
   }
 
-  /** Undefined for what `encode` has not made. */
+  /** Parses the output of `encode`. Returns undefined if the bytes are malformed. */
   static decode(bytes: Uint8Array): Sums | undefined {
     if (bytes.length % ENTRY_BYTES !== 0) return undefined;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -112,7 +118,7 @@ export class Sums {
     this.putAt(place, sum, seen);
   }
 
-  /** Where it is, or where it is to be put. */
+  /** Returns the index of the key's entry, or of the empty entry where it would be inserted. */
   #placeOf(high: number, low: number): number {
     const mask = this.#sums.length - 1;
     let place = low & mask;
@@ -148,7 +154,7 @@ function highHash(bytes: Uint8Array, start: number, end: number): number {
   return hash >>> 0;
 }
 
-/** Never 0: that is an empty place. */
+/** Returns the low word of a series key. Never returns 0, which marks an empty table entry. */
 function lowHash(bytes: Uint8Array, start: number, end: number): number {
   let hash = 0x13198a2e;
   for (let at = start; at < end; at++) {

@@ -1,41 +1,48 @@
-// Owns: what the service manager (sd_notify) is told of this supervisor: a view of its facts, as log and metrics are.
-// Must not: open the socket, decide anything, or throw for a manager that is away.
+/**
+ * Reports the supervisor's state to a service manager such as systemd, using the sd_notify protocol.
+ *
+ * @module
+ */
 
 import { type ManagedStatus, statusLine } from "./status_line.ts";
 import type { RecordedFact } from "../record.ts";
 import type { SupervisorFact } from "../log/supervisor_fact.ts";
 
 export interface ManagerOptions {
-  /** The problem, or undefined. */
+  /** Sends one notification. Returns an error message on failure. */
   readonly send: (text: string) => string | undefined;
   readonly monotonicUsec: () => string;
   readonly status: () => ManagedStatus;
-  /** Calls back when every mailbox has taken what was before it. */
+  /** Calls back once every service has processed the events that are currently queued. */
   readonly pulse: (seen: () => void) => void;
   readonly problem: (problem: string) => void;
   readonly pid: number;
-  /** False while the supervisor that started this one is the unit's main process. */
+  /** Returns false while the supervisor that started this one is still the unit's main process. */
   readonly isMain: () => boolean;
-  /** Absent: the manager watches for no silence. */
+  /** The service manager's watchdog timeout. Absent if the watchdog is off. */
   readonly watchdogMs?: number;
 }
 
-/** While a start or a drain goes on. */
+/** Interval for sending EXTEND_TIMEOUT_USEC during startup and shutdown. */
 const EXTEND_EVERY_MS = 5_000;
 const EXTEND_BY_USEC = 20_000_000;
-/** How soon a supervisor notices that it has become the main process; far below any watchdog. */
+/** Poll interval for detecting that this supervisor has become the main process. Well below any watchdog timeout. */
 const LOOK_MS = 200;
 
+/**
+ * Translates facts into sd_notify messages (READY, RELOADING, STOPPING, STATUS, WATCHDOG). A failed send is reported
+ * through `onError` and never throws.
+ */
 export class Manager {
   readonly #awaited: Set<string>;
   readonly #timers: ReturnType<typeof setInterval>[] = [];
   #isReady = false;
   #isReloading = false;
-  /** SIGHUP was heard, and its reload has not come to its trigger or its refusal. */
+  /** Set from SIGHUP until the reload has either produced a trigger or been refused. */
   #reloadPending = false;
   #isStopping = false;
   #isHandedOver = false;
-  /** This process was told of, or is the one that the manager has started. */
+  /** Whether the service manager treats this process as the unit's main process. */
   #isKnown = true;
   #lastRefusal: string | undefined;
   #toldStatus = "";
@@ -87,7 +94,7 @@ export class Manager {
     } else if (fact.kind === "config_applied") {
       this.#lastRefusal = undefined;
     } else if (fact.kind === "upgrade_handed_over") {
-      // From here on the other one speaks; a word of this one's end would be taken for the unit's.
+      // Send nothing after this. systemd would take this process's STOPPING=1 to mean that the whole unit is stopping.
       this.#send(`MAINPID=${fact.pid}`);
       this.#isHandedOver = true;
     } else if (fact.kind === "supervisor_ended") {
@@ -106,7 +113,7 @@ export class Manager {
     this.#timers.push(timer);
   }
 
-  /** After the step: several facts of one are told as one. */
+  /** Schedules an update in a microtask, so that all facts of one transition produce a single notification. */
   #plan(): void {
     if (this.#isPlanned) return;
     this.#isPlanned = true;
@@ -128,14 +135,14 @@ export class Manager {
       lines.push("READY=1");
     }
     const text = statusLine(status, this.#lastRefusal);
-    // All have ended: the successor's status, or the exit, says more.
+    // Once all services have stopped, leave STATUS alone. The new supervisor's status or the exit code is more useful.
     const isOver = Object.values(status.services).every(({ phase }) => phase === "ended");
     if (!isOver && text !== this.#toldStatus) lines.push(`STATUS=${text}`);
     if (lines.length === 0) return;
     if (this.#send(lines.join("\n"))) this.#toldStatus = text;
   }
 
-  /** Every service it began with is LIVE, or has been taken out of the configuration before it was. */
+  /** Returns whether every initial service has become LIVE or has been removed from the configuration. */
   #hasBegun({ services }: ManagedStatus): boolean {
     return [...this.#awaited].every((name) => !Object.hasOwn(services, name));
   }
@@ -164,12 +171,18 @@ export class Manager {
     this.options.pulse(() => this.#send("WATCHDOG=1"));
   }
 
-  /** A start waits for predecessors and control planes, a stop for streams: each has a bound of its own. */
+  /**
+   * Extends systemd's start or stop timeout. Startup waits for predecessors and control planes, and shutdown for open
+   * streams. epochd applies its own timeouts to both.
+   */
   #extend(): void {
     if (!this.#isReady || this.#isStopping) this.#send(`EXTEND_TIMEOUT_USEC=${EXTEND_BY_USEC}`);
   }
 
-  /** Where the one before was killed, its last word is said here; managers that hear main processes alone do not listen. */
+  /**
+   * Announces this process as the main process once the previous supervisor is gone, in case it was killed before it
+   * could send MAINPID. A service manager that only accepts notifications from the main process ignores this.
+   */
   #lookWhoIsMain(): void {
     if (this.#isKnown || !this.options.isMain()) return;
     this.#isKnown = true;
@@ -190,12 +203,12 @@ export class Manager {
   }
 }
 
-/** No trigger waits, and no child is on its way to LIVE. */
+/** Returns whether no service has a queued trigger or a handoff in progress. */
 function isSettled({ services }: ManagedStatus): boolean {
   return Object.values(services).every(({ phase, waiting }) => waiting === undefined && phase !== "replacing");
 }
 
-/** WATCHDOG_USEC, where it is meant for this process; undefined for none, and for what is no number. */
+/** Returns WATCHDOG_USEC in milliseconds, or undefined if it is unset, invalid or meant for another PID. */
 export function watchdogMsOf(env: (name: string) => string | undefined, pid: number): number | undefined {
   const meant = env("WATCHDOG_PID");
   if (meant !== undefined && meant !== "" && meant !== String(pid)) return undefined;

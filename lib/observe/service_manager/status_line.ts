@@ -1,9 +1,7 @@
-// Owns: the STATUS= line: who serves, what is under way, what was refused last. Must not: send it, or hold times that change by themselves.
-
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { oneLine } from "../words.ts";
 
-/** What a service manager is told about; runtime's SupervisorStatus has it. */
+/** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
 export interface ManagedStatus {
   readonly services: Readonly<Record<string, ServiceStatus>>;
   readonly upgrade?: {
@@ -14,9 +12,13 @@ export interface ManagedStatus {
   };
 }
 
-/** `systemctl status` shows one line. */
+/** Maximum length in characters, since `systemctl status` shows a single line. */
 const LONGEST = 400;
 
+/**
+ * Formats the sd_notify STATUS= text: the serving epoch, any handoff or upgrade in progress, and the last refusal. It
+ * contains no elapsed times, so it changes only when the state does.
+ */
 export function statusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
   const services = Object.entries(status.services);
   const texts = services.map(([name, service]) => `${services.length > 1 ? `${name}: ` : ""}${serviceText(service)}`);
@@ -24,7 +26,7 @@ export function statusLine(status: ManagedStatus, lastRefusal: string | undefine
   const upgrading = upgrade === undefined || upgrade.phase === "failed"
     ? []
     : [`upgrade to epochd ${upgrade.version} (pid ${upgrade.pid}) ${upgrade.phase.replace("_", " ")}`];
-  const failed = upgrade?.phase === "failed" ? [`upgrade failed: ${upgrade.detail ?? "no reason known"}`] : [];
+  const failed = upgrade?.phase === "failed" ? [`upgrade failed: ${upgrade.detail ?? "unknown reason"}`] : [];
   const refused = lastRefusal === undefined ? [] : [`last refused: ${lastRefusal}`];
   return oneLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, LONGEST);
 }
@@ -32,14 +34,18 @@ export function statusLine(status: ManagedStatus, lastRefusal: string | undefine
 function serviceText({ phase, step, ready, note, epochs }: ServiceStatus): string {
   const newest = epochs.find(({ role }) => role === "newest");
   const child = epochs.find(({ role }) => role === "child");
-  const drains = epochs.filter(({ role }) => role === "predecessor").map(({ epoch }) => `epoch ${epoch} drains`);
+  const drains = epochs.filter(({ role }) => role === "predecessor").map(({ epoch }) => `epoch ${epoch} draining`);
   const serves = newest === undefined
     ? `${phase.replaceAll("_", " ")}${step === undefined ? "" : ` (${step.replaceAll("_", " ")})`}`
     : phase === "stopping"
-    ? `epoch ${newest.epoch} stops`
-    : `epoch ${newest.epoch}${newest.version === undefined ? "" : ` (Envoy ${newest.version})`} serves`;
+    ? `epoch ${newest.epoch} stopping`
+    : `epoch ${newest.epoch}${newest.version === undefined ? "" : ` (Envoy ${newest.version})`} serving`;
   const under = phase === "replacing"
-    ? [child === undefined ? `handoff under way (${step ?? "begun"})` : `handoff to epoch ${child.epoch} under way`]
+    ? [
+      child === undefined
+        ? `handoff in progress (${step ?? "started"})`
+        : `handoff to epoch ${child.epoch} in progress`,
+    ]
     : [];
   const why = !ready && newest !== undefined && phase !== "stopping" ? ["not ready"] : [];
   return [serves, ...under, ...drains, ...why, ...(note === undefined ? [] : [note])].join(", ");

@@ -1,7 +1,5 @@
-// Owns: OpenTelemetry's own environment variables, as far as traces of handoffs need them. Must not: send.
-
 export interface OtelSettings {
-  /** Whole, as traces are posted to it. */
+  /** The full URL that traces are posted to. */
   readonly endpoint: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly timeoutMs: number;
@@ -10,7 +8,10 @@ export interface OtelSettings {
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 
-/** Undefined: no traces are wanted; a text: what is wrong with what is asked for. */
+/**
+ * Reads trace export settings from the standard `OTEL_*` environment variables. Returns undefined if tracing is off, or
+ * an error message if the settings are invalid.
+ */
 export function otelSettings(env: (name: string) => string | undefined): OtelSettings | string | undefined {
   const read = (name: string) => env(name)?.trim() || undefined;
   if (read("OTEL_SDK_DISABLED")?.toLowerCase() === "true" || read("OTEL_TRACES_EXPORTER") === "none") return undefined;
@@ -19,11 +20,12 @@ export function otelSettings(env: (name: string) => string | undefined): OtelSet
     (base === undefined ? undefined : `${base.replace(/\/+$/, "")}/v1/traces`);
   if (given === undefined) return undefined;
   if (!/^https?:\/\//i.test(given) || !URL.canParse(given)) {
-    return `send traces to ${given}: expected an address such as http://127.0.0.1:4318`;
+    return `invalid OTLP endpoint ${given}: expected a URL such as http://127.0.0.1:4318`;
   }
   const protocol = read("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") ?? read("OTEL_EXPORTER_OTLP_PROTOCOL");
   if (protocol === "grpc") {
-    return `send traces to ${given} by grpc: epochd speaks OTLP over HTTP as JSON, expected a collector's HTTP address, often port 4318`;
+    return `cannot send traces to ${given} over grpc: epochd supports only OTLP/HTTP with JSON; ` +
+      "use the collector's HTTP endpoint, usually port 4318";
   }
   const timeout = Number(read("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT") ?? read("OTEL_EXPORTER_OTLP_TIMEOUT") ?? NaN);
   const resource = { "service.name": "epochd", ...pairs(read("OTEL_RESOURCE_ATTRIBUTES")) };
@@ -36,7 +38,7 @@ export function otelSettings(env: (name: string) => string | undefined): OtelSet
   };
 }
 
-/** `key=value,other=va%2Clue` */
+/** Parses a list such as `key=value,other=va%2Clue`, with percent-encoded values. */
 function pairs(text: string | undefined): Readonly<Record<string, string>> {
   const found: Record<string, string> = {};
   for (const pair of text?.split(",") ?? []) {

@@ -1,6 +1,3 @@
-// Owns: sending traces to a collector: OTLP over HTTP as JSON, bounded in time and in what waits. Must not: hold anything up, or tell the
-// same failure twice.
-
 import http from "node:http";
 import type { LedgerEntry } from "../ledger/ledger.ts";
 import type { OtelSettings } from "./otel_settings.ts";
@@ -13,10 +10,14 @@ export interface OtlpOptions extends OtelSettings {
   readonly retryMs?: number;
 }
 
-/** Traces that wait while the collector is away; the oldest goes first. */
+/** Maximum number of traces queued while the collector is unreachable. The oldest is dropped first. */
 const MOST_WAITING = 64;
 const DEFAULT_RETRY_MS = 30_000;
 
+/**
+ * Sends handoff traces to a collector in the background, using OTLP/HTTP with JSON. Retries transient failures, and
+ * reports only the first of consecutive failures.
+ */
 export class OtlpExporter {
   #waiting: (readonly Span[])[] = [];
   #sending: Promise<void> | undefined;
@@ -32,7 +33,7 @@ export class OtlpExporter {
     this.#sending ??= this.#drain();
   }
 
-  /** Resolves when what waits was sent, or could not be. */
+  /** Makes a last attempt to send the queued traces, and resolves whether or not it succeeds. */
   async close(): Promise<void> {
     clearTimeout(this.#retry);
     if (this.#waiting.length > 0) this.#sending ??= this.#drain();
@@ -74,18 +75,18 @@ export class OtlpExporter {
         ? await postDirectly(endpoint, all, body, timeoutMs)
         : await postByFetch(endpoint, all, body, timeoutMs);
       if (status < 300) return undefined;
-      // What a collector refuses for good (a wrong key, a wrong path) it refuses again.
+      // Retry only 429 and 5xx. Other errors, such as a wrong key or path, would recur.
       return { why: `status ${status}`, again: status === 429 || status >= 500 };
     } catch (error) {
       const why = error instanceof Error && error.name === "TimeoutError"
-        ? `no answer within ${timeoutMs} ms`
+        ? `no response within ${timeoutMs} ms`
         : messageOf(error);
       return { why, again: true };
     }
   }
 }
 
-/** A proxy is asked for collectors elsewhere, as HTTP_PROXY and NO_PROXY say. */
+/** Posts to a remote collector with `fetch`, which honours HTTP_PROXY and NO_PROXY. Returns the status code. */
 async function postByFetch(
   url: string,
   headers: Record<string, string>,
@@ -103,7 +104,10 @@ async function postByFetch(
   return response.status;
 }
 
-/** Deno's fetch would ask HTTP_PROXY for 127.0.0.1 as well. */
+/**
+ * Posts to a loopback collector with node:http, because Deno's `fetch` uses HTTP_PROXY even for 127.0.0.1. Returns the
+ * status code.
+ */
 function postDirectly(url: string, headers: Record<string, string>, body: string, timeoutMs: number): Promise<number> {
   return new Promise((resolve, reject) => {
     const length = String(new TextEncoder().encode(body).length);

@@ -1,4 +1,8 @@
-// Owns: one handoff as the spans of one trace, in OTLP's JSON. Must not: send, or time anything by itself.
+/**
+ * Converts a handoff history entry to trace spans in OTLP's JSON encoding.
+ *
+ * @module
+ */
 
 import type { LedgerEntry } from "../ledger/ledger.ts";
 
@@ -7,12 +11,12 @@ export interface Span {
   readonly spanId: string;
   readonly parentSpanId?: string;
   readonly name: string;
-  /** 1: internal. */
+  /** 1 is SPAN_KIND_INTERNAL. */
   readonly kind: 1;
   readonly startTimeUnixNano: string;
   readonly endTimeUnixNano: string;
   readonly attributes: readonly Attribute[];
-  /** 1: ok, 2: error. */
+  /** Code 1 is OK and 2 is ERROR. */
   readonly status: { readonly code: 1 | 2; readonly message?: string };
 }
 
@@ -21,7 +25,10 @@ export interface Attribute {
   readonly value: { readonly stringValue: string } | { readonly intValue: string };
 }
 
-/** The handoff, and in it its preflight, the start of the successor and the drain of the predecessor, as far as it came. */
+/**
+ * Returns a root span for the handoff, and child spans for the phases that it reached: preflight, start of the
+ * successor, and drain of the predecessor.
+ */
 export function spansOf(entry: LedgerEntry): readonly Span[] {
   const { preflightMs, startMs, liveMs, drainMs, refusal, outcome } = entry;
   const beganMs = Date.parse(entry.beganAt);
@@ -40,7 +47,7 @@ export function spansOf(entry: LedgerEntry): readonly Span[] {
     attributes: [],
     status,
   });
-  // A refusal belongs to the phase that it ended.
+  // Mark the preflight span as failed only if the handoff failed there. Digests are set once preflight has passed.
   const passed = entry.bootstrapDigest !== undefined;
   return [
     {
@@ -80,6 +87,7 @@ function attributesOf(entry: LedgerEntry): readonly Attribute[] {
   return Object.entries(values).flatMap(([key, value]) => value === undefined ? [] : [attribute(key, value)]);
 }
 
+/** Encodes a string or integer as an OTLP attribute. */
 export function attribute(key: string, value: string | number): Attribute {
   return { key, value: typeof value === "number" ? { intValue: String(value) } : { stringValue: value } };
 }
@@ -88,7 +96,7 @@ function times(fromMs: number, toMs: number): Pick<Span, "startTimeUnixNano" | "
   return { startTimeUnixNano: nanos(fromMs), endTimeUnixNano: nanos(Math.max(fromMs, toMs)) };
 }
 
-/** More digits than a number holds exactly. */
+/** Converts Unix milliseconds to nanoseconds. Uses BigInt because the result exceeds the safe integer range. */
 function nanos(ms: number): string {
   return String(BigInt(Math.round(ms * 1000)) * 1000n);
 }

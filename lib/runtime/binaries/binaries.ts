@@ -1,21 +1,25 @@
-// Owns: what may be asked about a service's binaries as data, and the answers, as interfaces. Must not: import an adapter or Deno.
+/**
+ * The interface through which the API pushes, rolls back and lists a service's Envoy binaries.
+ *
+ * @module
+ */
 
 import type { Refusal } from "../../core/model/refusal.ts";
 
 export interface Upload {
-  /** Rejects where the stream breaks. */
+  /** The file's content. Iteration rejects if the stream breaks. */
   readonly pieces: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
   readonly sha256?: string;
-  /** The text of a minisign signature file. */
+  /** The content of a minisign signature file. */
   readonly signature?: string;
 }
 
-/** `digest` is absent for the executable that was installed (`envoy_path`). */
+/** Result of a push or rollback. `digest` is absent for the installed binary (`envoy_path`). */
 export type Switched =
-  /** Links are switched, and a hot restart is asked for. */
+  /** The `current` link was updated and a hot restart was requested. */
   | { readonly kind: "switched"; readonly digest?: string; readonly version?: string; readonly request: string }
-  /** It is what runs already. */
+  /** This binary is already running. */
   | { readonly kind: "unchanged"; readonly digest?: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
@@ -23,22 +27,22 @@ export interface SlotInfo {
   readonly digest: string;
   readonly version?: string;
   readonly sizeBytes: number;
-  /** When it came, Unix milliseconds. */
+  /** When the binary was stored, in Unix milliseconds. */
   readonly atMs: number;
   readonly current: boolean;
   readonly previous: boolean;
   readonly running: boolean;
-  /** Has a signature; whether it is a good one is asked whenever it is to run. */
+  /** Whether a signature is stored. The signature is verified each time the binary is about to run. */
   readonly signed: boolean;
 }
 
 export interface BinaryList {
-  /** What runs where there is no `current`. */
+  /** Path of the binary that runs if there is no `current` link. */
   readonly installed: string;
   readonly directory: string;
-  /** The switch that has not proved itself yet; `to` is absent for the installed one. */
+  /** The switch that is still on probation. `to` is absent for the installed binary. */
   readonly trial?: { readonly to?: string; readonly live: boolean };
-  /** Newest first. */
+  /** The stored binaries, newest first. */
   readonly slots: readonly SlotInfo[];
 }
 
@@ -48,17 +52,20 @@ export type Listed = { readonly kind: "listed"; readonly list: BinaryList } | {
 };
 
 export interface SwitchOptions {
-  /** Also where it runs already, and although the control plane is away. */
+  /** Switch even if this binary is already running or the control plane is unreachable. */
   readonly force: boolean;
-  /** By a drained restart, for what can't hand over. */
+  /** Use a cold restart, for a binary that cannot hot restart from the running one. */
   readonly drained: boolean;
   readonly gone: AbortSignal;
 }
 
-/** Undefined: there is no such service. */
+/** Operations on a service's binary store. Each resolves to undefined if the service does not exist. */
 export interface Binaries {
   push(service: string, upload: Upload, options: SwitchOptions): Promise<Switched | undefined>;
-  /** `to`: a digest or its beginning, or `installed`; absent: what ran before. */
+  /**
+   * Switches to an earlier binary. `to` is a digest, a digest prefix or `installed`, and defaults to the previous
+   * binary.
+   */
   rollBack(service: string, to: string | undefined, options: SwitchOptions): Promise<Switched | undefined>;
   list(service: string): Promise<Listed | undefined>;
 }

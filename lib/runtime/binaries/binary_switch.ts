@@ -1,6 +1,3 @@
-// Owns: taking in another executable for one service, pushed or rolled back to: checked, linked, asked for; one at a time.
-// Must not: know files or HTTP, or decide what becomes of it (the core does, and switched_links.ts carries it out).
-
 import type { Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { BinarySwitch as Switch } from "../../core/model/state.ts";
@@ -14,21 +11,25 @@ export interface BinarySwitchOptions {
   readonly service: string;
   readonly slots: Slots;
   readonly links: SwitchedLinks;
-  /** The plan of the epoch that serves, or served last. */
+  /** Returns the plan of the serving epoch, or of the one that served last. */
   readonly serving: () => Plan | undefined;
-  /** What has become of the one before; undefined where that is settled. */
+  /** Returns the state of the previous switch, or undefined if it has been kept or rolled back. */
   readonly switched: () => Switch["kind"] | undefined;
-  /** Whether a hot restart may be asked for now; why not. */
+  /** Returns the reason why a hot restart cannot be requested now, or undefined if it can. */
   readonly notNow: () => string | undefined;
-  /** Everything a handoff would ask of this executable, and what it says of itself. */
+  /** Runs the preflight checks on a binary and returns its version. */
   readonly check: (path: string, options: SwitchOptions) => Promise<{ readonly version: string } | Refusal>;
   readonly trigger: (source: "push" | "rollback", options: RestartOptions) => string | undefined;
   readonly tell: (fact: SupervisorFact) => void;
 }
 
+/**
+ * Pushes or rolls back one service's Envoy binary: validates it, updates the links and requests a hot restart. Only one
+ * switch runs at a time. The core then decides whether to keep the binary, and `SwitchedLinks` applies that.
+ */
 export class BinarySwitch {
-  /** The one that is being taken in. */
-  #taking: { readonly done: Promise<void>; upload?: AbortController | undefined } | undefined;
+  /** The push or rollback in progress. */
+  #taking: { readonly done: Promise<void>; upload?: AbortController } | undefined;
 
   constructor(private readonly options: BinarySwitchOptions) {}
 
@@ -43,18 +44,18 @@ export class BinarySwitch {
       }
       const received = await slots.receive({ ...upload, pieces: untilAborted(upload.pieces, ends) });
       if (received.kind === "refused") return received;
-      // Now it is checked, which is bounded: a rollback ends uploads alone.
+      // From here on a rollback waits instead of aborting this push, because the remaining checks have timeouts.
       if (this.#taking !== undefined) this.#taking.upload = undefined;
       const { digest, path } = received;
       if (!force && await this.#runs(digest)) {
         await received.discard();
         return { kind: "unchanged", digest };
       }
-      // Receiving took its time.
+      // The service's state may have changed during the upload.
       const checked = this.#obstacle() ?? await this.options.check(path, options);
       if ("detail" in checked) {
         await received.discard();
-        // Where it lay is gone, and no name that the asker knows.
+        // Hide the temporary path, which no longer exists and means nothing to the client.
         return refused(refusal(checked.name, checked.detail.replaceAll(path, "the pushed executable")));
       }
       const wrong = await slots.adopt(received, checked.version);
@@ -71,8 +72,7 @@ export class BinarySwitch {
       const target = await this.#target(to);
       if ("detail" in target) return refused(target);
       const { digest } = target;
-      const shown = digest === undefined ? {} : { digest };
-      if (!force && await this.#runs(digest)) return { kind: "unchanged", ...shown };
+      if (!force && await this.#runs(digest)) return { kind: "unchanged", digest };
       const wrong = digest === undefined ? undefined : await slots.verify(digest);
       if (wrong !== undefined) return refused(wrong);
       const checked = this.#obstacle() ?? await this.options.check(slots.pathOf(digest), options);
@@ -89,22 +89,25 @@ export class BinarySwitch {
       list: {
         directory: slots.directory,
         installed: slots.pathOf(undefined),
-        ...(trial === undefined ? {} : {
-          trial: { ...(trial.digest === undefined ? {} : { to: trial.digest }), live: switched() === "on_trial" },
-        }),
+        trial: trial && { to: trial.digest, live: switched() === "on_trial" },
         slots: await slots.list(serving()?.binaryPath),
       },
     };
   }
 
-  /** One at a time, in this process and among those that share the directory. */
+  /**
+   * Runs `act` under a lock that excludes other switches, both in this process and in supervisors that share the binary
+   * store.
+   */
   async #alone(act: () => Promise<Switched>, upload?: AbortController): Promise<Switched> {
     const { links, service, switched } = this.options;
-    const busy = (why: string) => refused(refusal("push_busy", `switch the executable of ${service}: ${why}`));
-    if (this.#taking !== undefined || switched() === "settling") return busy("another push or rollback is under way");
-    if (switched() === "asked") return busy("the one before is not LIVE yet");
+    const busy = (why: string) => refused(refusal("push_busy", `cannot switch the executable of ${service}: ${why}`));
+    if (this.#taking !== undefined || switched() === "settling") return busy("another push or rollback is in progress");
+    if (switched() === "asked") return busy("the previously pushed executable is not LIVE yet");
     const notNow = this.options.notNow();
-    if (notNow !== undefined) return refused(refusal("push_not_now", `switch the executable of ${service}: ${notNow}`));
+    if (notNow !== undefined) {
+      return refused(refusal("push_not_now", `cannot switch the executable of ${service}: ${notNow}`));
+    }
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#taking = { done: promise, upload };
     try {
@@ -117,10 +120,10 @@ export class BinarySwitch {
     }
   }
 
-  /** A rollback does not wait for a client that sends a byte now and then. */
+  /** Aborts an upload in progress, so that a slow client cannot block a rollback. */
   async #endUpload(): Promise<void> {
     if (this.#taking?.upload === undefined) return;
-    this.#taking.upload.abort(new Error("a rollback ended the push"));
+    this.#taking.upload.abort(new Error("the push was aborted by a rollback"));
     await this.#taking.done;
   }
 
@@ -134,23 +137,25 @@ export class BinarySwitch {
     const obstacle = this.#obstacle();
     if (obstacle !== undefined) return refused(obstacle);
     const request = await links.switchTo(digest, () => {
-      // Writing took its time.
+      // The service's state may have changed while the links were written.
       const late = this.#obstacle();
       if (late !== undefined) return late;
       tell({ kind: "binary_switched", service, to: digest ?? slots.pathOf(undefined), version, source });
       return trigger(source, { force, drained, gated: source === "push" }) ??
-        refusal("push_not_now", `service ${service} is gone`);
+        refusal("push_not_now", `service ${service} no longer exists`);
     });
     if (typeof request !== "string") return refused(request);
-    return { kind: "switched", ...(digest === undefined ? {} : { digest }), version, request };
+    return { kind: "switched", digest, version, request };
   }
 
   #obstacle(): Refusal | undefined {
     const why = this.options.links.wentBack ?? this.options.notNow();
-    return why === undefined ? undefined : refusal("push_not_now", `switch the executable: ${why}`);
+    return why === undefined ? undefined : refusal("push_not_now", `cannot switch the executable: ${why}`);
   }
 
-  /** Linked and serving: one without the other is worth a switch. */
+  /**
+   * Returns whether the binary is both linked as `current` and serving. If only one is true, a switch is still needed.
+   */
   async #runs(digest: string | undefined): Promise<boolean> {
     const { slots, serving } = this.options;
     return (await slots.links()).current === digest && serving()?.binaryPath === slots.pathOf(digest);
@@ -162,22 +167,24 @@ export class BinarySwitch {
     if (to === undefined) {
       const { current, previous } = await slots.links();
       if (current === undefined && previous === undefined) {
-        return refusal("stored_binary_unknown", "roll the executable back: there is none before this one");
+        return refusal("stored_binary_unknown", "cannot roll back the executable: there is no previous one");
       }
       return { digest: previous };
     }
     const found = (await slots.list(undefined)).map(({ digest }) => digest).filter((digest) => digest.startsWith(to));
     if (found.length === 1) return { digest: found[0]! };
-    const what = found.length === 0 ? "no slot has it" : `${found.length} slots begin so`;
-    return refusal("stored_binary_unknown", `roll the executable back to ${to}: ${what}`);
+    const what = found.length === 0
+      ? "no stored binary has this digest"
+      : `${found.length} stored binaries match this prefix`;
+    return refusal("stored_binary_unknown", `cannot roll back the executable to ${to}: ${what}`);
   }
 }
 
-/** Rejects with the signal's reason, also while a piece is waited for. */
+/** Yields the chunks until `signal` aborts. Then throws the abort reason, even while waiting for a chunk. */
 async function* untilAborted(pieces: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
   const { promise, reject } = Promise.withResolvers<never>();
   promise.catch(() => {});
-  const end = () => reject(signal.reason instanceof Error ? signal.reason : new Error("the client has gone"));
+  const end = () => reject(signal.reason instanceof Error ? signal.reason : new Error("the client disconnected"));
   signal.addEventListener("abort", end, { once: true });
   if (signal.aborted) end();
   const source = pieces[Symbol.asyncIterator]();
@@ -189,7 +196,7 @@ async function* untilAborted(pieces: AsyncIterable<Uint8Array>, signal: AbortSig
     }
   } finally {
     signal.removeEventListener("abort", end);
-    // Not waited for: it may hang in a read.
+    // Not awaited, because the source may be blocked in a read.
     void source.return?.().catch(() => {});
   }
 }

@@ -1,4 +1,8 @@
-// Owns: what a switch of binaries needs of the directory that holds them, as an interface. Must not: import an adapter or Deno.
+/**
+ * The interface to the binary store, the directory that holds Envoy binaries by digest.
+ *
+ * @module
+ */
 
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SlotInfo, Upload } from "./binaries.ts";
@@ -12,13 +16,13 @@ export type ReceivedBinary =
   | {
     readonly kind: "received";
     readonly digest: string;
-    /** Not in a slot yet. */
+    /** Temporary path of the upload, which is not in the store yet. */
     readonly path: string;
     readonly discard: () => Promise<undefined>;
   }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-/** Digests; absent: the executable that was installed. */
+/** The digests that the `current` and `previous` links point to. An absent digest means the installed binary. */
 export interface SlotLinkTargets {
   readonly current?: string;
   readonly previous?: string;
@@ -27,29 +31,32 @@ export interface SlotLinkTargets {
 export interface SlotTrial {
   readonly digest?: string;
   readonly before: SlotLinkTargets;
-  /** Where `before` was on trial itself: what was before that. */
+  /** The last links that passed probation, if `before` was itself still on probation. */
   readonly proven?: SlotLinkTargets;
 }
 
-/** Problems are texts or refusals; nothing rejects. */
+/** The binary store of one service. Methods resolve to an error message or a refusal on failure, and never reject. */
 export interface Slots {
   readonly directory: string;
   pathOf(digest: string | undefined): string;
   digestOf(path: string): string | undefined;
   verify(digest: string): Promise<Refusal | undefined>;
   receive(upload: Upload): Promise<ReceivedBinary>;
-  /** Gives it its place; the refusal, or undefined. */
+  /** Moves an upload into the store. Resolves to a refusal on failure. */
   adopt(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined>;
-  /** Locks the links against other supervisors; a text: why it can't. */
+  /** Locks the links against other supervisors. Resolves to an error message on failure. */
   take(): Promise<string | undefined>;
   release(): void;
   links(): Promise<SlotLinkTargets>;
   switchTo(digest: string | undefined): Promise<SlotTrial | Refusal>;
-  /** False: another tool has moved `current` meanwhile, and it stays. A text: the problem. */
+  /**
+   * Restores the links from before the switch. Resolves to false, changing nothing, if another tool has moved `current`
+   * since, and to an error message on failure.
+   */
   goBack(trial: SlotTrial): Promise<boolean | string>;
-  /** The trial is over, the links stay. */
+  /** Ends the probation and keeps the links as they are. */
   accept(): Promise<string | undefined>;
-  /** `current` names what runs. */
+  /** Points `current` at the binary that is running from `path`. */
   follow(path: string): Promise<string | undefined>;
   list(runningPath: string | undefined): Promise<readonly SlotInfo[]>;
   prune(running: readonly string[]): Promise<void>;

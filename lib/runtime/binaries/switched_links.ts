@@ -1,12 +1,13 @@
-// Owns: the links that a push or a rollback has moved, until the core says what becomes of them; one write after the other.
-// Must not: decide that: the core does (lib/core/probation/trial.ts).
-
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { BinaryLinks } from "../service/ports.ts";
 import type { Slots, SlotTrial } from "./slots_port.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
+/**
+ * Manages the binary store's links from a push or rollback until the core decides to keep or revert the new binary.
+ * Writes are serialised.
+ */
 export class SwitchedLinks implements BinaryLinks {
   #trial: SlotTrial | undefined;
   readonly #queue = new TaskQueue();
@@ -20,17 +21,23 @@ export class SwitchedLinks implements BinaryLinks {
     private readonly tell: (fact: SupervisorFact) => void,
   ) {}
 
-  /** The switch that is not settled yet. */
+  /** The switch that has been neither kept nor reverted yet. */
   get trial(): SlotTrial | undefined {
     return this.#trial;
   }
 
-  /** Why the links went back since they were reserved: what was going to be switched from is not what serves. */
+  /**
+   * The reason, if the links were reverted after `reserve()`. The caller's view of the serving binary is then out of
+   * date.
+   */
   get wentBack(): string | undefined {
     return this.#wentBack;
   }
 
-  /** For one push or rollback, among all that share the directory; a text: why not. */
+  /**
+   * Locks the binary store for one push or rollback, across all supervisors that share it. Resolves to an error message
+   * on failure.
+   */
   async reserve(): Promise<string | undefined> {
     this.#isReserved = true;
     this.#wentBack = undefined;
@@ -43,13 +50,13 @@ export class SwitchedLinks implements BinaryLinks {
     this.#rest();
   }
 
-  /** `ask` wants the epoch that they name now; where it is refused, they are as before. */
+  /** Points the links at a binary, then calls `requestRestart`. Restores the links if that returns a refusal. */
   switchTo(digest: string | undefined, ask: () => string | Refusal): Promise<string | Refusal> {
     return this.#write(async () => {
       const trial = await this.slots.switchTo(digest);
       if ("detail" in trial) return trial;
       const before = this.#trial;
-      // The core may have settled it by the time that `ask` returns.
+      // Set this first, because the core may keep or revert the switch before `requestRestart` returns.
       this.#trial = trial;
       const request = ask();
       if (typeof request === "string") return request;
@@ -62,14 +69,14 @@ export class SwitchedLinks implements BinaryLinks {
   keep(running: readonly string[]): Promise<void> {
     const trial = this.#trial;
     return this.#settle(async () => {
-      // Another push has moved them on.
+      // A later push has already moved the links.
       if (trial === undefined || trial !== this.#trial) return undefined;
       this.#trial = undefined;
       const problem = await this.slots.accept();
       if (problem === undefined) {
         this.tell({ kind: "binary_proven", service: this.service, digest: this.#nameOf(trial.digest) });
       }
-      // What is being taken in may be linked in a moment.
+      // Do not prune during a push, whose binary is stored but not linked yet.
       if (!this.#isReserved) await this.slots.prune(running);
       return problem;
     });
@@ -82,17 +89,17 @@ export class SwitchedLinks implements BinaryLinks {
       const isOpen = trial !== undefined && trial === this.#trial;
       if (isOpen) {
         this.#trial = undefined;
-        // Another handoff has brought it already.
+        // Another handoff has already started this binary.
         if (path === this.slots.pathOf(trial.digest)) return await this.slots.accept();
         const undone = await this.slots.goBack(trial);
         if (typeof undone === "string") return undone;
-        // Another tool has moved them since.
+        // Another tool has moved the links since the switch.
         if (!undone) return undefined;
         const back = path === undefined ? trial.before.current : this.slots.digestOf(path);
         const [from, to] = [this.#nameOf(trial.digest), this.#nameOf(back)];
         this.tell({ kind: "binary_undone", service: this.service, from, to, why });
       }
-      // Another tool may have linked a newer one since.
+      // Another tool may have linked a newer binary since.
       const isNewer = !isOpen && died !== undefined &&
         (await this.slots.links()).current !== this.slots.digestOf(died);
       if (isNewer) return undefined;
@@ -100,7 +107,7 @@ export class SwitchedLinks implements BinaryLinks {
     });
   }
 
-  /** Resolves when what was begun is on the disk. */
+  /** Waits for pending writes, then releases the lock unless a switch is in progress. */
   async close(): Promise<void> {
     await this.#queue.flush();
     if (!this.#isReserved) this.slots.release();

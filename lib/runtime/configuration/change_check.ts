@@ -1,5 +1,9 @@
-// Owns: whether one configuration may become another while services run: validation, lifecycle, preflight. One set of rules for
-// file, signal and API. Must not: change anything.
+/**
+ * Validates a configuration change against the running services, without applying it. The same rules apply to the
+ * watched file, SIGHUP and the API.
+ *
+ * @module
+ */
 
 import { type ConfigRefusal, refuseChange, type StaticField } from "../../config/rules/change.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
@@ -24,7 +28,7 @@ import type { RunningServices } from "./running_services.ts";
 
 export interface RunningConfig {
   readonly config: RunConfig;
-  /** As it was asked for, without flags and defaults. */
+  /** The document as the user wrote it, without command-line flags and defaults. */
   readonly document: Sections;
   readonly written: SerializedConfig;
 }
@@ -33,7 +37,14 @@ export type CheckedChange =
   | { readonly kind: "refused"; readonly refusal: ConfigRefusal }
   | { readonly kind: "may"; readonly asked: RunningConfig; readonly diff: ConfigDiff };
 
-/** `where` names the source of the sections in messages. */
+/**
+ * Validates a new configuration and compares it with the running one. Refuses invalid values and changes to settings
+ * that need a new supervisor.
+ *
+ * @param where Names the source of `sections` in error messages.
+ * @param isApiEdit True for PUT, PATCH and rollback, which also may not change overridden settings or weaken signature
+ *   checks.
+ */
 export function checkChange(
   running: RunningConfig,
   sections: Sections,
@@ -57,7 +68,9 @@ export function checkChange(
   return { kind: "may", asked: { config: checked.config, document: sections, written }, diff };
 }
 
-/** Asking for a value that a flag overrules would be taken and have no effect: that is told. */
+/**
+ * Returns the changed fields that a command-line flag overrides. Such a change would have no effect, so it is refused.
+ */
 function pinnedChanges(
   { written, document }: RunningConfig,
   sections: Sections,
@@ -74,7 +87,7 @@ function pinnedChanges(
   });
 }
 
-/** Of the services that get another epoch or are new: what would not run is refused before anything changes. */
+/** Runs preflight for every service that the change adds or restarts. Returns the first refusal, if any. */
 export async function preflightChange(
   runningServices: RunningServices,
   { config }: RunningConfig,

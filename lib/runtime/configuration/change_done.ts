@@ -1,4 +1,8 @@
-// Owns: what a change of the configuration does to each service, as the answer says it. Pure. Must not: do it.
+/**
+ * Builds the response to a configuration change, which lists its effect on each service.
+ *
+ * @module
+ */
 
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import {
@@ -14,23 +18,23 @@ import { digestOf } from "./config_summary.ts";
 import type { RunningConfig } from "./change_check.ts";
 
 export interface DoneOptions {
-  /** A new epoch for every service, changed or not. */
+  /** Hot restart every service, whether or not its settings changed. */
   readonly restartAll: boolean;
-  /** By service: the trigger that asks for its new epoch. */
+  /** The id of each service's hot restart request. */
   readonly requests: Readonly<Record<string, string>>;
   readonly dryRun: boolean;
-  /** What epochd.yaml says; undefined where there is none. */
+  /** The content of epochd.yaml, or undefined if there is no file. */
   readonly file: SerializedConfig | undefined;
 }
 
-/** `then`: the configuration that runs when the change is done. */
+/** Summarises an accepted change. The second argument is the configuration after the change. */
 export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig, options: DoneOptions): ChangeDone {
   const { restartAll, requests, dryRun, file } = options;
   const services = [...Object.keys(config.services), ...diff.removed].map((name): [string, ServiceOutcome] => {
     const own = getServiceAction(diff, name);
     const action = restartAll && (own === "none" || own === "dynamic") ? "hot_restart" : own;
     const request = requests[name];
-    return [name, { action, ...(request === undefined ? {} : { request }) }];
+    return [name, { action, request }];
   });
   const verdict = classifyChange(diff);
   return {
@@ -44,7 +48,7 @@ export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig,
   };
 }
 
-/** Services whose serving epoch is replaced or ends by the change. */
+/** Returns the services that the change hot restarts or removes. */
 export function endingServices(diff: ConfigDiff, { services }: RunConfig, restartAll: boolean): readonly string[] {
   return [...Object.keys(services), ...diff.removed].filter((name) => {
     const action = getServiceAction(diff, name);
@@ -52,11 +56,11 @@ export function endingServices(diff: ConfigDiff, { services }: RunConfig, restar
   });
 }
 
-/** `counts`: open connections, by service. */
+/** Adds each service's number of open connections to the result of a change. */
 export function withConnections(done: ChangeDone, counts: ReadonlyMap<string, number>): ChangeDone {
   const services = Object.entries(done.services).map(([name, outcome]): [string, ServiceOutcome] => {
     const connections = counts.get(name);
-    return [name, { ...outcome, ...(connections === undefined ? {} : { connections }) }];
+    return [name, { ...outcome, connections }];
   });
   return { ...done, services: Object.fromEntries(services) };
 }

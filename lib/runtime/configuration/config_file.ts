@@ -1,5 +1,9 @@
-// Owns: what epochd.yaml said when it was read last, and writing accepted changes back into it.
-// Must not: decide what is accepted. Loaded when it is first needed: the YAML library costs a start 20 ms.
+/**
+ * Reads epochd.yaml and writes accepted changes back to it. Import this module lazily, because the YAML library adds 20
+ * ms to startup.
+ *
+ * @module
+ */
 
 import { refuseChange } from "../../config/rules/change.ts";
 import { computeEdits } from "../../config/file/edits.ts";
@@ -12,7 +16,7 @@ import { attributeToFile, formatProblem } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
 
-/** The file as it was accepted last. */
+/** The most recently accepted content of the configuration file. */
 export interface KnownFile {
   readonly digest: string;
   readonly written: SerializedConfig;
@@ -20,6 +24,7 @@ export interface KnownFile {
 
 type Refused = ReturnType<typeof refuseChange>;
 
+/** Reads and parses the configuration file. Returns a `config_invalid` refusal if that fails. */
 export async function readSections(
   path: string,
 ): Promise<
@@ -34,7 +39,9 @@ export async function readSections(
   return { ...refused, fileDigest: file.digest ?? "" };
 }
 
-/** Makes the file say what was asked for, or says why not; then nothing was written. */
+/**
+ * Edits the configuration file to match the requested configuration. If the result is a refusal, the file is unchanged.
+ */
 export async function writeBack(
   path: string,
   known: KnownFile,
@@ -51,22 +58,24 @@ export async function writeBack(
   if (now.digest !== undefined && now.digest !== known.digest) {
     return refuseChange(
       "config_file_changed",
-      `${path} was edited since epochd took it: reload it first, or leave it alone by --no-persist (API: persist=false)`,
+      `${path} has been edited since epochd loaded it: reload it first, or use --no-persist (API: persist=false)`,
     );
   }
   if (now.kind === "refused") {
-    return refuseChange("config_read_only", `${path} can't be read: ${now.problems[0]?.expected}`);
+    return refuseChange("config_read_only", `cannot read ${path}: ${now.problems[0]?.expected}`);
   }
   const edited = editYaml(now.text, computeEdits(diff, asked.document));
   if ("why" in edited) return cantSay(path, edited.why);
-  // What was written must be what was asked for, whatever anchors and merges the file uses.
+  // Parse the result again, because YAML anchors and merge keys can make an edit affect other fields.
   const parsed = parseConfig(edited.text, path);
   const checked = parsed.kind === "parsed" ? checkSections(parsed.sections, origin) : undefined;
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
-    return cantSay(path, "the edited text is no valid configuration");
+    return cantSay(path, "the result would not be a valid configuration");
   }
   const written = serializeConfig(checked.fields);
-  if (!isUnchanged(diffConfigs(written, asked.written))) return cantSay(path, "its anchors or merges stand in the way");
+  if (!isUnchanged(diffConfigs(written, asked.written))) {
+    return cantSay(path, "its YAML anchors or merge keys would change the result");
+  }
   const done = await replaceConfigFile(path, edited.text, now.digest);
   if (done.kind === "refused") return refuseChange(done.name, done.detail);
   return { kind: "written", file: { digest: done.digest, written }, document: parsed.sections };
@@ -75,6 +84,6 @@ export async function writeBack(
 function cantSay(path: string, why: string): Refused {
   return refuseChange(
     "config_read_only",
-    `${path} can't be edited (${why}): edit it by hand and reload, or use --no-persist (API: persist=false)`,
+    `cannot edit ${path} (${why}): edit it by hand and reload, or use --no-persist (API: persist=false)`,
   );
 }

@@ -1,16 +1,19 @@
-// Owns: a configuration in few words: its digest, where running and file differ, what a change is made of.
-// Must not: change or read one.
+/**
+ * Digests and short descriptions of configurations and their differences.
+ *
+ * @module
+ */
 
 import { sha256 } from "../../base/content.ts";
 import { type ConfigDiff, diffConfigs, type FieldChange } from "../../config/rules/lifecycle.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig, SerializedValue } from "../../config/fields/serialize.ts";
 
-/** Where running and file differ, and a file that was refused. */
+/** The configuration part of the status: the digest, differences from the file, and the last refused file. */
 export interface ConfigSummary {
   readonly digest: string;
   readonly path?: string;
-  /** Absent without a file, or when they say the same. */
+  /** Absent if there is no file or it matches the running configuration. */
   readonly differences?: readonly {
     readonly field: string;
     readonly running?: SerializedValue;
@@ -19,17 +22,19 @@ export interface ConfigSummary {
   readonly refused?: { readonly name: string; readonly detail: string; readonly wallMs: number };
 }
 
+/** Returns the first 32 hex digits of the SHA-256 of a value's JSON. Used as the configuration's ETag. */
 export function digestOf(value: unknown): string {
   return sha256(JSON.stringify(value)).slice(0, 32);
 }
 
+/** Lists the fields that differ between the running configuration and the file. */
 export function differences(running: SerializedConfig, file: SerializedConfig): Pick<ConfigSummary, "differences"> {
   const { changes, added, removed } = diffConfigs(running, file);
   const found = [
     ...changes.map(({ field, running, asked }) => ({
       field,
-      ...(running === undefined ? {} : { running }),
-      ...(asked === undefined ? {} : { file: asked }),
+      running,
+      file: asked,
     })),
     ...added.map((name) => ({ field: `services.${name}`, file: "a service" })),
     ...removed.map((name) => ({ field: `services.${name}`, running: "a service" })),
@@ -37,7 +42,7 @@ export function differences(running: SerializedConfig, file: SerializedConfig): 
   return found.length === 0 ? {} : { differences: found };
 }
 
-/** For history and people: `services.edge.drain_time 30s to 20s`. */
+/** Describes up to eight changes for the history, for example `services.edge.drain_time 30s to 20s`. */
 export function summaryOf({ changes, added, removed }: ConfigDiff): readonly string[] {
   const most = 8;
   const texts = [
@@ -48,6 +53,7 @@ export function summaryOf({ changes, added, removed }: ConfigDiff): readonly str
   return texts.length <= most ? texts : [...texts.slice(0, most), `${texts.length - most} more`];
 }
 
+/** Formats one changed field as `FIELD OLD to NEW`. */
 export function changeText({ field, running, asked }: FieldChange): string {
   return `${field} ${formatSettingValue(running)} to ${formatSettingValue(asked)}`;
 }

@@ -1,6 +1,3 @@
-// Owns: the configuration that runs, and every way to another one: one at a time, whole or not at all.
-// Must not: know HTTP or signals, or how a service takes its settings (lib/app/services.ts does).
-
 import { type ChangeDone, type ChangeOutcome, refuseChange } from "../../config/rules/change.ts";
 import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/file/history.ts";
 import { type ConfigDiff, diffConfigs, getServiceAction, isUnchanged } from "../../config/rules/lifecycle.ts";
@@ -14,21 +11,21 @@ import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, differences, digestOf, summaryOf } from "./config_summary.ts";
 import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
 import type { RunningServices } from "./running_services.ts";
-import { isGated, triggerOf } from "./source_of_change.ts";
+import type { TriggerSource } from "../../core/model/event.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface ChangeOptions {
-  /** For history and log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
+  /** The requester, for the history and the log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
   readonly who: string;
   readonly source: ConfigSource;
   readonly dryRun?: boolean;
-  /** Absent: as `api.persist` says. */
+  /** Whether to write the change to epochd.yaml. Defaults to `api.persist`. */
   readonly persist?: boolean;
-  /** Another digest than that of what runs refuses the change. */
+  /** Precondition on the running configuration's digests. The change is refused if it returns false. */
   readonly ifMatch?: (digest: string, services: Readonly<Record<string, string>>) => boolean;
-  /** Go on although a control plane is away. */
+  /** Hot restart even if a control plane is unreachable. */
   readonly force?: boolean;
-  /** The reason for history and log, as the caller gave it. */
+  /** The reason that the caller gave, for the history and the log. */
   readonly reason?: string;
 }
 
@@ -37,19 +34,23 @@ export interface ConfigurationOptions {
   readonly runningServices: RunningServices;
   readonly history: ConfigHistory;
   readonly tell: (fact: SupervisorFact) => void;
-  /** Levels and forms hold at once. */
+  /** Applies a new log level and format immediately. */
   readonly useLog: (log: LogConfig) => void;
   readonly useApi: (config: RunConfig) => void;
   readonly isStopping: () => boolean;
   readonly wallMs?: () => number;
 }
 
-/** From the configuration that runs to the sections of the one that is asked for. */
+/** Computes the requested configuration from the running one. */
 type Ask = (running: RunningConfig) => Promise<Asked> | Asked;
 type Asked =
   | { readonly kind: "asked"; readonly sections: Sections; readonly fileDigest?: string; readonly why?: string }
   | Extract<ChangeOutcome, { kind: "refused" }> & { readonly fileDigest?: string };
 
+/**
+ * Holds the running configuration and applies changes to it from the watched file, SIGHUP and the API. Changes are
+ * serialised, and each is accepted or refused as a whole.
+ */
 export class Configuration {
   #running: RunningConfig;
   #file: KnownFile | undefined;
@@ -73,7 +74,7 @@ export class Configuration {
     return digestOf(this.#running.written);
   }
 
-  /** What runs from the start on is the first entry. */
+  /** Records the startup configuration as the first history entry. */
   async begin(): Promise<void> {
     await this.#remember({ source: "start", who: "epochd run" }, "start");
   }
@@ -83,7 +84,7 @@ export class Configuration {
     const { digest: _, ...refused } = this.#refusedFile ?? { digest: "" };
     return {
       digest: this.digest,
-      ...(configPath === undefined ? {} : { path: configPath }),
+      path: configPath,
       ...(this.#file === undefined ? {} : differences(this.#running.written, this.#file.written)),
       ...("name" in refused ? { refused } : {}),
     };
@@ -93,35 +94,41 @@ export class Configuration {
     return this.options.history.entries();
   }
 
-  /** SIGHUP and POST reload: the file again, and a new epoch for every service, changed or not. */
+  /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
   reload(options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#change((running) => this.#readFile(running), options, true);
   }
 
-  /** The watched file: only what changed, and only where the content is another one. */
+  /**
+   * Applies a change of the watched file, restarting only the affected services. Returns undefined if this content has
+   * already been applied or refused.
+   */
   async fileChanged(digest: string, { isRetry = false } = {}): Promise<ChangeOutcome | undefined> {
     if (digest === this.#refusedFile?.digest && !isRetry) return undefined;
     if (digest === this.#file?.digest) {
-      // Edited back to what was taken.
+      // The file was edited back to the content that is already applied.
       this.#refusedFile = undefined;
       return undefined;
     }
     return await this.#change((running) => this.#readFile(running), { who: "watched file", source: "file" }, false);
   }
 
-  /** The watched file can't be read: what runs goes on. */
+  /** Reports that the watched file cannot be read. The running configuration stays in effect. */
   fileUnusable(problem: string): void {
-    const refused = refuseChange("config_invalid", `${problem}; what runs goes on`);
+    const refused = refuseChange("config_invalid", `${problem}; keeping the running configuration`);
     const options = { who: "watched file", source: "file" } as const;
     this.#tellRefused(this.#refusedFrom("", refused, options), options);
   }
 
-  /** `next` makes the asked document of the one that runs. */
+  /** Applies the document that `next` computes from the running one. */
   edit(next: (document: Sections, written: SerializedConfig) => Asked, options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#change(({ document, written }) => next(document, written), options, false);
   }
 
-  /** To an earlier one: by its number or the beginning of its digest; absent: the one before. */
+  /**
+   * Restores a configuration from the history. `to` is an entry number or a digest prefix, and defaults to the previous
+   * configuration.
+   */
   rollback(to: string | undefined, options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#change(
       async () => {
@@ -129,11 +136,11 @@ export class Configuration {
         const entry = to === undefined
           ? entries.find(({ digest }) => digest !== this.digest)
           : entries.find(({ id, digest }) => String(id) === to || (to.length >= 8 && digest.startsWith(to)));
-        if (entry !== undefined) return { kind: "asked", sections: entry.document, why: `back to ${entry.id}` };
+        if (entry !== undefined) return { kind: "asked", sections: entry.document, why: `rollback to ${entry.id}` };
         const known = entries.map(({ id }) => id).join(", ");
         return to === undefined
-          ? refuseChange("history_unknown", "there is no configuration before this one")
-          : refuseChange("history_unknown", `no configuration ${to} is kept, expected one of: ${known}`);
+          ? refuseChange("history_unknown", "there is no previous configuration")
+          : refuseChange("history_unknown", `configuration ${to} is not in the history, expected one of: ${known}`);
       },
       options,
       false,
@@ -157,9 +164,9 @@ export class Configuration {
 
   async #changeNow(ask: Ask, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
     const { runningServices, isStopping } = this.options;
-    if (isStopping()) return refuseChange("stopping", "epochd is stopping, its configuration stays as it is");
+    if (isStopping()) return refuseChange("stopping", "epochd is stopping and no longer accepts configuration changes");
     if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
-      return refuseChange("etag_differs", `another configuration runs by now (${this.digest}): read it again`);
+      return refuseChange("etag_differs", `the running configuration has changed (now ${this.digest}): read it again`);
     }
     const given = await ask(this.#running);
     if (given.kind === "refused") return this.#refusedFrom(given.fileDigest, given, options);
@@ -172,7 +179,7 @@ export class Configuration {
     if (leaving !== undefined) {
       return refuseChange(
         "service_leaving",
-        `service ${leaving} was removed and still drains: add it when it has gone`,
+        `service ${leaving} was removed and is still draining: add it again after it has stopped`,
         {
           service: leaving,
         },
@@ -194,7 +201,7 @@ export class Configuration {
     return this.#done(diff, restartAll, requests, false);
   }
 
-  /** Of each service alone, for If-Match on one. */
+  /** Returns the digest of each service's settings, for If-Match on a single service. */
   serviceDigests(): Readonly<Record<string, string>> {
     const { services } = this.#running.written;
     return Object.fromEntries(Object.entries(services).map(([name, fields]) => [name, digestOf(fields)]));
@@ -206,7 +213,7 @@ export class Configuration {
     { dryRun = false }: ChangeOptions,
   ): Extract<ChangeOutcome, { kind: "refused" }> {
     const { name, detail } = outcome.refusal;
-    // Kept for the status, and so that the same content is not tried again by each event of the watch.
+    // Remember the refused file for the status, and so that further watch events do not retry the same content.
     if (digest !== undefined && !dryRun) this.#refusedFile = { name, detail, wallMs: this.#wallMs(), digest };
     return outcome;
   }
@@ -222,7 +229,8 @@ export class Configuration {
       if (nothing) return { kind: "kept" };
       return refuseChange(
         "config_no_file",
-        "epochd was started without --config, so the change can't be kept: with --no-persist (API: persist=false) it applies until epochd ends",
+        "epochd was started without --config, so the change cannot be saved: " +
+          "use --no-persist (API: persist=false) to apply it until epochd exits",
       );
     }
     const { writeBack } = await import("./config_file.ts");
@@ -285,7 +293,7 @@ export class Configuration {
     return changeDone(diff, then, { restartAll, requests, dryRun, file: this.#file?.written });
   }
 
-  /** Newest first, since the start. */
+  /** The most recent refused changes since startup, newest first. */
   get refusals(): readonly RefusedChange[] {
     return this.#refusals.newestFirst;
   }
@@ -295,7 +303,7 @@ export class Configuration {
     const { name, detail } = refusal;
     this.#refusals.add(this.#wallMs(), {
       who,
-      ...given(reason),
+      reason,
       source,
       refusal: { name, detail },
     });
@@ -316,7 +324,7 @@ export class Configuration {
       added,
       removed,
       digest,
-      ...given(reason),
+      reason,
     });
   }
 
@@ -330,7 +338,7 @@ export class Configuration {
       source,
       why,
       document,
-      ...given(reason),
+      reason,
     });
     if (problem !== undefined) tell({ kind: "config_history_failed", problem });
   }
@@ -340,6 +348,14 @@ export class Configuration {
   }
 }
 
-function given(reason: string | undefined): { readonly reason?: string } {
-  return reason === undefined ? {} : { reason };
+/**
+ * Returns whether a change from this source needs the fleet gate's approval. Reloads and rollbacks are explicit
+ * operator commands, so they bypass the gate as SIGHUP does.
+ */
+function isGated(source: ConfigSource): boolean {
+  return source === "file" || source === "put" || source === "patch";
+}
+
+function triggerOf(source: ConfigSource): TriggerSource {
+  return source === "signal" ? "signal" : source === "file" ? "config" : "api";
 }

@@ -1,8 +1,6 @@
-// Owns: the last changes of the configuration that were refused, since the start. Must not: refuse, or tell.
-
 import type { ConfigSource } from "../../config/file/history.ts";
 
-/** A change that was not taken. */
+/** A configuration change that was refused. */
 export interface RefusedChange {
   readonly at: string;
   readonly who: string;
@@ -13,6 +11,7 @@ export interface RefusedChange {
 
 const KEPT = 20;
 
+/** Keeps the most recent refused configuration changes in memory. */
 export class RefusedChanges {
   #newestFirst: readonly RefusedChange[] = [];
 
@@ -20,7 +19,7 @@ export class RefusedChanges {
     return this.#newestFirst;
   }
 
-  /** `wallMs`: Unix milliseconds. */
+  /** Records a refusal that happened at `wallMs` (Unix milliseconds). */
   add(wallMs: number, change: Omit<RefusedChange, "at">): void {
     this.#newestFirst = [{ at: new Date(wallMs).toISOString(), ...change }, ...this.#newestFirst].slice(0, KEPT);
   }

@@ -1,21 +1,23 @@
-// Owns: what a change of the configuration may do to services at work, as an interface. Must not: import an adapter.
-
 import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 
+/** The operations that a configuration change performs on running services. */
 export interface RunningServices {
-  /** `leaving`: removed and still draining. `ended`: added later, and it never was LIVE. */
+  /**
+   * `leaving` means removed but still draining. `ended` means added after startup and stopped without ever becoming
+   * LIVE.
+   */
   stateOf(name: string): "absent" | "running" | "leaving" | "ended";
-  /** Whether an epoch by this configuration would pass its checks; nothing is started. */
+  /** Runs the preflight checks for this configuration without starting an epoch. */
   preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined>;
-  /** Open connections of the epoch that serves; undefined where it can't be asked. */
+  /** Returns the serving epoch's open connections, or undefined if Envoy does not respond. */
   connections(name: string): Promise<number | undefined>;
-  /** Dynamic settings hold at once, the others from the next epoch on. */
+  /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */
   use(name: string, config: ServiceConfig): void;
-  /** Starts it; resolves to the problem where a directory can't be used. */
+  /** Starts a new service. Resolves to an error message if one of its directories is unusable. */
   add(name: string, config: ServiceConfig): Promise<string | undefined>;
-  /** Drains it and lets it go. */
+  /** Drains and removes a service. */
   remove(name: string): void;
   trigger(
     name: string,

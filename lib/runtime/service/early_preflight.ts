@@ -1,19 +1,21 @@
-// Owns: checking new content while its debounce runs, so that its turn finds the verdict known. Must not: decide anything;
-// the preflight of the handoff asks again, and only what was remembered by digest is spared.
-
 import type { Content } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { Preflight, PreflightOutcome } from "./ports.ts";
 
 type Looked = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }>["looked"]>;
 
+/**
+ * Validates a changed file during its debounce delay, so that the result is cached by the time the handoff starts. The
+ * handoff still runs its own preflight and skips only the checks that are cached by digest.
+ */
 export class EarlyPreflight {
   #current: AbortController | undefined;
   #seenBefore = false;
 
   /**
-   * `provenKey`: of what serves; undefined while nothing does, which is no time for extra work. `refused`: told what was found, for a
-   * change that has to wait for its turn.
+   * @param provenKey Returns the serving plan's cache key, or undefined if nothing is serving, in which case no early
+   *   check runs.
+   * @param onRefused Receives a failed result, so that it can be shown while the change is still queued.
    */
   constructor(
     private readonly preflight: Preflight,
@@ -21,7 +23,9 @@ export class EarlyPreflight {
     private readonly refused: (refusal: Refusal, looked: Looked) => void = () => {},
   ) {}
 
-  /** The newest content counts: what is under way for an older one is ended. */
+  /**
+   * Cancels any check of older content, and checks the new content unless it is unusable or the watch's first report.
+   */
   seen(content: Content): void {
     const isFirst = !this.#seenBefore;
     this.#seenBefore = true;
@@ -29,7 +33,7 @@ export class EarlyPreflight {
     else this.check();
   }
 
-  /** What is there now. */
+  /** Starts a preflight of the files as they are now. */
   check(): void {
     this.end();
     const provenKey = this.provenKey();

@@ -1,6 +1,3 @@
-// Owns: carrying out effects on what outlives this supervisor: the node's place in its fleet, what has proved itself, and what was taken back.
-// Must not: wait, decide, or let an exception out.
-
 import type { Effect } from "../../core/model/effect.ts";
 import type { EventData } from "../../core/model/event.ts";
 import type { FleetGate, RefusedBootstraps } from "./ports.ts";
@@ -11,10 +8,14 @@ type LastingEffect = Extract<
 >;
 
 interface Lasting {
-  readonly gate?: FleetGate | undefined;
-  readonly refused?: RefusedBootstraps | undefined;
+  readonly gate?: FleetGate;
+  readonly refused?: RefusedBootstraps;
 }
 
+/**
+ * Performs the effects on state that outlives this supervisor: the fleet lock, and the approved and rolled-back
+ * bootstraps.
+ */
 export function performLasting(
   effect: LastingEffect,
   { gate, refused }: Lasting,

@@ -1,5 +1,3 @@
-// Owns: carrying out effects; every outcome comes back as an event. Must not: wait, decide, or let an exception out.
-
 import type { Effect } from "../../core/model/effect.ts";
 import type { EventData } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
@@ -31,24 +29,27 @@ export interface ServicePorts {
   readonly segment: Segment;
   readonly standIns: StandIns;
   readonly heldBy: HeldBy;
-  /** Absent where no marker is asked for. */
+  /** Absent if no ready marker is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Absent without `binary_dir`. */
-  readonly links?: BinaryLinks | undefined;
-  /** Absent where the fleet has none. */
-  readonly gate?: FleetGate | undefined;
-  readonly refused?: RefusedBootstraps | undefined;
-  /** Absent where the base id is not shared with another pod. */
+  readonly links?: BinaryLinks;
+  /** Absent if no fleet gate is configured. */
+  readonly gate?: FleetGate;
+  readonly refused?: RefusedBootstraps;
+  /** Absent if the base id is not shared with other supervisors. */
   readonly pods: PodState | undefined;
-  /** Takes over what must be equal in every epoch of this base id. */
+  /** Adopts the settings of a peer's epoch that must be the same for all epochs of a base id. */
   readonly adopt: (adopted: { readonly concurrency?: number; readonly parentShutdownTimeMs?: number }) => void;
 }
 
+/** Performs the core's effects through the ports without blocking, and submits each result as an event. */
 export class Performer {
   readonly #children = new Map<number, ChildProcess>();
   readonly #preflights = new Map<number, AbortController>();
   readonly #standIns = new Map<number, StandIn>();
-  /** Questions under way, by kind and attempt, each with the one that came meanwhile. */
+  /**
+   * Queries in flight, keyed by kind and attempt. The value is the next query to run, if one arrived in the meantime.
+   */
   readonly #asking = new Map<string, (() => Promise<void>) | undefined>();
 
   constructor(
@@ -56,7 +57,7 @@ export class Performer {
     readonly clock: Clock,
     readonly timers: Timers,
     readonly submit: (happening: EventData) => void,
-    /** A rejection of a port is a bug: ports answer with values. */
+    /** Reports an unexpected exception. Ports return expected failures as values, so a rejection is a bug. */
     readonly bug: (where: string, error: unknown) => void,
   ) {}
 
@@ -83,7 +84,7 @@ export class Performer {
       }
       case "ask_inventory": {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
-        // Of thousands of listeners the answer is large and slow.
+        // With thousands of listeners, the response is large and slow.
         return this.#oneAtATime(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.inventory(admin, controlPlaneClusters, this.#pidOf(attempt), ageMs);
@@ -219,7 +220,7 @@ export class Performer {
           kind: "handoff_lock",
           attempt,
           taken,
-          ...(problem === undefined ? {} : { problem }),
+          problem,
         }));
       }
       case "publish": {
@@ -238,19 +239,21 @@ export class Performer {
     }
   }
 
-  /** Living children, for the last resort at the end of the supervisor. */
+  /**
+   * The child processes that are still running, so that the supervisor can kill them as a last resort when it exits.
+   */
   get living(): readonly ChildProcess[] {
     return [...this.#children.values()];
   }
 
-  /** Undefined for an Envoy that is not a child of this supervisor. */
+  /** Returns the PID of an attempt's Envoy, or undefined if it is not a child of this supervisor. */
   #pidOf(attempt: number): number | undefined {
     return this.#children.get(attempt)?.pid;
   }
 
   /**
-   * What is asked by a clock must not pile up where answers are slow: the next question waits for the answer, and stands for all that came
-   * meanwhile.
+   * Runs at most one query per key at a time, so that polling does not pile up requests on a slow Envoy. Of the queries
+   * that arrive in the meantime, only the last one runs.
    */
   #oneAtATime(question: string, ask: () => Promise<void>): void {
     if (this.#asking.has(question)) return void this.#asking.set(question, ask);
@@ -303,7 +306,7 @@ export class Performer {
           });
         }
         const { refusal, looked } = outcome;
-        this.submit({ kind: "preflight_refused", attempt, refusal, ...(looked === undefined ? {} : { looked }) });
+        this.submit({ kind: "preflight_refused", attempt, refusal, looked });
       });
   }
 
@@ -313,7 +316,7 @@ export class Performer {
     const told = standIn.began.then((pid) => {
       if (pid !== undefined) this.submit({ kind: "stand_in_began", attempt, pid });
     });
-    // In this order, however short it stood.
+    // Wait for both, so that `stand_in_began` precedes `stand_in_ended` even if the process exits immediately.
     Promise.all([standIn.end, told]).then(([end]) => {
       this.#standIns.delete(attempt);
       this.submit({ kind: "stand_in_ended", attempt, end });
@@ -322,7 +325,7 @@ export class Performer {
 
   #spawn(effect: Extract<Effect, { kind: "spawn" }>): void {
     const { attempt, epoch, plan, sameBinaryAsPid } = effect;
-    const request = { epoch, plan, ...(sameBinaryAsPid === undefined ? {} : { sameBinaryAsPid }) };
+    const request = { epoch, plan, sameBinaryAsPid };
     const spawned = this.ports.processes.spawn(request);
     if (spawned.kind === "failed") return this.submit({ kind: "spawn_failed", attempt, refusal: spawned.refusal });
     const { process } = spawned;

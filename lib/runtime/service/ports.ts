@@ -1,5 +1,9 @@
-// Owns: what the runtime needs of the world, as interfaces. Must not: import an adapter or Deno.
-// Every call reports its outcome by resolving: an expected failure is a value, only a bug rejects.
+/**
+ * The interfaces that the runtime uses for I/O, implemented in lib/adapters. Expected failures are returned as values.
+ * A rejected promise indicates a bug.
+ *
+ * @module
+ */
 
 import type { AdminAddress, Exit, Plan } from "../../core/model/epoch.ts";
 import type {
@@ -20,13 +24,13 @@ import type { PeerObservation, PeerQuery, Published } from "../../core/model/pee
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 
-/** Time that never jumps; the wall clock is for people. */
+/** Source of time and timers. Deadlines use the monotonic clock, and the wall clock is only for display. */
 export interface Clock {
-  /** Milliseconds of a monotonic clock. */
+  /** Returns monotonic time in milliseconds. */
   nowMs(): number;
-  /** Unix milliseconds. */
+  /** Returns Unix time in milliseconds. */
   wallMs(): number;
-  /** Calls back once after `afterMs`; the result cancels it. */
+  /** Calls `fire` once after `afterMs`. Returns a function that cancels the timer. */
   after(afterMs: number, fire: () => void): () => void;
 }
 
@@ -36,7 +40,7 @@ export interface SpawnRequest {
   readonly sameBinaryAsPid?: number;
 }
 
-/** What Envoy's hot restart sockets are: files in the state directory, or abstract names. */
+/** The kind of Envoy's hot restart sockets: files in the state directory, or names in the abstract namespace. */
 export type SocketKind = "files" | "abstract";
 
 export type Spawned =
@@ -45,20 +49,29 @@ export type Spawned =
 
 export interface ChildProcess {
   readonly pid: number;
-  /** The hot restart sockets that its chain has, where others are asked for: only an epoch 0 can have those. */
+  /**
+   * The kind of hot restart sockets in use, if it differs from the configured kind. The kind can only change at epoch
+   * 0.
+   */
   readonly keptSockets?: SocketKind;
-  /** Resolves when the process was reaped; never rejects. */
+  /** Resolves when the process has been reaped. Never rejects. */
   readonly exit: Promise<Exit>;
-  /** False when it has already ended: a reaped pid is never signalled. */
+  /**
+   * Sends a signal. Returns false without sending it if the process has been reaped, since its PID may have been
+   * reused.
+   */
   signal(signal: ChildSignal): boolean;
 }
 
-/** Synchronous on purpose: the pid is known before any other event can be looked at. */
+/** Starts Envoy processes. `spawn` is synchronous so that the PID is known before any other event is processed. */
 export interface Processes {
   spawn(request: SpawnRequest): Spawned;
-  /** It is LIVE: from here on it counts as much as this supervisor, where the kernel has to end a process for its memory. */
+  /** Gives an Envoy that has become LIVE the same OOM kill priority as this supervisor. */
   serves(pid: number): void;
-  /** Keeps the binary that `pid` runs startable, and only those of `keepDigests`; the problem, or undefined. */
+  /**
+   * Retains the binary that `pid` runs for a later rollback, and drops retained binaries not in `keepDigests`. Returns
+   * an error message on failure.
+   */
   keepBinary(
     binary: { readonly digest: string; readonly path: string; readonly pid: number },
     keepDigests: readonly string[],
@@ -66,8 +79,9 @@ export interface Processes {
 }
 
 /**
- * Every question on a connection of its own (a draining parent answers for ever on old ones), never through a proxy. An answer counts
- * where the socket is held by `pid`, the Envoy's process; without one, where it is a user's who may be this Envoy's.
+ * Client for Envoy's admin interface. Each request opens a new connection, because a draining parent keeps responding
+ * on old ones, and never uses a proxy. A response is trusted only if the socket belongs to `pid` or, without `pid`, to
+ * a user that this Envoy may run as.
  */
 export interface Admin {
   identity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
@@ -75,7 +89,7 @@ export interface Admin {
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,
-    /** Of one that starts: with the time that it still waits for its control plane. */
+    /** Age of a starting Envoy. If given, the result includes how much longer it will wait for its control plane. */
     ageMs?: number,
   ): Promise<Inventory | undefined>;
   connections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
@@ -91,15 +105,15 @@ export interface PreflightRequest {
   readonly depth: "first" | "full";
   readonly hotRestartVersion?: string;
   readonly provenKeys: readonly string[];
-  /** To join another pod's Envoy: it lives on this base id on purpose. */
+  /** True when taking over from a peer, in which case an Envoy is expected to be running on this base id. */
   readonly joining: boolean;
-  /** Go on although what comes from files can't be had again. */
+  /** Proceed even if xDS resources that come from files cannot be loaded again. */
   readonly force?: boolean;
-  /** `proof` of the plan that serves there. */
+  /** The `proof` of the plan that the peer is serving. */
   readonly proven?: string;
-  /** The file name of a snapshot to take instead of the bootstrap, where it is still there. */
+  /** File name of a snapshot to use instead of the bootstrap, if the snapshot still exists. */
   readonly snapshot?: string;
-  /** Where the serving epoch's admin answers: a successor gets that address from it. */
+  /** The serving epoch's admin address, which its successor inherits. */
   readonly admin?: AdminAddress;
 }
 
@@ -112,37 +126,40 @@ export type PreflightOutcome =
   };
 
 export interface Preflight {
-  /** `signal` aborts: children of the preflight are ended. */
+  /** Runs the preflight checks. Aborting `signal` kills any processes that they started. */
   run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome>;
   prune(keepDigests: readonly string[]): Promise<void>;
 }
 
 export interface Segment {
-  /** Clears INITIALIZING (bit 0 of the u64 at offset 96). */
+  /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
   repair(): Promise<RepairOutcome>;
   vitals(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
 }
 
-/** Who may hand off now, in a fleet; and what the next supervisor of this node has to know of it. */
+/**
+ * Client for the fleet gate, which decides when this node may hot restart. Also persists the gate state for the node's
+ * next supervisor.
+ */
 export interface FleetGate {
-  /** `serving`: the digest of the bootstrap that runs. */
+  /** Requests approval for a hot restart. `serving` is the digest of the running bootstrap. */
   ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
-  /** Gives the place back; resolves to the problem, or undefined. */
+  /** Releases the fleet lock. Resolves to an error message on failure. */
   leave(): Promise<string | undefined>;
   keepPlace(why: string): Promise<void>;
   keepAdmitted(bootstrap: string): Promise<void>;
 }
 
-/** Bootstraps that served on this node and were taken back: every supervisor of its state directory knows them. */
+/** Records the bootstraps that were rolled back on this node, for all supervisors that use its state directory. */
 export interface RefusedBootstraps {
-  /** `good`: the snapshot that serves instead. */
+  /** Saves the list. `good` is the snapshot that is serving instead. */
   keep(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
   all(): Promise<readonly RefusedBootstrap[]>;
 }
 
-/** Whatever answers an Envoy in place of its parent. */
+/** A process that answers an Envoy's hot restart RPCs in place of its exited parent. */
 export interface StandIn {
-  /** Its pid once it answers; undefined where it never did. */
+  /** Resolves to the stand-in's PID once it is responding, or to undefined if it never starts. */
   readonly began: Promise<number | undefined>;
   readonly end: Promise<StandInEnd>;
   stop(): void;
@@ -150,8 +167,8 @@ export interface StandIn {
 
 export interface StandIns {
   /**
-   * For an epoch that died; ends by itself after `boundMs`. `awaits`: the epoch still lives; `ready` is called when all is prepared, and
-   * the stand-in begins when the epoch ends.
+   * Starts a stand-in for an exited epoch. It exits by itself after the timeout. With `awaits`, the epoch is still
+   * running: `ready` is called once the stand-in is prepared, and it takes over when the epoch exits.
    */
   begin(
     asked: {
@@ -164,36 +181,45 @@ export interface StandIns {
   ): StandIn;
 }
 
-/** A process and where its admin is, or was. */
+/** An Envoy process and its current or former admin address. */
 export interface AskedEnvoy {
-  /** Absent where another supervisor has started it. */
-  readonly pid?: number | undefined;
+  /** Absent if another supervisor started the process. */
+  readonly pid?: number;
   readonly admin: AdminAddress;
 }
 
-/** What a predecessor still has; undefined where it can't be known. `isDeaf`: it is known to listen no more. */
+/**
+ * Returns the connections and listening sockets that a predecessor still holds, or undefined if that cannot be
+ * determined. The last argument is true if it is already known to have stopped listening.
+ */
 export type HeldBy = (
   predecessor: AskedEnvoy & { readonly pid: number },
   successor: AskedEnvoy,
   isDeaf: boolean,
 ) => Promise<RemainingConnections | undefined>;
 
-/** The links of the slots, once a push or a rollback has moved them. Resolves when they are written; problems are told. */
+/**
+ * Keeps or reverts the binary store's links after a push or rollback. Methods resolve once the links are written, and
+ * log any errors.
+ */
 export interface BinaryLinks {
-  /** `running`: the executables of epochs that run, or may be started again. */
+  /**
+   * Keeps the new links and prunes old binaries. `running` lists the binaries of epochs that are running or may be
+   * restarted.
+   */
   keep(running: readonly string[]): Promise<void>;
-  /** `path`: the executable that serves instead. */
+  /** Reverts the links. `path` is the binary that serves instead. */
   undo(why: string, path: string | undefined, died?: string): Promise<void>;
 }
 
 export interface ReadyMarker {
-  /** Resolves to the problem, or undefined. Atomic; the content names epoch and pid. */
+  /** Atomically writes the epoch and PID to the marker file. Resolves to an error message on failure. */
   write(epoch: number): Promise<string | undefined>;
   remove(): Promise<string | undefined>;
 }
 
 export interface WatchedContent {
-  /** Reports the content once at the start of the watch and then whenever its digest or its usability changes. */
+  /** Watches a file. Reports its content once at the start, and again whenever its digest or its usability changes. */
   watch(
     path: string,
     report: (content: Content) => void,
@@ -201,17 +227,20 @@ export interface WatchedContent {
   ): { close(): void };
 }
 
-/** The state directory as two supervisors of one base id share it. */
+/** Coordinates supervisors that share a base id, through files in their common state directory. */
 export interface PodState {
   look(question: PeerQuery): Promise<PeerObservation>;
-  /** Heartbeat and owner.json; resolves to the problem, or undefined. */
+  /** Writes the heartbeat file and owner.json. Resolves to an error message on failure. */
   publish(told: Published): Promise<string | undefined>;
-  /** handoff.lock: held from before a spawn until LIVE, or until reaped and repaired. */
+  /**
+   * Acquires handoff.lock. It is held from before a spawn until the Envoy is LIVE, or until it has been reaped and
+   * shared memory repaired.
+   */
   takeHandoffLock(waitMs: number): Promise<{ readonly taken: boolean; readonly problem?: string }>;
   releaseHandoffLock(): void;
-  /** takeover.lock: held by the slot that waits for the end of the other one's Envoy. */
+  /** Acquires or releases takeover.lock, which a slot holds while it waits for the other slot's Envoy to exit. */
   askForEnd(isAsked: boolean): Promise<void>;
-  /** What has become of it by then shows at the next look. */
+  /** Signals an Envoy whose supervisor has exited. The outcome shows up in the next observation of peers. */
   signalOrphan(
     orphan: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
   ): Promise<void>;

@@ -1,6 +1,3 @@
-// Owns: one service's mailbox: event -> transition -> commit -> record -> perform, one at a time.
-// Must not: block, or look into a phase.
-
 import type { Epoch } from "../../core/model/epoch.ts";
 import type { EventData } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
@@ -17,13 +14,13 @@ import { Performer, type ServicePorts } from "./perform.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
 
-/** Without a happening: only its turn is told, by `seen`. */
+/** An entry in a service's event queue. An entry without an event only calls `onProcessed`. */
 interface Letter {
   readonly happening?: EventData;
   readonly seen?: () => void;
-  /** Only for timers: see Timers.redeem. */
+  /** Set for timer events only. See `Timers.consumeTicket`. */
   readonly ticket?: number;
-  /** Hold from this step on. */
+  /** New settings that apply from this event on. */
   readonly settings?: Settings;
 }
 
@@ -32,12 +29,16 @@ export interface ServiceOptions {
   readonly ports: ServicePorts;
   readonly clock: Clock;
   readonly settings: Settings;
-  /** How people and other programs know a content that is told of. */
+  /** Maps a binary's internal digest to the one shown in status and facts. */
   readonly shownDigest?: (digest: string) => string;
   readonly record: (fact: Fact) => void;
   readonly bug: (where: string, error: unknown) => void;
 }
 
+/**
+ * Runs one service's state machine. Processes queued events one at a time: calls `transition`, stores the new state,
+ * records the facts and performs the effects.
+ */
 export class Service {
   readonly name: string;
   readonly ended: Promise<ExitCode>;
@@ -67,7 +68,7 @@ export class Service {
     this.#post({ happening });
   }
 
-  /** Ends what drains before its time: this epoch, or why not. */
+  /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
   finishDrain(): { readonly epoch: number } | { readonly refusal: Refusal } {
     const epoch = drainingEpoch(this.#state);
     const refusal = finishDrainRefusal(this.#state, this.#settings);
@@ -76,12 +77,12 @@ export class Service {
     return { epoch: epoch! };
   }
 
-  /** New settings, in their turn: what was posted before is still decided by the old ones. */
+  /** Queues new settings. Events that are already queued are still processed with the old settings. */
   apply(settings: Settings): void {
     this.#post({ happening: { kind: "settings" }, settings });
   }
 
-  /** Calls back once the mailbox has come to it: proof that it moves. */
+  /** Calls back once all events queued so far have been processed, which shows that the queue is not stuck. */
   pulse(seen: () => void): void {
     this.#post({ seen });
   }
@@ -90,13 +91,15 @@ export class Service {
     return newestEpoch(this.#state);
   }
 
-  /** Whether the newest epoch still talks to a predecessor of this supervisor, or to a stand-in. */
+  /**
+   * Whether the serving epoch still has a hot restart parent: a predecessor started by this supervisor, or a stand-in.
+   */
   get hasParent(): boolean {
     const { predecessor, standIn } = this.#state.envoys;
     return predecessor !== undefined || standIn !== undefined;
   }
 
-  /** What has become of the last push or rollback; undefined where that is settled. */
+  /** The state of the last push or rollback, or undefined if it has been kept or reverted. */
   get switched(): BinarySwitch["kind"] | undefined {
     return this.#state.switched?.kind;
   }
@@ -107,7 +110,7 @@ export class Service {
     return {
       ...status,
       ...(this.#settings.onSupervisorDeath === "serve" ? { outlivesSupervisor: true } : {}),
-      ...(keptSockets === undefined ? {} : { keptSockets }),
+      keptSockets,
     };
   }
 
@@ -117,7 +120,7 @@ export class Service {
 
   #post(letter: Letter): void {
     this.#mailbox.push(letter);
-    // An effect that answers at once (spawn) only adds to the mailbox: steps never nest.
+    // An effect that completes synchronously, such as spawn, only queues its event. Transitions never nest.
     if (this.#stepping) return;
     this.#stepping = true;
     try {
@@ -138,7 +141,7 @@ export class Service {
     try {
       step = transition(this.#state, event, this.#settings);
     } catch (error) {
-      // The state before is still whole: serving on beats ending Envoy for a bug in an unrelated event.
+      // The previous state is still valid. Keep serving rather than stop Envoy over a bug in handling one event.
       return bug(`transition of ${happening.kind} in ${this.#state.phase.kind}`, error);
     }
     const before = this.newest?.pid;

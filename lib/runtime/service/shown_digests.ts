@@ -1,11 +1,16 @@
-// Owns: which digests of executables stand in what is told of a service, put into the form that others know. Must not: change anything
-// else of it, or touch the state: there a content keeps the name that it had first.
+/**
+ * Replaces internal digests of Envoy binaries in status and facts with their SHA-256, once that is known. The core's
+ * state keeps the identifier that a binary had first.
+ *
+ * @module
+ */
 
 import type { Fact } from "../../core/model/fact.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 
 type Show = ((digest: string) => string) | undefined;
 
+/** Returns the status with every binary digest mapped through `show`. */
 export function withDigests(status: ServiceStatus, show: Show): ServiceStatus {
   if (show === undefined) return status;
   return {
@@ -18,6 +23,7 @@ export function withDigests(status: ServiceStatus, show: Show): ServiceStatus {
   };
 }
 
+/** Returns the fact with its binary digest, if it has one, mapped through `show`. */
 export function factWithDigests(fact: Fact, show: Show): Fact {
   if (show === undefined) return fact;
   if ("binaryDigest" in fact && fact.binaryDigest !== undefined) {

@@ -1,9 +1,10 @@
-// Owns: the running timers of one service. Must not: decide what a timer means.
-
 import type { TimerName } from "../../core/model/event.ts";
 import type { Clock } from "./ports.ts";
 
-/** A timer that fired and was cleared before its event was looked at is no event any more. */
+/**
+ * The named timers of one service. Each firing carries a ticket, so that a timer that is cleared while its event is
+ * still queued can be ignored.
+ */
 export class Timers {
   readonly #running = new Map<TimerName, { readonly ticket: number; readonly cancel: () => void }>();
   #tickets = 0;
@@ -13,7 +14,7 @@ export class Timers {
   set(name: TimerName, afterMs: number): void {
     this.clear(name);
     const ticket = ++this.#tickets;
-    // Rounded up: a timer that fires early would find its wait not over.
+    // Round up, because the core would find the deadline not yet reached if the timer fired early.
     const cancel = this.clock.after(Math.max(0, Math.ceil(afterMs)), () => this.fire(name, ticket));
     this.#running.set(name, { ticket, cancel });
   }
@@ -23,7 +24,7 @@ export class Timers {
     this.#running.delete(name);
   }
 
-  /** True once: the firing that carries this ticket is the one that was set last and not cleared since. */
+  /** Returns true, once, if `ticket` belongs to the timer's latest `set` and the timer has not been cleared since. */
   redeem(name: TimerName, ticket: number): boolean {
     if (this.#running.get(name)?.ticket !== ticket) return false;
     this.#running.delete(name);

@@ -1,5 +1,9 @@
-// Owns: the change of epochd itself: check, start the new supervisor, see it take over, and say when it did not.
-// Must not: hand over any service (the protocol between supervisors does), or touch an installed file (the command does).
+/**
+ * Upgrades epochd itself: checks the new executable, starts it as a second supervisor and monitors its takeover. The
+ * services move by the ordinary cross-pod handoff, and the `upgrade` command installs the file.
+ *
+ * @module
+ */
 
 import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
@@ -19,9 +23,9 @@ export interface Successor {
   readonly pid: number;
   readonly exit: Promise<{ readonly code: number; readonly signal?: string }>;
   signal(signal: "SIGTERM" | "SIGKILL"): void;
-  /** SIGKILL to what it has started and has outlived it. */
+  /** Sends SIGKILL to any processes that the new supervisor started and that outlived it. */
   endOrphans(): void;
-  /** Its parent is the service manager from then on; `exit` tells nothing more. */
+  /** Detaches the process, so that the service manager becomes its parent. `exit` is meaningless afterwards. */
   release(): Promise<void>;
 }
 
@@ -31,7 +35,7 @@ export interface UpgradePorts {
   readonly status: () => SupervisorStatus;
   readonly services: () => Readonly<Record<string, ServiceConfig>>;
   readonly surroundings: () => Promise<Surroundings>;
-  /** Whether the configuration that the new one will read is one that this one would take. */
+  /** Checks that the configuration on disk, which the new supervisor will read, is acceptable. */
   readonly checkAhead: () => Promise<UpgradeRefusal | undefined>;
   readonly check: (executable: string) => Promise<
     { readonly kind: "usable"; readonly version: string } | {
@@ -41,20 +45,20 @@ export interface UpgradePorts {
   >;
   readonly runningExecutable: () => string;
   readonly start: (executable: string) => Promise<Successor | { readonly problem: string }>;
-  /** What the new one says of its services; undefined while it does not answer. */
+  /** Fetches the status of the new supervisor's services. Resolves to undefined if it does not respond. */
   readonly ask: (pid: number) => Promise<Readonly<Record<string, ServiceStatus>> | undefined>;
 }
 
 const LOOK_MS = 200;
-/** Beside what its services may take. */
+/** Added to the services' own timeouts to get the takeover deadline. */
 const MARGIN_MS = 30_000;
-/** From SIGTERM to SIGKILL. */
+/** Grace period between SIGTERM and SIGKILL. */
 const END_MS = 15_000;
 
 export class Upgrade implements UpgradeControl {
   #status: UpgradeStatus | undefined;
   #successor: Successor | undefined;
-  /** Has a part of the services, beside this one; another upgrade brings them together. */
+  /** A new supervisor that took over only some services and now runs alongside this one, until the next upgrade. */
   #beside: Successor | undefined;
   #isBusy = false;
   #isStopping = false;
@@ -74,8 +78,8 @@ export class Upgrade implements UpgradeControl {
     if (this.#isBusy || this.#successor !== undefined) {
       const what = this.#status === undefined || this.#status.phase === "failed"
         ? "is being checked"
-        : `to epochd ${this.#status.version} (pid ${this.#status.pid}) is under way`;
-      return refuseUpgrade("busy", `another upgrade ${what}: wait for its end`);
+        : `to epochd ${this.#status.version} (pid ${this.#status.pid}) is in progress`;
+      return refuseUpgrade("busy", `another upgrade ${what}: wait for it to finish`);
     }
     this.#isBusy = true;
     try {
@@ -97,14 +101,17 @@ export class Upgrade implements UpgradeControl {
     }
   }
 
-  /** SIGTERM while the other one comes up or drains us: the two stop together, or it would live on unasked. */
+  /** Forwards SIGTERM to the new supervisor, which would otherwise keep running after a stop during an upgrade. */
   stop(): void {
     this.#isStopping = true;
     this.#successor?.signal("SIGTERM");
     this.#beside?.signal("SIGTERM");
   }
 
-  /** At the very end: tells which supervisor goes on, if one does, and waits for it where it was told to stop. */
+  /**
+   * Called just before this supervisor exits. Hands over to the new supervisor if it has taken over, and terminates it
+   * otherwise. After a stop request, waits for it to exit.
+   */
   async conclude(isSucceeded: boolean): Promise<void> {
     const successor = this.#successor;
     if (this.#isStopping) return void await Promise.all([successor?.exit, this.#beside?.exit]);
@@ -123,11 +130,11 @@ export class Upgrade implements UpgradeControl {
     if (checked.kind === "refused") return checked;
     const { version } = checked;
     if (dryRun) return { kind: "possible", executable, version };
-    // Much may have happened meanwhile.
+    // Check again, because the state may have changed during the checks above.
     const obstacle = await this.#obstacle();
     if (obstacle !== undefined) return { kind: "refused", refusal: obstacle };
     const started = await start(executable);
-    if ("problem" in started) return refuseUpgrade("spawn_failed", `run ${executable}: ${started.problem}`);
+    if ("problem" in started) return refuseUpgrade("spawn_failed", `cannot run ${executable}: ${started.problem}`);
     const { pid } = started;
     this.#successor = started;
     this.#status = { phase: "starting", executable, version, pid };
@@ -150,14 +157,14 @@ export class Upgrade implements UpgradeControl {
     let exit: { readonly code: number; readonly signal?: string } | undefined;
     const ended = successor.exit.then((how) => {
       exit = how;
-      // An Envoy that had not yet asked for its supervisor's death would go on alone, take over, and have no supervisor.
+      // An Envoy that had not yet set its parent-death signal would survive, take over and run unsupervised.
       const isBefore = this.#successor === successor && this.#status?.phase === "starting";
       if (isBefore && !this.#outlives()) successor.endOrphans();
     });
     for (;;) {
       await Promise.race([ended, new Promise<void>((resolve) => void clock.after(LOOK_MS, resolve))]);
       if (this.#successor !== successor) return;
-      if (exit !== undefined) return this.#fail(`it ended ${howOf(exit)}`);
+      if (exit !== undefined) return this.#fail(`the new supervisor exited ${howOf(exit)}`);
       const services = await ask(successor.pid);
       if (services !== undefined) this.#note(services);
       if (services !== undefined && this.#status?.phase === "starting") {
@@ -166,15 +173,21 @@ export class Upgrade implements UpgradeControl {
           this.#status = { ...this.#status, phase: "taken_over" };
           tell({ kind: "upgrade_taken_over", pid: successor.pid, version: this.#status.version });
         } else if (verdict.kind === "partly") {
-          // What it has is served: ending it would cost more than the two side by side.
+          // Leave the new supervisor running, because terminating it would interrupt the services that it took over.
           this.#beside = successor;
-          return this.#fail(`${verdict.detail}; it keeps serving the others: correct this and upgrade again`);
+          return this.#fail(
+            `${verdict.detail}; the new supervisor keeps running the other services: fix this and upgrade again`,
+          );
         }
       }
       if (this.#status?.phase !== "starting" || this.#isStopping) continue;
       if (clock.nowMs() - beganAtMs < boundMs) continue;
       await this.#end(successor, () => exit !== undefined);
-      return this.#fail(`not all of its services were LIVE within ${Math.round(boundMs / 1000)} s, and it was ended`);
+      return this.#fail(
+        `the new supervisor was terminated because not all of its services were LIVE within ${
+          Math.round(boundMs / 1000)
+        } s`,
+      );
     }
   }
 
@@ -201,7 +214,10 @@ export class Upgrade implements UpgradeControl {
     this.#status = { ...this.#status, services: Object.fromEntries(texts) };
   }
 
-  /** Then an orphan may serve already, and the core knows what to do with one. */
+  /**
+   * Returns whether any service's Envoy outlives its supervisor. Such an orphan may already be serving, and the core
+   * handles it.
+   */
   #outlives(): boolean {
     return Object.values(this.ports.services()).some(({ onSupervisorDeath }) => onSupervisorDeath === "serve");
   }
@@ -228,24 +244,24 @@ function verdictOf(services: Readonly<Record<string, ServiceStatus>>): Verdict {
   if (all.every(([, service]) => serves(service))) return { kind: "serves" };
   const failed = all.filter(([, { phase }]) => phase === "ended");
   const others = all.filter(([, { phase }]) => phase !== "ended");
-  // Where none is left it ends by itself.
+  // If all of its services failed, the new supervisor exits by itself.
   if (failed.length === 0 || others.length === 0 || !others.every(([, service]) => serves(service))) {
     return { kind: "comes" };
   }
-  const texts = failed.map(([name, { note }]) => `service ${name} was not taken over (${note ?? "no reason known"})`);
+  const texts = failed.map(([name, { note }]) => `service ${name} was not taken over (${note ?? "unknown reason"})`);
   return { kind: "partly", detail: texts.join(", ") };
 }
 
 const reasons: Readonly<Record<number, string>> = {
-  1: "its newest epoch died",
-  2: "usage or configuration",
-  3: "its first start failed the checks",
-  4: "no epoch was LIVE in time",
-  127: "a library is missing",
+  1: "its serving Envoy died",
+  2: "usage or configuration error",
+  3: "preflight failed",
+  4: "Envoy was not LIVE in time",
+  127: "a shared library is missing",
 };
 
 function howOf({ code, signal }: { readonly code: number; readonly signal?: string }): string {
-  if (signal !== undefined) return `by ${signal}`;
+  if (signal !== undefined) return `on ${signal}`;
   const why = reasons[code];
-  return `with exit code ${code}${why === undefined ? "" : ` (${why})`}, its log says more`;
+  return `with code ${code}${why === undefined ? "" : ` (${why})`}; see its log`;
 }

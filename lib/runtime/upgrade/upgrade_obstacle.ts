@@ -1,24 +1,23 @@
-// Owns: why this supervisor can't hand over to another executable, from what it runs and where. Must not: look at the world.
-
 import type { ServiceConfig } from "../../settings/service_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import type { UpgradeRefusal } from "./upgrade_status.ts";
 
-/** Where this process is. */
+/** Facts about how this process was started that decide whether it can be upgraded in place. */
 export interface Surroundings {
   readonly pid: number;
   readonly inPod: boolean;
-  /** The name of PID 1 where it is this process's parent. */
+  /** The name of PID 1, if that is this process's parent. */
   readonly parentInit?: string;
-  /** systemd started it as a main process, and gave no NOTIFY_SOCKET. */
+  /** True if systemd started this process as a unit's main process without NOTIFY_SOCKET. */
   readonly isUnheardMain: boolean;
   /** An upgrade started this supervisor, and the previous one has not exited yet. */
   readonly isPredecessorRunning?: boolean;
 }
 
-/** They end with their child, and a container with them. */
+/** Init programs that exit when their child does, which stops the container. */
 const containerInits: ReadonlySet<string> = new Set(["tini", "docker-init", "dumb-init", "catatonit", "podman-init"]);
 
+/** Returns the reason why this supervisor cannot hand over to a new epochd now, or undefined if it can. */
 export function upgradeObstacle(
   services: Readonly<Record<string, ServiceConfig>>,
   statuses: Readonly<Record<string, ServiceStatus>>,
@@ -26,32 +25,32 @@ export function upgradeObstacle(
 ): UpgradeRefusal | undefined {
   if (inPod || pid === 1 || (parentInit !== undefined && containerInits.has(parentInit))) {
     const where = inPod ? "in a Kubernetes pod" : pid === 1 ? "as PID 1" : `as the child of ${parentInit}`;
-    const detail =
-      `epochd runs ${where}: its end would be that of the container, whose restart takes the traffic back; ` +
-      "expected a roll to an image with the new epochd, which hands over from pod to pod";
+    const detail = `epochd runs ${where}, so its exit would restart the container and undo the upgrade; ` +
+      "roll out an image with the new epochd instead, which hands over from pod to pod";
     return { name: "would_restart_container", detail };
   }
   if (isUnheardMain) {
     const detail =
-      "systemd ends all of a unit with its main process, and gave no NOTIFY_SOCKET by which another could become it: " +
-      "expected Type=notify in the unit, as deploy/systemd/epochd.service has it";
+      "systemd stops a unit when its main process exits, and without NOTIFY_SOCKET the new epochd cannot become " +
+      "the main process: set Type=notify in the unit, as in deploy/systemd/epochd.service";
     return { name: "outlives_no_main_process", detail };
   }
   for (const [name, { crossPod, whenSuperseded }] of Object.entries(services)) {
     if (!crossPod) {
       const detail =
-        `service ${name} runs without cross_pod (--cross-pod), by which one supervisor hands over to another: ` +
+        `service ${name} runs without cross_pod (--cross-pod), which a handoff between supervisors requires: ` +
         "set it and restart epochd once";
       return { name: "not_cross_pod", detail };
     }
     if (whenSuperseded === "wait") {
-      const detail = `service ${name} has when_superseded: wait, so that this supervisor would stay: expected exit`;
+      const detail = `service ${name} has when_superseded: wait, so this supervisor would never exit: set it to exit`;
       return { name: "stays_when_superseded", detail };
     }
   }
-  // The earlier command installs its file only when the previous supervisor exits, so it could overwrite a later one's.
+  // The earlier upgrade command installs its file when the previous supervisor exits, and could overwrite the file of a
+  // later upgrade.
   if (isPredecessorRunning) {
-    return { name: "busy", detail: "another upgrade is still draining the previous supervisor: wait for its end" };
+    return { name: "busy", detail: "another upgrade is still draining the previous supervisor: wait for it to finish" };
   }
   for (const [name, { phase, epochs, note }] of Object.entries(statuses)) {
     if (phase === "replacing") {
@@ -61,12 +60,12 @@ export function upgradeObstacle(
       };
     }
     if (phase === "handing_over" || phase === "superseded") {
-      return { name: "busy", detail: `service ${name}: ${note ?? "another supervisor takes over"}` };
+      return { name: "busy", detail: `service ${name}: ${note ?? "another supervisor is taking over"}` };
     }
-    // A service that was added and never was LIVE has nothing to hand over.
+    // A service that was added but never became LIVE has nothing to hand over.
     if (phase === "ended") continue;
     if (phase !== "serving" || !epochs.some(({ role }) => role === "newest")) {
-      return { name: "not_serving", detail: `service ${name} is ${phase}, expected it to serve` };
+      return { name: "not_serving", detail: `service ${name} is ${phase}, but must be serving` };
     }
   }
   return undefined;

@@ -1,6 +1,10 @@
-// Owns: what is told of a change of epochd itself, and the names of what is refused. Must not: decide.
+/**
+ * Status, outcomes and refusals of an upgrade of epochd itself.
+ *
+ * @module
+ */
 
-/** Names are API, as those of lib/core/model/refusal.ts. */
+/** Reasons for refusing an upgrade. These names are part of the public API. */
 export type UpgradeRefusalName =
   | "busy"
   | "configuration_refused"
@@ -25,17 +29,21 @@ export interface UpgradeRefusal {
 }
 
 export interface UpgradeStatus {
-  /** `starting`: the other one comes up. `taken_over`: its epochs serve. `failed`: this supervisor serves on. */
+  /**
+   * `starting`: the new supervisor is starting. `taken_over`: its epochs are serving. `failed`: this supervisor keeps
+   * serving.
+   */
   readonly phase: "starting" | "taken_over" | "failed";
   readonly executable: string;
   readonly version: string;
   readonly pid: number;
-  /** What the new supervisor says of its services, by name. */
+  /** The phase of each service, as the new supervisor reports it. */
   readonly services?: Readonly<Record<string, string>>;
-  /** Why it failed. */
+  /** Why the upgrade failed. */
   readonly detail?: string;
 }
 
+/** Builds the outcome of a refused upgrade. */
 export function refuseUpgrade(name: UpgradeRefusalName, detail: string): {
   readonly kind: "refused";
   readonly refusal: UpgradeRefusal;
@@ -45,14 +53,14 @@ export function refuseUpgrade(name: UpgradeRefusalName, detail: string): {
 
 export type UpgradeOutcome =
   | { readonly kind: "started"; readonly executable: string; readonly version: string; readonly pid: number }
-  /** With `dryRun`: nothing stands in the way. */
+  /** Result of a dry run in which all checks passed. */
   | { readonly kind: "possible"; readonly executable: string; readonly version: string }
   | { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
 
-/** What the API may ask. */
+/** The interface through which the API starts and monitors an upgrade. */
 export interface UpgradeControl {
   readonly status: UpgradeStatus | undefined;
-  /** The file that this supervisor runs; "" where that is no file of epochd's own. */
+  /** Path of this supervisor's executable, or "" if it is not a compiled epochd. */
   readonly runningExecutable: string;
   begin(executable: string, who: string, dryRun: boolean): Promise<UpgradeOutcome>;
 }

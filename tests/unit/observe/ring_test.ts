@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
-import type { RecordedFact } from "../../../lib/observe/record.ts";
-import { Ring } from "../../../lib/observe/ring.ts";
+import { type RecordedFact, Ring } from "../../../lib/observe/record.ts";
 
 function makeRecord(seq: number): RecordedFact {
   return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_back" } };

@@ -2,8 +2,7 @@ import type { Fact } from "../../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../../lib/core/status/status.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import type { TriggerSource } from "../../../../lib/core/model/event.ts";
-import type { Observer, RecordedFact } from "../../../../lib/observe/record.ts";
-import { Ring } from "../../../../lib/observe/ring.ts";
+import { type Observer, type RecordedFact, Ring } from "../../../../lib/observe/record.ts";
 import type { Control, RestartOptions, SupervisorStatus } from "../../../../lib/runtime/control.ts";
 
 export const servingStatus: ServiceStatus = {
