@@ -6,23 +6,23 @@
 
 import type { RunConfig } from "../config/run_config.ts";
 import type { Log } from "../observe/log/log.ts";
-import type { Observed } from "../observe/observed.ts";
+import type { TelemetrySource } from "../observe/observed.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
 import type { Control } from "../runtime/control.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
-import { calledByOtherName } from "./auth/browser_guard.ts";
-import { type Identify, socketClientOf } from "./auth/client_identity.ts";
+import { checkHostHeader } from "./auth/browser_guard.ts";
+import { type Identify, identifySocketClient } from "./auth/client_identity.ts";
 import { DenialLog } from "./auth/denial_log.ts";
 import { Quota } from "./auth/quota.ts";
 import type { Connection, Handler } from "../http/connection.ts";
 import type { ClientCredentials } from "../adapters/system/client_credentials.ts";
 import { ConnectionLimiter, type ListenerLimits } from "../http/connection_limit.ts";
 import { computePortLimits, fitConnectionLimit } from "../http/descriptors.ts";
-import { isStreamed } from "./operations/operations.ts";
+import { hasStreamedBody } from "./operations/operations.ts";
 import { type RouteLimits, routeLimits } from "./operations/route_limits.ts";
-import type { Client } from "./routes/context.ts";
-import { routes } from "./routes/router.ts";
+import type { RequestBindings } from "./routes/context.ts";
+import { createRouter } from "./routes/router.ts";
 import { listenOnSocket } from "./listeners/unix_listener.ts";
 
 export interface ApiLimits extends ListenerLimits, RouteLimits {}
@@ -35,7 +35,7 @@ const defaultLimits: ApiLimits = {
   requestMs: 5_000,
   stallMs: 30_000,
   uploadMs: 900_000,
-  isStreamed,
+  isStreamed: hasStreamedBody,
   writeMs: 10_000,
 };
 
@@ -44,7 +44,7 @@ export interface ApiOptions {
   readonly path: string;
   readonly control: Control;
   readonly configuration: Configuration;
-  readonly observed: Observed;
+  readonly telemetry: TelemetrySource;
   readonly binaries: Binaries;
   readonly log: Pick<Log, "supervisor">;
   readonly upgrade?: UpgradeControl;
@@ -53,12 +53,12 @@ export interface ApiOptions {
    * Once this resolves, the socket link may be taken from a running supervisor, one time. Without it, this supervisor
    * waits for the other to exit.
    */
-  readonly turn?: Promise<void>;
+  readonly takeover?: Promise<void>;
 }
 
 export interface RunningApi {
   /** Applies the API settings that can change at runtime, which are the client certificate roles. */
-  use(config: RunConfig): void;
+  applyConfig(config: RunConfig): void;
   /**
    * Stops listening immediately, then closes streams and waiting requests, allowing a short time for their final
    * responses.
@@ -68,40 +68,40 @@ export interface RunningApi {
 
 /** Starts the API. A failure to listen is only logged, because it must not keep Envoy from serving. */
 export async function startApi(
-  { path, control, configuration, observed, binaries, log, limits: some, turn, upgrade }: ApiOptions,
+  { path, control, configuration, telemetry, binaries, log: logger, limits: overrides, takeover, upgrade }: ApiOptions,
 ): Promise<RunningApi> {
-  const limits = { ...defaultLimits, ...some };
+  const limits = { ...defaultLimits, ...overrides };
   const connections = fitConnectionLimit(limits.connections);
-  const tell: Log["supervisor"] = (fact) => log.supervisor(fact);
-  const denials = new DenialLog(tell);
-  const context = { control, configuration, observed, binaries, limits, tell, denials, upgrade };
-  const app = routes(context, (error) => {
-    tell({ kind: "bug", problem: `API: ${error.stack ?? error.message}` });
+  const log: Log["supervisor"] = (fact) => logger.supervisor(fact);
+  const denials = new DenialLog(log);
+  const context = { control, configuration, telemetry, binaries, limits, log, denials, upgrade };
+  const app = createRouter(context, (error) => {
+    log({ kind: "bug", problem: `API: ${error.stack ?? error.message}` });
   });
-  const ask = (request: Request, client: Client) => app.fetch(request, client);
+  const dispatch = (request: Request, client: RequestBindings) => app.fetch(request, client);
   // Each listener has its own limits, so that a flood of TCP clients cannot lock out `kubectl exec` on the unix socket.
   const local = new ConnectionLimiter({ ...limits, connections });
   const localQuota = new Quota({
-    requestsEach: Infinity,
+    requestsPerClient: Infinity,
     streams: limits.eventStreams,
-    streamsEach: limits.eventStreams,
+    streamsPerClient: limits.eventStreams,
   });
-  const take = (connection: Connection, peer: ClientCredentials | undefined) => {
-    const identity = socketClientOf(peer);
+  const onConnection = (connection: Connection, peer: ClientCredentials | undefined) => {
+    const identity = identifySocketClient(peer);
     const onSocket: Handler = (request, gone) =>
-      ask(request, { gone, identify: () => identity, quota: localQuota, otherName: calledByOtherName });
+      dispatch(request, { gone, identify: () => identity, quota: localQuota, checkHost: checkHostHeader });
     void local.serve(connection, onSocket);
   };
-  const socket = await listenOnSocket(path, tell, take, turn);
-  if ("problem" in socket) tell({ kind: "api_failed", path, problem: socket.problem });
+  const socket = await listenOnSocket(path, log, onConnection, takeover);
+  if ("problem" in socket) log({ kind: "api_failed", path, problem: socket.problem });
   const { config } = configuration.running;
   const bounds = { ...limits, connections };
-  const remote = await startTcp(config, bounds, ask, tell);
+  const remote = await startTcp(config, bounds, dispatch, log);
   const metrics = config.metricsListen === undefined
     ? undefined
-    : (await import("./listeners/metrics_listener.ts")).listenForMetrics(config.metricsListen, observed, bounds, tell);
+    : (await import("./listeners/metrics_listener.ts")).listenForMetrics(config.metricsListen, telemetry, bounds, log);
   return {
-    use: (config) => remote?.credentials.useRules(config.apiClientRoles),
+    applyConfig: (config) => remote?.credentials.setRoleRules(config.apiClientRoles),
     async close() {
       if (!("problem" in socket)) socket.close();
       remote?.close();
@@ -115,11 +115,11 @@ export async function startApi(
 async function startTcp(
   { apiListen, apiClientRoles }: RunConfig,
   limits: ApiLimits,
-  ask: (request: Request, client: Client) => Response | Promise<Response>,
-  tell: Log["supervisor"],
+  dispatch: (request: Request, client: RequestBindings) => Response | Promise<Response>,
+  log: Log["supervisor"],
 ) {
   if (apiListen === undefined) return undefined;
-  const [{ Credentials }, { listenOnTcp }, { listenWithKeys }, { adaptNodeSocket: socketConnection }, { Admissions }] =
+  const [{ Credentials }, { listenOnTcp }, { listenWithKeys }, { adaptNodeSocket: socketConnection }, { ActiveRequests }] =
     await Promise
       .all([
         import("./auth/credentials.ts"),
@@ -129,47 +129,56 @@ async function startTcp(
         import("./auth/admissions.ts"),
       ]);
   const gate = new ConnectionLimiter(limits);
-  const admissions = new Admissions();
-  const credentials = new Credentials(apiListen.keysPath, apiClientRoles, tell, () => admissions.review());
-  credentials.begin();
+  const activeRequests = new ActiveRequests();
+  const credentials = new Credentials(
+    apiListen.keysPath,
+    apiClientRoles,
+    log,
+    () => activeRequests.recheckIdentities(),
+  );
+  credentials.start();
   const { connections, eventStreams } = limits;
   const quota = new Quota({
-    requestsEach: Math.ceil(connections / 2),
+    requestsPerClient: Math.ceil(connections / 2),
     streams: eventStreams,
-    streamsEach: Math.ceil(eventStreams / 2),
+    streamsPerClient: Math.ceil(eventStreams / 2),
   });
-  const otherName = apiListen.tls !== undefined
-    ? {}
-    : { otherName: (request: Request) => calledByOtherName(request, apiListen.address.host) };
+  const checkHost = apiListen.tls === undefined
+    ? (request: Request) => checkHostHeader(request, apiListen.address.host)
+    : undefined;
   const serve = (connection: Connection, identify: Identify, from: string | undefined) => {
     const handler: Handler = (request, gone) =>
-      ask(request, { gone: admissions.admit(request, identify, gone), identify, quota, ...otherName });
+      dispatch(request, { gone: activeRequests.track(request, identify, gone), identify, quota, checkHost });
     gate.serve(connection, handler, from);
   };
   const isFull = () => gate.isFull || gate.isClosing;
   const { address, tls } = apiListen;
-  const take = (connection: Connection, remoteAddress: string) =>
-    serve(connection, credentials.identifier({ remoteAddress }), remoteAddress);
+  const onConnection = (connection: Connection, remoteAddress: string) =>
+    serve(connection, credentials.createIdentifier({ remoteAddress }), remoteAddress);
   const listen = async () => {
-    const to = { bounds: computePortLimits(connections), isFull, take };
-    if (tls === undefined) return listenOnTcp(address, tell, to);
+    const options = { bounds: computePortLimits(connections), isFull, onConnection };
+    if (tls === undefined) return listenOnTcp(address, log, options);
     const { clientCaPath } = tls;
-    if (clientCaPath === undefined) return listenWithKeys(address, tls, tell, to);
+    if (clientCaPath === undefined) return listenWithKeys(address, tls, log, options);
     const { listenWithClientCertificates } = await import("./listeners/mutual_tls_listener.ts");
-    return listenWithClientCertificates(address, { ...tls, clientCaPath }, tell, {
+    return listenWithClientCertificates(address, { ...tls, clientCaPath }, log, {
       isFull,
       handshakeMs: limits.requestMs,
-      halfOpen: connections,
-      changed: () => admissions.review(),
-      take: (connected, stands) =>
-        serve(socketConnection(connected), credentials.identifier(connected, stands), connected.remoteAddress),
+      maxHandshakes: connections,
+      onCertificatesChanged: () => activeRequests.recheckIdentities(),
+      onConnection: (connected, isCertificateValid) =>
+        serve(
+          socketConnection(connected),
+          credentials.createIdentifier(connected, isCertificateValid),
+          connected.remoteAddress,
+        ),
     });
   };
   const listening = await listen();
   const close = () => {
     listening.close();
     credentials.close();
-    admissions.close();
+    activeRequests.close();
   };
   return { gate, credentials, close };
 }

@@ -150,7 +150,7 @@ export function createServiceAdapters(
       checkFirstStart: async (layout) => {
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
         const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
-        if (ended.length > 0) emit({ kind: "orphans_ended", pids: ended.map(String), baseId: config.baseId });
+        if (ended.length > 0) emit({ kind: "orphans_terminated", pids: ended.map(String), baseId: config.baseId });
         const obstacle = await segment.checkFirstStart(layout);
         // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
         const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";

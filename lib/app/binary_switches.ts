@@ -4,7 +4,7 @@ import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
 import { BinarySwitch } from "../runtime/binaries/binary_switch.ts";
 import type { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
-import type { Binaries, Switched, SwitchOptions, Upload } from "../runtime/binaries/binaries.ts";
+import type { Binaries, SwitchOptions, SwitchResult, Upload } from "../runtime/binaries/binaries.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Service } from "../runtime/service/service.ts";
@@ -31,18 +31,18 @@ export class ServiceBinaries implements Binaries {
     const { supervisor, emit } = this;
     const change = new BinarySwitch({
       service: name,
-      slots,
+      store: slots,
       links,
-      serving: () => service.newest?.plan,
-      switched: () => service.switched,
-      notNow: () => {
+      getServingPlan: () => service.newest?.plan,
+      getSwitchState: () => service.switched,
+      findRestartBlocker: () => {
         const { phase, note } = service.status();
         if (phase === "serving" || phase === "replacing") return undefined;
         return `it is ${phase}${note === undefined ? "" : `, ${note}`}: expected a serving epoch`;
       },
       check: (path, options) => checkExecutable(service, adapters, path, options),
       trigger: (source, options) => supervisor.trigger(name, source, options)?.request,
-      tell: emit,
+      log: tell: emit,
     });
     this.#switches.set(name, { change, links });
   }
@@ -58,11 +58,11 @@ export class ServiceBinaries implements Binaries {
     await Promise.all([...this.#switches.keys()].map((name) => this.remove(name)));
   }
 
-  async push(name: string, upload: Upload, options: SwitchOptions): Promise<Switched | undefined> {
+  async push(name: string, upload: Upload, options: SwitchOptions): Promise<SwitchResult | undefined> {
     return await this.#withSwitch(name, (change) => change.push(upload, options));
   }
 
-  async rollBack(name: string, to: string | undefined, options: SwitchOptions): Promise<Switched | undefined> {
+  async rollBack(name: string, to: string | undefined, options: SwitchOptions): Promise<SwitchResult | undefined> {
     return await this.#withSwitch(name, (change) => change.rollBack(to, options));
   }
 

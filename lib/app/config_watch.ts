@@ -15,7 +15,7 @@ export function watchConfig(
   let timer: ReturnType<typeof setTimeout> | undefined;
   const apply = async (digest: string, isRetry = false) => {
     const ownTimer = timer;
-    const outcome = await configuration.fileChanged(digest, { isRetry }).catch((error) =>
+    const outcome = await configuration.onFileChanged(digest, { isRetry }).catch((error) =>
       reportBug("applying a changed epochd.yaml", error)
     );
     // Retry after a disk error, unless the file has changed again or the watch was stopped.
@@ -26,7 +26,7 @@ export function watchConfig(
   const { close } = new ContentWatch().watch(path, (content) => {
     clearTimeout(timer);
     timer = undefined;
-    if (content.kind === "unusable") return configuration.fileUnusable(content.problem);
+    if (content.kind === "unusable") return configuration.onFileUnusable(content.problem);
     timer = setTimeout(() => apply(content.digest), DEBOUNCE_MS);
   }, (mode, why) => emit({ kind: "config_watch_changed", mode, why }));
   return () => {

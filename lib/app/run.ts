@@ -5,7 +5,7 @@
  * @module
  */
 
-import { socketProblem } from "../api/listeners/socket_path.ts";
+import { checkSocketUsable } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
@@ -16,11 +16,11 @@ import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
 import { serializeConfig } from "../config/fields/serialize.ts";
-import { lineOptions, type Log, openLog, withLastWords } from "../observe/log/log.ts";
+import { type Log, mirrorFailuresToStderr, openLog, resolveLineOptions } from "../observe/log/log.ts";
 import { LogFile } from "../observe/log/log_file.ts";
 import { isStreamed, type SupervisorFact } from "../observe/log/supervisor_fact.ts";
-import { otelSettings } from "../observe/tracing/otel_settings.ts";
-import { Observatory } from "../observe/observatory.ts";
+import { readOtelSettings } from "../observe/tracing/otel_settings.ts";
+import { Telemetry } from "../observe/observatory.ts";
 import { runtime, version } from "../base/version.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";
@@ -53,7 +53,7 @@ export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number):
   const log = makeObservable(
     logFile === undefined || logFileProblem !== undefined
       ? stderr
-      : withLastWords(openLog({ ...toLogOptions(config.log), write: logFile.write }), stderr),
+      : mirrorFailuresToStderr(openLog({ ...toLogOptions(config.log), write: logFile.write }), stderr),
   );
   if (logFileProblem !== undefined) {
     log.supervisor({ kind: "start_refused", problem: `log file ${config.log.file}: ${logFileProblem}` });
@@ -67,7 +67,7 @@ export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number):
   }
   if (chosenBaseId !== undefined) log.supervisor({ kind: "base_id_chosen", baseId: chosenBaseId });
   const code = await superviseServices(loaded, log, () => logFile?.reopen());
-  log.supervisor({ kind: "supervisor_ended", exitCode: code });
+  log.supervisor({ kind: "supervisor_exited", exitCode: code });
   await log.flush(FLUSH_TIMEOUT_MS);
   return code;
 }
@@ -91,7 +91,7 @@ function makeObservable(log: Log): ObservableLog {
 
 function toLogOptions({ file, format, level }: LogConfig) {
   const noColour = Deno.env.get("NO_COLOR") !== undefined;
-  return { ...lineOptions(format, file === undefined && Deno.stderr.isTerminal(), noColour), level };
+  return { ...resolveLineOptions(format, file === undefined && Deno.stderr.isTerminal(), noColour), level };
 }
 
 async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
@@ -107,8 +107,8 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     pid: Deno.pid,
     clock: new SystemClock(),
     observers: [(record) => log.fact(record)],
-    bug,
-    succeeds,
+    onBug: bug,
+    isUpgradeSuccessor: succeeds,
   });
   const runningServices = new Services(supervisor, log, {
     instance: crypto.randomUUID(),
@@ -117,7 +117,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     bootId: await readBootId() ?? "unknown",
     version,
   }, succeeds);
-  const apiSocketProblem = config.apiOptional ? undefined : socketProblem(config.apiSocket);
+  const apiSocketProblem = config.apiOptional ? undefined : checkSocketUsable(config.apiSocket);
   if (apiSocketProblem !== undefined) {
     const problem = `API socket ${config.apiSocket}: ${apiSocketProblem}; --api-optional starts without the API`;
     log.supervisor({ kind: "start_refused", problem });
@@ -129,25 +129,25 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     log.supervisor({ kind: "start_refused", problem });
     return 2;
   }
-  const observatory = new Observatory({
+  const observatory = new Telemetry({
     control: supervisor,
     pid: Deno.pid,
     droppedLogLines: () => log.droppedLines(),
-    stateDirOf: (name) => runningServices.stateDirOf(name),
+    getStateDir: (name) => runningServices.stateDirOf(name),
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.envoyMetrics(name, request),
-    problem: (problem) => log.supervisor({ kind: "ledger_failed", problem }),
-    traceProblem: (problem) => log.supervisor({ kind: "traces_failed", problem }),
-    otel: otelSettings((name) => Deno.env.get(name)),
+    onHistoryError: (problem) => log.supervisor({ kind: "handoff_history_failed", problem }),
+    onTraceError: (problem) => log.supervisor({ kind: "traces_failed", problem }),
+    otel: readOtelSettings((name) => Deno.env.get(name)),
   });
   let useApi: (config: RunConfig) => void = () => {};
   const configuration = new Configuration({
     loaded,
     runningServices,
     history: new ConfigHistory(Object.values(config.services)[0]!.stateDir),
-    tell: (fact) => log.supervisor(fact),
-    useLog: (next) => log.use(toLogOptions(next)),
-    useApi: (next) => useApi(next),
+    log: (fact) => log.supervisor(fact),
+    applyLogConfig: (next) => log.configure(toLogOptions(next)),
+    applyApiConfig: (next) => useApi(next),
     isStopping: () => supervisor.status().stopping,
   }, serializeConfig(loaded.fields));
   const upgrade = wireUpgrade(
@@ -157,7 +157,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     configuration,
     (fact) => log.supervisor(fact),
   );
-  log.listeners.add((fact) => isStreamed(fact) && supervisor.note(fact));
+  log.listeners.add((fact) => isStreamed(fact) && supervisor.publish(fact));
   const manager = connectToSystemd(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), predecessorLives);
   if (manager !== undefined) {
     supervisor.subscribe(manager.observe);
@@ -184,13 +184,13 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
       ? undefined
       : watchConfig(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
     const api = await serveApi(supervisor, configuration, observatory, runningServices.binaries, upgrade, log, turn);
-    useApi = (next) => api?.use(next);
-    await configuration.begin();
+    useApi = (next) => api?.applyConfig(next);
+    await configuration.recordInitialConfig();
     return { close: () => close?.(), api };
   });
   try {
     const code = await ended;
-    await upgrade.conclude(supervisor.isSucceeded);
+    await upgrade.finish(supervisor.isFullyTakenOver);
     return code;
   } finally {
     hasStopped = true;
@@ -268,7 +268,7 @@ function createSignalHandlers(
 async function serveApi(
   supervisor: Supervisor,
   configuration: Configuration,
-  observed: Observatory,
+  observed: Telemetry,
   binaries: Binaries,
   upgrade: UpgradeControl,
   log: Log,
@@ -281,11 +281,11 @@ async function serveApi(
       path,
       control: supervisor,
       configuration,
-      observed,
+      telemetry: observed,
       binaries,
       upgrade,
       log,
-      turn,
+      takeover: turn,
     });
   } catch (error) {
     // Keep serving without the API. epochd still reacts to signals and file changes.

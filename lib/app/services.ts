@@ -104,17 +104,19 @@ export class Services implements RunningServices {
 
   #logFallbackBootstrap(service: string, { first, configured }: NonNullable<RefusedAtStartup["instead"]>): void {
     const { digest, refusal: { detail: why } } = configured;
-    this.log.supervisor({ kind: "good_bootstrap_taken", service, bootstrap: first, refused: digest, why });
+    this.log.supervisor({ kind: "last_good_bootstrap_used", service, bootstrap: first, refused: digest, why });
   }
 
   #logInitialBootstrap(service: string, { first, problem }: InitialGateState): void {
     if (first === undefined) return;
     const { givenUp, from, snapshot } = first;
-    if (givenUp !== undefined) this.log.supervisor({ kind: "admitted_given_up", service, bootstrap: givenUp });
-    if (from === "fleet") this.log.supervisor({ kind: "fleet_bootstrap_taken", service, bootstrap: snapshot! });
+    if (givenUp !== undefined) {
+      this.log.supervisor({ kind: "approved_bootstrap_abandoned", service, bootstrap: givenUp });
+    }
+    if (from === "fleet") this.log.supervisor({ kind: "fleet_bootstrap_used", service, bootstrap: snapshot! });
     if (from !== "configured" || givenUp !== undefined) return;
     const why = problem ?? "no --gate-bootstrap is set";
-    this.log.supervisor({ kind: "started_unadmitted", service, why });
+    this.log.supervisor({ kind: "started_unapproved", service, why });
   }
 
   /**
@@ -220,19 +222,19 @@ export class Services implements RunningServices {
     return this.#entries.get(name)?.config.stateDir;
   }
 
-  use(name: string, config: ServiceConfig): void {
+  updateSettings(name: string, config: ServiceConfig): void {
     const entry = this.#entries.get(name);
     if (entry === undefined) return;
     entry.config = config;
     entry.adapters.applyConfig(config);
-    entry.service.apply(toSettings(config));
+    entry.service.applySettings(toSettings(config));
     entry.watches.applyConfig(config);
   }
 
   async add(name: string, config: ServiceConfig): Promise<string | undefined> {
     const problem = await this.prepare(name, config);
     if (problem !== undefined) return problem;
-    this.supervisor.begin(name);
+    this.supervisor.startService(name);
     const entry = this.#entries.get(name)!;
     entry.watches.start();
     // Stop these watches when this service stops. A later service with the same name has its own.

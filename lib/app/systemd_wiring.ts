@@ -1,5 +1,5 @@
 import { openNotifySocket } from "../adapters/system/notify_socket.ts";
-import { Manager, watchdogMsOf } from "../observe/service_manager/manager.ts";
+import { readWatchdogMs, SystemdNotifier } from "../observe/service_manager/manager.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeStatus } from "../runtime/upgrade/upgrade_status.ts";
@@ -13,7 +13,7 @@ export function connectToSystemd(
   upgrade: () => UpgradeStatus | undefined,
   emit: (fact: SupervisorFact) => void,
   predecessorLives: (() => boolean) | undefined,
-): Manager | undefined {
+): SystemdNotifier | undefined {
   const address = Deno.env.get("NOTIFY_SOCKET") ?? "";
   if (address === "") return undefined;
   const problem = (text: string) => emit({ kind: "notify_failed", problem: text });
@@ -22,16 +22,16 @@ export function connectToSystemd(
     problem(socket.problem);
     return undefined;
   }
-  const watchdogMs = watchdogMsOf((name) => Deno.env.get(name), Deno.pid);
-  return new Manager({
+  const watchdogMs = readWatchdogMs((name) => Deno.env.get(name), Deno.pid);
+  return new SystemdNotifier({
     send: (text) => socket.send(text),
     monotonicUsec: () => socket.monotonicUsec(),
     status: () => {
       const upgradeStatus = upgrade();
       return { ...supervisor.status(), ...(upgradeStatus && { upgrade: upgradeStatus }) };
     },
-    pulse: (seen) => supervisor.pulse(seen),
-    problem,
+    checkEventQueues: (seen) => supervisor.whenQueuesProcessed(seen),
+    onError: problem,
     pid: Deno.pid,
     isMain: () => predecessorLives?.() !== true,
     watchdogMs,

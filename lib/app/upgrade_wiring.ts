@@ -27,18 +27,18 @@ export function wireUpgrade(
   const running = () => configuration.running.config;
   return new Upgrade({
     clock: new SystemClock(),
-    tell: emit,
+    log: tell: emit,
     status: () => supervisor.status(),
     services: () => running().services,
-    surroundings: () => inspectUpgradeEnvironment(isInPod()),
-    checkAhead: async () =>
+    readEnvironment: () => inspectUpgradeEnvironment(isInPod()),
+    checkConfiguration: async () =>
       await refuseDuringProbation(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
-    check: async (executable) =>
+    checkExecutable: async (executable) =>
       await verifyEpochdSignature(executable, running().upgradePublicKeys) ?? await checkEpochdExecutable(executable),
     runningExecutable,
     start: (executable) => startSuccessorSupervisor(executable),
-    ask: async (pid) => {
+    fetchSuccessorStatus: async (pid) => {
       const { createApiClient } = await import("../api/client/client.ts");
       const answer = await createApiClient(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
         answerMs: STATUS_TIMEOUT_MS,

@@ -95,13 +95,13 @@ export class Watches {
         path,
         (content) => {
           service.submit({ kind: "content", subject: target, content, jitter: Math.random() });
-          early.seen(content);
+          early.onContent(content);
         },
         (mode, why) => service.submit({ kind: "watch", subject: target, mode, why }),
       );
     this.#open.set(target, () => {
       watch.close();
-      early.end();
+      early.cancel();
     });
   }
 }

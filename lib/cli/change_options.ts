@@ -6,7 +6,7 @@
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { type ApiResult, type ConfigChangeParams, type ConfigChangeResponse } from "../api/client/client.ts";
-import type { Waited } from "../api/routes/outcome.ts";
+import type { WaitFlagValue } from "../api/routes/outcome.ts";
 import { formatConfigChange } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";
 import { reportFailure } from "./output/failure.ts";
@@ -14,7 +14,7 @@ import type { Terminal } from "./output/terminal.ts";
 import { reasonOption } from "./options.ts";
 
 export interface ChangeFlags {
-  readonly wait?: true | Waited;
+  readonly wait?: true | WaitFlagValue;
   readonly dryRun?: true;
   readonly force?: true;
   readonly persist?: boolean;
@@ -67,7 +67,7 @@ export function waitOption(
   return new Option("--wait [UNTIL]", text).argParser(parseWaitTarget);
 }
 
-function parseWaitTarget(value: string): Waited {
+function parseWaitTarget(value: string): WaitFlagValue {
   if (value === "live" || value === "drained" || value === "verdict") return value;
   throw new InvalidArgumentError("Expected live, drained or verdict.");
 }

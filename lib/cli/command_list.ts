@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import { apiSocketOption, getApiSocket, reasonOption } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
-import type { Waited } from "../api/routes/outcome.ts";
+import type { WaitFlagValue } from "../api/routes/outcome.ts";
 import { waitOption } from "./change_options.ts";
 import type { InstallOptions } from "./commands/install_command.ts";
 import { addObserveCommands } from "./commands/observe_commands.ts";
@@ -134,7 +134,7 @@ export async function addCommands(
 }
 
 interface RestartFlags {
-  readonly wait?: true | Waited;
+  readonly wait?: true | WaitFlagValue;
   readonly service?: string;
   readonly all?: true;
   readonly reason?: string;

@@ -1,11 +1,11 @@
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
-import type { LedgerEntry } from "./ledger/ledger.ts";
-import { LedgerKeeper } from "./ledger/ledger_keeper.ts";
+import type { HandoffRecord } from "./ledger/ledger.ts";
+import { HandoffHistory } from "./ledger/ledger_keeper.ts";
 import type { OtelSettings } from "./tracing/otel_settings.ts";
 import type { OtlpExporter } from "./tracing/otlp.ts";
 import type { Metrics } from "./metrics/metrics.ts";
-import type { ApiRequest, ConnectionCount, EnvoyScrape, Observed, ScrapeRequest } from "./observed.ts";
+import type { ApiRequest, ConnectionCount, EnvoyScrape, ScrapeRequest, TelemetrySource } from "./observed.ts";
 
 /** The subset of the runtime's `Control` interface that telemetry needs. */
 export interface ObservedServices {
@@ -13,17 +13,17 @@ export interface ObservedServices {
   subscribe(observer: Observer, afterSeq?: number): () => void;
 }
 
-export interface ObservatoryOptions {
+export interface TelemetryOptions {
   readonly control: ObservedServices;
   readonly pid: number;
   readonly droppedLogLines: () => number;
-  readonly stateDirOf: (service: string) => string | undefined;
+  readonly getStateDir: (service: string) => string | undefined;
   /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
   readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
   /** Called when the handoff history cannot be written. */
-  readonly problem: (problem: string) => void;
-  readonly traceProblem?: (problem: string) => void;
+  readonly onHistoryError: (onHistoryError: string) => void;
+  readonly onTraceError?: (onHistoryError: string) => void;
   /** Trace export settings, or an error message if they are invalid. Tracing is off if absent. */
   readonly otel?: OtelSettings | string;
 }
@@ -32,7 +32,7 @@ export interface ObservatoryOptions {
  * Load the metrics module after this many facts even without a scrape. The supervisor buffers only the last 1,000
  * facts, and the metrics must replay all of them.
  */
-const LATE_SEQ = 500;
+const LOAD_METRICS_AFTER = 500;
 /** How long connection counts are cached, which limits the load on Envoy regardless of the number of clients. */
 const CONNECTION_COUNT_AGE_MS = 1_000;
 
@@ -40,13 +40,13 @@ const CONNECTION_COUNT_AGE_MS = 1_000;
  * Provides metrics, handoff history, connection counts and traces for the supervisor's services. Metrics and tracing
  * are loaded lazily so that they do not slow down startup, and earlier facts are replayed.
  */
-export class Observatory implements Observed {
-  readonly #ledger: LedgerKeeper;
+export class Telemetry implements TelemetrySource {
+  readonly #history: HandoffHistory;
   /** Services whose draining predecessor belongs to another supervisor. */
   readonly #peerHandoffs = new Set<string>();
   readonly #earlyRequests: ApiRequest[] = [];
   /** Connections closed at the end of a drain since startup, by service. */
-  readonly #cut = new Map<string, number>();
+  readonly #connectionsCut = new Map<string, number>();
   #exporter: Promise<OtlpExporter> | undefined;
   #metrics: Metrics | undefined;
   #loading: Promise<Metrics> | undefined;
@@ -54,26 +54,34 @@ export class Observatory implements Observed {
     | { readonly atMs: number; readonly answer: Promise<Readonly<Record<string, ConnectionCount>>> }
     | undefined;
 
-  constructor(private readonly options: ObservatoryOptions) {
-    const { pid, stateDirOf, connectionCount, problem, control, otel, traceProblem } = options;
-    const written = (entry: LedgerEntry) => {
-      this.#countCut(entry);
-      if (typeof otel === "object") void this.#trace(otel, entry);
-    };
-    this.#ledger = new LedgerKeeper({
+  constructor(private readonly options: TelemetryOptions) {
+    const {
       pid,
-      directoryOf: stateDirOf,
+      getStateDir,
       connectionCount,
-      problem,
-      written,
+      onHistoryError: problem,
+      control,
+      otel,
+      onTraceError,
+    } = options;
+    const onWritten = (entry: HandoffRecord) => {
+      this.#countConnectionsCut(entry);
+      if (typeof otel === "object") void this.#exportTrace(otel, entry);
+    };
+    this.#history = new HandoffHistory({
+      pid,
+      getDirectory: getStateDir,
+      connectionCount,
+      onError: problem,
+      onWritten,
     });
-    if (typeof otel === "string") traceProblem?.(otel);
+    if (typeof otel === "string") onTraceError?.(otel);
     control.subscribe((record) => {
-      this.#ledger.observe(record);
+      this.#history.observe(record);
       const { kind } = record.fact;
       if (kind === "predecessor_found") this.#peerHandoffs.add(record.service);
       else if (kind.startsWith("peer_")) this.#peerHandoffs.delete(record.service);
-      if (record.seq === LATE_SEQ) void this.#loadMetrics();
+      if (record.seq === LOAD_METRICS_AFTER) void this.#loadMetrics();
     });
   }
 
@@ -92,15 +100,15 @@ export class Observatory implements Observed {
   countRequest(request: ApiRequest): void {
     if (this.#metrics !== undefined) return this.#metrics.countRequest(request);
     this.#earlyRequests.push(request);
-    if (this.#earlyRequests.length >= LATE_SEQ) void this.#loadMetrics();
+    if (this.#earlyRequests.length >= LOAD_METRICS_AFTER) void this.#loadMetrics();
   }
 
-  handoffs(limit: number): Promise<readonly LedgerEntry[]> {
-    return this.#ledger.recent(this.services, limit);
+  handoffs(limit: number): Promise<readonly HandoffRecord[]> {
+    return this.#history.recent(this.services, limit);
   }
 
-  credit(request: string, who: string, reason?: string, peer?: string): void {
-    this.#ledger.credit(request, who, reason, peer);
+  recordRequester(request: string, who: string, reason?: string, peer?: string): void {
+    this.#history.recordRequester(request, who, reason, peer);
   }
 
   connections(): Promise<Readonly<Record<string, ConnectionCount>>> {
@@ -113,20 +121,22 @@ export class Observatory implements Observed {
 
   /** Resolves when the handoff history is written and pending traces are sent. */
   async close(): Promise<void> {
-    await this.#ledger.close();
+    await this.#history.close();
     await (await this.#exporter)?.close();
   }
 
   /** Counts the connections that were still open when a completed handoff terminated the predecessor. */
-  #countCut({ service, outcome, connectionsAtEnd = 0 }: LedgerEntry): void {
-    if (outcome === "done") this.#cut.set(service, (this.#cut.get(service) ?? 0) + connectionsAtEnd);
+  #countConnectionsCut({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
+    if (outcome === "done") {
+      this.#connectionsCut.set(service, (this.#connectionsCut.get(service) ?? 0) + connectionsAtEnd);
+    }
   }
 
   /**
    * Returns the predecessor's connection count by service. Queries Envoy only if some service has a draining
    * predecessor.
    */
-  async #draining(): Promise<Readonly<Record<string, number>>> {
+  async #countDrainingConnections(): Promise<Readonly<Record<string, number>>> {
     const { services } = this.options.control.status();
     const names = Object.keys(services);
     const drains = (name: string) => this.#peerHandoffs.has(name) || services[name]!.epochs.some(isPredecessor);
@@ -134,9 +144,9 @@ export class Observatory implements Observed {
     return Object.fromEntries(names.map((name) => [name, drains(name) ? counts[name]?.draining ?? 0 : 0]));
   }
 
-  async #trace(otel: OtelSettings, entry: LedgerEntry): Promise<void> {
+  async #exportTrace(otel: OtelSettings, entry: HandoffRecord): Promise<void> {
     this.#exporter ??= import("./tracing/otlp.ts").then(({ OtlpExporter }) =>
-      new OtlpExporter({ ...otel, problem: (problem) => this.options.traceProblem?.(problem) })
+      new OtlpExporter({ ...otel, onError: (problem) => this.options.onTraceError?.(problem) })
     );
     (await this.#exporter).send(entry);
   }
@@ -160,8 +170,8 @@ export class Observatory implements Observed {
       const metrics = new Metrics({
         status: () => control.status().services,
         droppedLogLines,
-        connectionsCut: () => this.#cut,
-        connectionsDraining: () => this.#draining(),
+        connectionsCut: () => this.#connectionsCut,
+        connectionsDraining: () => this.#countDrainingConnections(),
       });
       control.subscribe(metrics.observe, 0);
       for (const request of this.#earlyRequests.splice(0)) metrics.countRequest(request);

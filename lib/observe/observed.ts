@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { LedgerEntry } from "./ledger/ledger.ts";
+import type { HandoffRecord } from "./ledger/ledger.ts";
 
 /** A completed request to epochd's own API. `route` is the route pattern, not the actual path. */
 export interface ApiRequest {
@@ -39,7 +39,7 @@ export type EnvoyScrape =
   | { readonly kind: "scraped"; readonly gzipChunks: readonly Uint8Array<ArrayBuffer>[] }
   | { readonly kind: "invalid_filter" | "unavailable"; readonly problem: string };
 
-export interface Observed {
+export interface TelemetrySource {
   /** Renders epochd's own metrics in the Prometheus text format and returns the text with its content type. */
   metrics(): Promise<{ readonly text: string; readonly type: string }>;
   readonly services: readonly string[];
@@ -47,9 +47,9 @@ export interface Observed {
   envoyMetrics(service: string, request: ScrapeRequest): Promise<EnvoyScrape>;
   countRequest(request: ApiRequest): void;
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
-  handoffs(limit: number): Promise<readonly LedgerEntry[]>;
+  handoffs(limit: number): Promise<readonly HandoffRecord[]>;
   /** Records who made a request, so that the handoff history can name them. */
-  credit(request: string, who: string, reason?: string, peer?: string): void;
+  recordRequester(request: string, who: string, reason?: string, peer?: string): void;
   /** Returns connection counts by service, cached for one second. Omits services whose Envoy does not respond. */
   connections(): Promise<Readonly<Record<string, ConnectionCount>>>;
 }

@@ -18,8 +18,8 @@ export interface RecordedFact {
 export type Observer = (record: RecordedFact) => void;
 
 /** A ring buffer of the most recent facts, for subscribers that connect late or reconnect. */
-export class Ring {
-  readonly #slots: RecordedFact[] = [];
+export class FactBuffer {
+  readonly #records: RecordedFact[] = [];
   #next = 0;
 
   constructor(readonly capacity: number) {
@@ -29,14 +29,14 @@ export class Ring {
   }
 
   push(record: RecordedFact): void {
-    this.#slots[this.#next] = record;
+    this.#records[this.#next] = record;
     this.#next = (this.#next + 1) % this.capacity;
   }
 
   /** Returns all buffered records, oldest first. */
   all(): readonly RecordedFact[] {
-    const full = this.#slots.length === this.capacity;
-    return full ? [...this.#slots.slice(this.#next), ...this.#slots.slice(0, this.#next)] : [...this.#slots];
+    const full = this.#records.length === this.capacity;
+    return full ? [...this.#records.slice(this.#next), ...this.#records.slice(0, this.#next)] : [...this.#records];
   }
 
   after(seq: number): readonly RecordedFact[] {

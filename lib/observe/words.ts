@@ -5,7 +5,7 @@
  */
 
 /** Formats a duration, for example `312 ms`, `4.5 s`, `45 s`, `1m30s` or `2h5m`. */
-export function showMs(ms: number): string {
+export function formatDuration(ms: number): string {
   // The thresholds allow for rounding, so that 999.7 ms is shown as 1 s and not as 1000 ms.
   if (ms < 999.5) return `${Math.round(ms)} ms`;
   if (ms < 59_950) return `${Number((ms / 1000).toFixed(1))} s`;

@@ -5,7 +5,7 @@
  */
 
 import { formatLine, type Line, type LineOptions } from "../observe/log/line.ts";
-import type { Level, Rows } from "../observe/log/row.ts";
+import type { Level, LogDefinitions } from "../observe/log/row.ts";
 import { shortDigest } from "../observe/words.ts";
 
 export type OperatorFact =
@@ -42,7 +42,7 @@ export type OperatorFact =
   }
   | { readonly kind: "fleet_unusable"; readonly fleet: string; readonly problem: string };
 
-const catalogue: Rows<OperatorFact> = {
+const catalogue: LogDefinitions<OperatorFact> = {
   operator_started: {
     level: "info",
     fields: { version: "text", namespace: "text", identity: "text" },
@@ -95,7 +95,7 @@ export function createOperatorLog(options: LineOptions, write: (text: string) =>
     const line: Line = {
       wallMs: Date.now(),
       event: kind,
-      described: { level: row.level, message: row.message(fact), fields },
+      entry: { level: row.level, message: row.message(fact), fields },
     };
     write(formatLine(line, options));
   };

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Page, pageOf } from "../api/page/document.ts";
+import { buildPage, type Page } from "../api/page/document.ts";
 import { elements } from "../api/page/elements.ts";
 
 const body = `<header>
@@ -114,5 +114,5 @@ let cachedPage: Promise<Page> | undefined;
 
 /** Returns the status page's HTML and response headers, built on first use. */
 export function getFleetsPage(): Promise<Page> {
-  return cachedPage ??= pageOf({ title: "epochd fleets", body, script });
+  return cachedPage ??= buildPage({ title: "epochd fleets", body, script });
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { calledByOtherName } from "../api/auth/browser_guard.ts";
+import { checkHostHeader } from "../api/auth/browser_guard.ts";
 import type { NamedStatus } from "../fleet/status.ts";
 import { type HttpProblem, problemResponse } from "../http/problem_json.ts";
 import { OperatorMetrics } from "./metrics.ts";
@@ -79,7 +79,7 @@ const PORT_FORWARD_ADDRESSES: readonly string[] = ["127.0.0.1", "::1", "::ffff:1
  * messages may quote the bootstrap.
  */
 function checkPortForwarded(request: Request, client: string): HttpProblem | undefined {
-  if (PORT_FORWARD_ADDRESSES.includes(client)) return calledByOtherName(request);
+  if (PORT_FORWARD_ADDRESSES.includes(client)) return checkHostHeader(request);
   return { status: 403, name: "not_forwarded", detail: "fleet status is only available through kubectl port-forward" };
 }
 

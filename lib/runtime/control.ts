@@ -58,7 +58,7 @@ export interface Control {
    */
   finishDrain(service: string): { readonly epoch: number } | { readonly refusal: Refusal } | undefined;
   /** Releases this node's fleet lock. Returns false if the service does not exist. */
-  releasePlace(service: string): boolean;
+  releaseFleetLock(service: string): boolean;
   /**
    * Calls `observer` with every new fact. If `afterSeq` is given, first replays the buffered facts after it. Returns a
    * function that unsubscribes.

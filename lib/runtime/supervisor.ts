@@ -1,25 +1,25 @@
 import type { EventData, TriggerSource } from "../core/model/event.ts";
 import type { ExitCode, Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "../observe/log/supervisor_fact.ts";
-import { type Observer, type RecordedFact, Ring } from "../observe/record.ts";
+import { FactBuffer, type Observer, type RecordedFact } from "../observe/record.ts";
 import type { Control, RestartOptions, SupervisorStatus } from "./control.ts";
 import type { Clock } from "./service/ports.ts";
 import { Service, type ServiceOptions } from "./service/service.ts";
 
 /** Number of facts buffered for late subscribers (`Last-Event-ID`). */
-const RING = 1_000;
+const FACT_BUFFER_SIZE = 1_000;
 
 export interface SupervisorOptions {
   readonly version: string;
   readonly pid: number;
   readonly clock: Clock;
   readonly observers: readonly Observer[];
-  readonly bug: (where: string, error: unknown) => void;
+  readonly onBug: (where: string, error: unknown) => void;
   /**
    * True if this supervisor was started by an upgrade. A service that fails to start then stays with the old
    * supervisor, and the others continue.
    */
-  readonly succeeds?: boolean;
+  readonly isUpgradeSuccessor?: boolean;
 }
 
 interface Member {
@@ -30,9 +30,9 @@ interface Member {
    */
   readonly isLate: boolean;
   wasLive: boolean;
-  leaves: boolean;
+  isRemoved: boolean;
   /** Another supervisor has taken over this service and may be about to take over the others. */
-  gaveWay: boolean;
+  wasTakenOver: boolean;
   code: ExitCode | undefined;
 }
 
@@ -40,7 +40,7 @@ interface Member {
 export class Supervisor implements Control {
   readonly #members = new Map<string, Member>();
   readonly #observers: Set<Observer>;
-  readonly #ring = new Ring(RING);
+  readonly #recentFacts = new FactBuffer(FACT_BUFFER_SIZE);
   readonly #startedAtMs: number;
   #seq = 0;
   #requests = 0;
@@ -62,25 +62,30 @@ export class Supervisor implements Control {
    * `startService`.
    */
   add(options: Pick<ServiceOptions, "name" | "ports" | "settings" | "shownDigest">): Service {
-    const { clock, bug } = this.options;
+    const { clock, onBug } = this.options;
     const member: Member = {
       service: undefined!,
-      isLate: this.#running || this.options.succeeds === true,
+      isLate: this.#running || this.options.isUpgradeSuccessor === true,
       wasLive: false,
-      leaves: false,
-      gaveWay: false,
+      isRemoved: false,
+      wasTakenOver: false,
       code: undefined,
     };
     const record = (fact: Fact) => {
       if (fact.kind === "epoch_live") member.wasLive = true;
-      if (fact.kind === "superseded") member.gaveWay = fact.policy === "exit";
-      if (fact.kind === "successor_vanished") member.gaveWay = false;
+      if (fact.kind === "superseded") member.wasTakenOver = fact.policy === "exit";
+      if (fact.kind === "successor_vanished") member.wasTakenOver = false;
       this.#record(options.name, fact);
     };
-    const service = new Service({ ...options, clock, record, bug: (where, e) => bug(`${options.name}: ${where}`, e) });
+    const service = new Service({
+      ...options,
+      clock,
+      record,
+      onBug: (where, e) => onBug(`${options.name}: ${where}`, e),
+    });
     member.service = service;
     this.#members.set(options.name, member);
-    service.ended.then((code) => this.#ended(options.name, member, code));
+    service.ended.then((code) => this.#onServiceStopped(options.name, member, code));
     return service;
   }
 
@@ -97,15 +102,15 @@ export class Supervisor implements Control {
   /**
    * Starts a service that was added after `run`. Until it has been LIVE, its failure does not affect other services.
    */
-  begin(name: string): void {
+  startService(name: string): void {
     this.#members.get(name)?.service.submit({ kind: "start" });
   }
 
   /** Drains and removes a service without affecting the others. */
   remove(name: string): void {
     const member = this.#members.get(name);
-    if (member === undefined || member.leaves) return;
-    member.leaves = true;
+    if (member === undefined || member.isRemoved) return;
+    member.isRemoved = true;
     if (member.code !== undefined) this.#members.delete(name);
     else member.service.submit({ kind: "stop", source: "removal from the configuration" });
   }
@@ -116,27 +121,27 @@ export class Supervisor implements Control {
   stateOf(name: string): "absent" | "running" | "leaving" | "ended" {
     const member = this.#members.get(name);
     if (member === undefined) return "absent";
-    return member.leaves ? "leaving" : member.code === undefined ? "running" : "ended";
+    return member.isRemoved ? "leaving" : member.code === undefined ? "running" : "ended";
   }
 
   stop(source: string): void {
     const isFirst = !this.#stopping;
     this.#stopping = true;
-    for (const { service, leaves } of this.#members.values()) {
+    for (const { service, isRemoved } of this.#members.values()) {
       // A removed service is already draining, and a second stop request would cut its drain short.
-      if (!(isFirst && leaves)) service.submit({ kind: "stop", source });
+      if (!(isFirst && isRemoved)) service.submit({ kind: "stop", source });
     }
   }
 
-  #ended(name: string, member: Member, code: ExitCode): void {
+  #onServiceStopped(name: string, member: Member, code: ExitCode): void {
     member.code = code;
-    if (member.leaves) this.#members.delete(name);
-    const own = !member.leaves && (!member.isLate || member.wasLive);
-    if (own && this.#code === undefined) {
+    if (member.isRemoved) this.#members.delete(name);
+    const affectsSupervisor = !member.isRemoved && (!member.isLate || member.wasLive);
+    if (affectsSupervisor && this.#code === undefined) {
       this.#code = code;
       const isAlone = [...this.#members.values()].every((other) => other.code !== undefined);
-      if (!isAlone && !member.gaveWay) this.stop("the exit of another service");
-    } else if (own && this.#code === 0) this.#code = code;
+      if (!isAlone && !member.wasTakenOver) this.stop("the exit of another service");
+    } else if (affectsSupervisor && this.#code === 0) this.#code = code;
     const codes = [...this.#members.values()].map((other) => other.code);
     if (codes.some((other) => other === undefined)) return;
     this.#finish(this.#code ?? codes.find((other) => other !== 0) ?? 0);
@@ -144,11 +149,11 @@ export class Supervisor implements Control {
 
   /** Hot restarts every service, whether or not it changed, as SIGHUP does. */
   triggerAll(source: TriggerSource): void {
-    this.#all({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
+    this.#submitToAll({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
   }
 
   reopenLogs(): void {
-    this.#all({ kind: "reopen_logs" });
+    this.#submitToAll({ kind: "reopen_logs" });
   }
 
   trigger(name: string, source: TriggerSource, options: RestartOptions) {
@@ -172,25 +177,26 @@ export class Supervisor implements Control {
     return this.#members.get(name)?.service.finishDrain();
   }
 
-  releasePlace(name: string): boolean {
+  releaseFleetLock(name: string): boolean {
     const service = this.#members.get(name)?.service;
     service?.submit({ kind: "release_place" });
     return service !== undefined;
   }
 
   /** Whether other supervisors have taken over every service that was LIVE here. */
-  get isSucceeded(): boolean {
+  get isFullyTakenOver(): boolean {
     const members = [...this.#members.values()];
-    return members.some(({ gaveWay }) => gaveWay) && members.every(({ gaveWay, wasLive }) => gaveWay || !wasLive);
+    return members.some(({ wasTakenOver }) => wasTakenOver) &&
+      members.every(({ wasTakenOver, wasLive }) => wasTakenOver || !wasLive);
   }
 
   /** Calls back once every service has processed the events that are currently queued. */
-  pulse(seen: () => void): void {
+  whenQueuesProcessed(onProcessed: () => void): void {
     let left = this.#members.size;
-    if (left === 0) return seen();
+    if (left === 0) return onProcessed();
     for (const { service } of this.#members.values()) {
-      service.pulse(() => {
-        if (--left === 0) seen();
+      service.whenQueueProcessed(() => {
+        if (--left === 0) onProcessed();
       });
     }
   }
@@ -202,18 +208,18 @@ export class Supervisor implements Control {
   }
 
   recent(): readonly RecordedFact[] {
-    return this.#ring.all();
+    return this.#recentFacts.all();
   }
 
   subscribe(observer: Observer, afterSeq?: number): () => void {
     if (afterSeq !== undefined) {
-      for (const record of this.#ring.after(afterSeq)) observer(record);
+      for (const record of this.#recentFacts.after(afterSeq)) observer(record);
     }
     this.#observers.add(observer);
     return () => this.#observers.delete(observer);
   }
 
-  #all(happening: EventData): void {
+  #submitToAll(happening: EventData): void {
     for (const { service } of this.#members.values()) service.submit(happening);
   }
 
@@ -221,19 +227,19 @@ export class Supervisor implements Control {
    * Publishes a supervisor fact to event stream subscribers. Skips `options.observers`, which receive these facts
    * separately.
    */
-  note(fact: StreamedFact): void {
+  publish(fact: StreamedFact): void {
     this.#record("service" in fact ? fact.service : "", fact, this.options.observers);
   }
 
   #record(service: string, fact: RecordedFact["fact"], without: readonly Observer[] = []): void {
     const record = { seq: ++this.#seq, service, wallMs: this.options.clock.wallMs(), fact };
-    this.#ring.push(record);
+    this.#recentFacts.push(record);
     for (const observer of this.#observers) {
       if (without.includes(observer)) continue;
       try {
         observer(record);
       } catch (error) {
-        this.options.bug(`observer of ${fact.kind}`, error);
+        this.options.onBug(`observer of ${fact.kind}`, error);
       }
     }
   }

@@ -141,7 +141,10 @@ Deno.test(
       using _ = await connectWithoutDescriptors(epochd, port);
       return !await within("a response or a reset", isResponding());
     });
-    await epochd.waitForEvent("api_waits", ({ problem }) => /accepts no connection any more/.test(String(problem)));
+    await epochd.waitForEvent(
+      "api_listen_retrying",
+      ({ problem }) => /accepts no connection any more/.test(String(problem)),
+    );
     await until("the port responds again", isResponding);
   },
 );

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { certificateNames } from "../../lib/api/auth/certificate.ts";
+import { readCertificateNames } from "../../lib/api/auth/certificate.ts";
 import { listenOnSocket } from "../../lib/api/listeners/unix_listener.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -26,7 +26,7 @@ for (const [character, name] of disguises) {
       await using dir = tempDir();
       makeAuthority(dir);
       const readCertificateNames = (path: string) =>
-        certificateNames(new Uint8Array(new X509Certificate(Deno.readTextFileSync(path)).raw));
+        readCertificateNames(new Uint8Array(new X509Certificate(Deno.readTextFileSync(path)).raw));
       assert.deepEqual(
         readCertificateNames(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject,
         [

@@ -114,7 +114,7 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--gate-approved", admitted] });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1, "done");
-  assert.match(String((await epochd.waitForEvent("ledger_failed")).problem), /is not a regular file/);
+  assert.match(String((await epochd.waitForEvent("handoff_history_failed")).problem), /is not a regular file/);
   assert.equal((await epochd.command("history")).code, 0);
   assert.equal(JSON.parse(Deno.readTextFileSync(`${stateDir}/owner.json`)).epoch, 1);
 });

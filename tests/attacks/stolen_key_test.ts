@@ -179,7 +179,7 @@ Deno.test("a foreign Host header (DNS rebinding) is rejected on the unix socket 
   for (const line of ["GET /v1/config", "GET /", "GET /nothing", "POST /v1/services/envoy/restart", "GET /healthz"]) {
     for (const to of [{ path: epochd.apiSocket }, { port }]) {
       const { status, body } = await sendRequest(to, line, { key: keys.admin, host: "evil.example:9902" });
-      assert.deepEqual([status, /foreign_host|foreign host/.test(body)], [403, true], `${line}: ${body}`);
+      assert.deepEqual([status, /host_not_allowed|host not allowed/.test(body)], [403, true], `${line}: ${body}`);
     }
   }
   for (const host of ["localhost", "localhost:9902", "127.0.0.1:1", "[::1]:9902", "epochd"]) {

@@ -180,7 +180,7 @@ Deno.test("SIGTERM to the old supervisor during an upgrade makes both supervisor
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
   assert.deepEqual(fixture.findSupervisors(), []);
   const listExitCodes = () =>
-    epochd.log.events.filter(({ event }) => event === "supervisor_ended").map(({ exitCode }) => exitCode);
+    epochd.log.events.filter(({ event }) => event === "supervisor_exited").map(({ exitCode }) => exitCode);
   await until("both supervisors have logged their exit", () => listExitCodes().length >= 2);
   assert.deepEqual(listExitCodes(), [0, 0]);
   await command;

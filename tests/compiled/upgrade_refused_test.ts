@@ -123,7 +123,7 @@ Deno.test("a systemd service without NOTIFY_SOCKET refuses to upgrade, because i
   await fixture.start({ program: ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$0" "$@"', fixture.installed] });
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
-  assert.match(stderr, /outlives_no_main_process.*expected Type=notify/);
+  assert.match(stderr, /notify_socket_missing.*expected Type=notify/);
 });
 
 Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor starts", async () => {

@@ -99,7 +99,7 @@ Deno.test(
     const old = await first.start({ extraArguments });
     await old.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
     const fresh = await second.start({ extraArguments });
-    await fresh.waitForEvent("api_waits");
+    await fresh.waitForEvent("api_listen_retrying");
     await fresh.waitForEvent("ready_changed", ({ ready }) => ready === true);
     assert.equal((await callApi(fresh, "GET", "/readyz")).status, 200);
     assert.equal(await fetchHttpStatus(port, key), 200);
@@ -179,7 +179,7 @@ Deno.test(
         assert.equal(response.status, 200, await response.text());
       }
     }
-    assert.deepEqual([...findEvents(epochd, "api_waits"), ...findEvents(epochd, "metrics_waits")], []);
+    assert.deepEqual([...findEvents(epochd, "api_listen_retrying"), ...findEvents(epochd, "metrics_listen_retrying")], []);
     await until("the connections are closed", () => [...Deno.readDirSync(`/proc/${epochd.pid}/fd`)].length < 60);
   },
 );

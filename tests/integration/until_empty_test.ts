@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import type { ServiceStatus } from "../../lib/core/status/status.ts";
-import type { LedgerEntry } from "../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../lib/observe/ledger/ledger.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../support/envoy/envoys.ts";
 import type { Epochd } from "../support/epochd.ts";
@@ -186,9 +186,9 @@ Deno.test("until_empty: a handoff right after a drain that cut a stream + the pr
   await waitForHandoff(epochd, 2, "done");
 });
 
-async function entryOf(epochd: Epochd, number: number): Promise<LedgerEntry | undefined> {
+async function entryOf(epochd: Epochd, number: number): Promise<HandoffRecord | undefined> {
   const { stdout } = await epochd.command("history", "--json", "--kind", "handoff");
-  return (JSON.parse(stdout) as LedgerEntry[]).find(({ handoff }) => handoff === number);
+  return (JSON.parse(stdout) as HandoffRecord[]).find(({ handoff }) => handoff === number);
 }
 
 function inspected(bootstrap: Record<string, unknown>): void {

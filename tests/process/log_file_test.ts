@@ -19,5 +19,5 @@ Deno.test("--log-file writes epochd's log to a file and reopens it on SIGUSR1", 
   assert.ok(!readEventNames(`${path}.1`).includes("signal_received"));
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.equal(readEventNames().at(-1), "supervisor_ended");
+  assert.equal(readEventNames().at(-1), "supervisor_exited");
 });

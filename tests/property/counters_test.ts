@@ -8,9 +8,13 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { parseExposition } from "../../bench/continuity/exposition.ts";
-import { ContinuedScrape, firstScrape, lastScrape } from "../../lib/observe/metrics/continued_scrape.ts";
-import type { Exposition } from "../../lib/observe/metrics/exposition.ts";
-import { Sums } from "../../lib/observe/metrics/sums.ts";
+import {
+  ContinuedScrape,
+  createFinalScrapeParser,
+  createFirstScrapeParser,
+} from "../../lib/observe/metrics/continued_scrape.ts";
+import type { ExpositionParser } from "../../lib/observe/metrics/exposition.ts";
+import { CounterOffsets } from "../../lib/observe/metrics/sums.ts";
 import { property } from "./check.ts";
 
 const COUNTERS = ["a", "b", "c"] as const;
@@ -88,7 +92,7 @@ class Process {
 class Chain {
   newest = new Process();
   parent: Process | undefined;
-  sums = new Sums();
+  sums = new CounterOffsets();
 
   constructor(private readonly cuts: readonly number[]) {}
 
@@ -96,8 +100,8 @@ class Chain {
     const scrape = new ContinuedScrape(this.sums);
     const decoder = new TextDecoder();
     let text = "";
-    this.#read(this.newest, (piece) => text += decoder.decode(scrape.take(piece), { stream: true }));
-    assert.ok(scrape.isWhole);
+    this.#read(this.newest, (piece) => text += decoder.decode(scrape.push(piece), { stream: true }));
+    assert.ok(scrape.isComplete);
     return parseExposition(text);
   }
 
@@ -105,10 +109,11 @@ class Chain {
     const child = new Process();
     // The child merges its parent's stats when it becomes LIVE, before it has served any traffic.
     child.mergeFrom(this.newest);
-    const feed = (process: Process, exposition: Exposition) => this.#read(process, (piece) => exposition.take(piece));
-    feed(this.newest, lastScrape(this.sums));
-    this.sums.beginNext();
-    feed(child, firstScrape(this.sums));
+    const feed = (process: Process, exposition: ExpositionParser) =>
+      this.#read(process, (piece) => exposition.push(piece));
+    feed(this.newest, createFinalScrapeParser(this.sums));
+    this.sums.startNextEpoch();
+    feed(child, createFirstScrapeParser(this.sums));
     [this.parent, this.newest] = [this.newest, child];
   }
 
@@ -178,7 +183,7 @@ property(
           chain.handOff();
           break;
         case "supervisor_restarts":
-          chain.sums = Sums.decode(chain.sums.encode())!;
+          chain.sums = CounterOffsets.decode(chain.sums.encode())!;
           break;
         case "scrape":
           check();

@@ -7,13 +7,13 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { SlotInfo, Upload } from "../../runtime/binaries/binaries.ts";
+import type { StoredBinary, Upload } from "../../runtime/binaries/binaries.ts";
 import type {
+  BinaryStore,
   Executable,
+  LinkTargets,
+  PendingSwitch,
   ReceivedBinary,
-  SlotLinkTargets,
-  Slots,
-  SlotTrial,
 } from "../../runtime/binaries/slots_port.ts";
 import { readText, statKey } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
@@ -71,7 +71,7 @@ export function createBinaryStore(config: {
 }
 
 /** Receives, verifies, lists and prunes stored Envoy binaries, and switches the symlink that selects one. */
-export class FileBinaryStore implements Slots {
+export class FileBinaryStore implements BinaryStore {
   readonly #files: StoreLayout;
   readonly #links: StoreLinks;
   readonly #lock: FileLock;
@@ -106,7 +106,7 @@ export class FileBinaryStore implements Slots {
     try {
       // Repair nothing without the lock. Either another supervisor is switching binaries and still needs its temporary
       // files, or this user has read-only access and another tool fills the store.
-      if (await this.take() !== undefined) return { repairs: [] };
+      if (await this.lock() !== undefined) return { repairs: [] };
       return { repairs: await this.#repairAfterCrash() };
     } catch (error) {
       return { problem: `cannot use the binary store ${root}: ${reason(error)}` };
@@ -179,7 +179,7 @@ export class FileBinaryStore implements Slots {
     return { kind: "received", digest, path: join(directory, "envoy"), discard: () => removeDirectory(directory) };
   }
 
-  async adopt(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined> {
+  async add(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined> {
     const { digest, path } = received;
     const incoming = path.slice(0, -"/envoy".length);
     const target = this.#files.directoryPath(digest);
@@ -200,7 +200,7 @@ export class FileBinaryStore implements Slots {
     }
   }
 
-  async take(): Promise<string | undefined> {
+  async lock(): Promise<string | undefined> {
     const { path } = this.#lock;
     return await this.#lock.acquire(LOCK_TIMEOUT_MS).then(
       (taken) => taken ? undefined : `another supervisor holds ${path}`,
@@ -208,40 +208,40 @@ export class FileBinaryStore implements Slots {
     );
   }
 
-  release(): void {
+  unlock(): void {
     this.#lock.release();
   }
 
-  links(): Promise<SlotLinkTargets> {
+  links(): Promise<LinkTargets> {
     return this.#links.read();
   }
 
-  async switchTo(digest: string | undefined): Promise<SlotTrial | Refusal> {
+  async switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal> {
     return await this.#links.switchTo(digest).catch((error) =>
       writeErrorToRefusal(join(this.#files.root, "current"), error)
     );
   }
 
-  async goBack(trial: SlotTrial): Promise<boolean | string> {
+  async revertSwitch(trial: PendingSwitch): Promise<boolean | string> {
     return await this.#links.rollBack(trial).catch(reason);
   }
 
-  async accept(): Promise<string | undefined> {
+  async commitSwitch(): Promise<string | undefined> {
     return await this.#links.removeRecord().then(() => undefined, reason);
   }
 
-  async follow(path: string): Promise<string | undefined> {
+  async pointCurrentAt(path: string): Promise<string | undefined> {
     const now = await this.#links.read();
     const digest = this.digestOf(path);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
-    const links: SlotLinkTargets = { current: digest, previous };
+    const links: LinkTargets = { current: digest, previous };
     return await this.#links.setTargets(links).then(() => undefined, reason);
   }
 
-  async list(runningPath: string | undefined): Promise<readonly SlotInfo[]> {
+  async list(runningPath: string | undefined): Promise<readonly StoredBinary[]> {
     const { current, previous } = await this.#links.read();
-    const binaries: SlotInfo[] = [];
+    const binaries: StoredBinary[] = [];
     for (const digest of await this.#listDigests()) {
       const entry = await this.#files.checkFile(digest);
       if (entry.kind === "refused") continue;

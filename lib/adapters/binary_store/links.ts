@@ -7,13 +7,13 @@
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { SlotLinkTargets, SlotTrial } from "../../runtime/binaries/slots_port.ts";
+import type { LinkTargets, PendingSwitch } from "../../runtime/binaries/slots_port.ts";
 import { isDigest } from "./store_layout.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { isMissing } from "../../base/errors.ts";
 import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
 
-type Links = SlotLinkTargets;
+type Links = LinkTargets;
 type LinkName = keyof Links;
 
 /**
@@ -21,8 +21,8 @@ type LinkName = keyof Links;
  *
  * @throws {SyntaxError} If the text is not JSON.
  */
-export function parseTrial(text: string): SlotTrial | undefined {
-  const { digest, before, proven } = JSON.parse(text) as Partial<SlotTrial>;
+export function parseTrial(text: string): PendingSwitch | undefined {
+  const { digest, before, proven } = JSON.parse(text) as Partial<PendingSwitch>;
   if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) {
     return undefined;
   }
@@ -51,11 +51,11 @@ export class StoreLinks {
    *
    * @throws {Error} If a write fails. The links and any earlier trial.json are restored.
    */
-  async switchTo(digest: string | undefined): Promise<SlotTrial> {
+  async switchTo(digest: string | undefined): Promise<PendingSwitch> {
     const before = await this.read();
     const earlier = await this.readRecord();
     const isOnTrial = earlier !== undefined && earlier.digest === before.current;
-    const trial: SlotTrial = {
+    const trial: PendingSwitch = {
       before,
       digest,
       proven: isOnTrial ? earlier.proven ?? earlier.before : undefined,
@@ -75,7 +75,7 @@ export class StoreLinks {
    * Restores both symlinks to `to` and removes trial.json. Returns false and leaves the symlinks alone if another tool
    * has changed `current` in the meantime.
    */
-  async rollBack({ digest, before }: SlotTrial, to: Links = before): Promise<boolean> {
+  async rollBack({ digest, before }: PendingSwitch, to: Links = before): Promise<boolean> {
     const now = await this.read();
     // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
     // restored one.
@@ -92,13 +92,13 @@ export class StoreLinks {
    * Rolls back a switch that a killed epochd left unfinished, to the last binary that passed probation. Returns the
    * restored targets, or undefined if another tool has changed `current`.
    */
-  async rollBackAfterCrash(trial: SlotTrial): Promise<SlotLinkTargets | undefined> {
+  async rollBackAfterCrash(trial: PendingSwitch): Promise<LinkTargets | undefined> {
     const to = trial.proven ?? trial.before;
     return await this.rollBack(trial, to) ? to : undefined;
   }
 
   /** Undoes a failed switch: restores the symlinks and the trial.json that existed before it. */
-  async undoSwitch(trial: SlotTrial, earlier: SlotTrial | undefined): Promise<boolean> {
+  async undoSwitch(trial: PendingSwitch, earlier: PendingSwitch | undefined): Promise<boolean> {
     const isOurs = await this.rollBack(trial);
     if (earlier !== undefined) await this.#writeRecord(earlier);
     return isOurs;
@@ -110,7 +110,7 @@ export class StoreLinks {
     await this.#setTarget("current", links.current);
   }
 
-  async readRecord(): Promise<SlotTrial | undefined> {
+  async readRecord(): Promise<PendingSwitch | undefined> {
     try {
       return parseTrial(await readText(this.#recordPath));
     } catch {
@@ -150,7 +150,7 @@ export class StoreLinks {
     await syncDirectory(this.root);
   }
 
-  async #writeRecord(trial: SlotTrial): Promise<void> {
+  async #writeRecord(trial: PendingSwitch): Promise<void> {
     await replaceFile(this.#recordPath, `${JSON.stringify(trial)}\n`);
     await syncDirectory(this.root);
   }

@@ -63,7 +63,7 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
   let bytes = 0;
   {
     using file = await Deno.open(path, { write: true, createNew: true, mode: 0o600 });
-    const pieces = upload.pieces[Symbol.asyncIterator]();
+    const pieces = upload.chunks[Symbol.asyncIterator]();
     for (;;) {
       const next = await pieces.next().catch((error) => ({ broken: reason(error) }));
       if ("broken" in next) {

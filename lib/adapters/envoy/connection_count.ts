@@ -7,7 +7,7 @@
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RemainingConnections } from "../../core/model/event.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
-import type { AskedEnvoy } from "../../runtime/service/ports.ts";
+import type { EnvoyEndpoint } from "../../runtime/service/ports.ts";
 import type { IdlePredecessorDetector } from "../metrics/idle_predecessor.ts";
 import type { StaleConnectionCounter } from "../metrics/stale_count.ts";
 import { countAcceptedConnections, readListenerPresence } from "../sockets/listening_sockets.ts";
@@ -51,8 +51,8 @@ const FLUSH_GAUGES = "^server\\.(parent_connections|uptime)$";
  */
 export async function readPredecessorConnections(
   envoy: EnvoyAdmin,
-  { pid, admin }: AskedEnvoy & { readonly pid: number },
-  successor: AskedEnvoy,
+  { pid, admin }: EnvoyEndpoint & { readonly pid: number },
+  successor: EnvoyEndpoint,
   hasStoppedListening: boolean,
   witness: IdlePredecessorDetector,
   stale: StaleConnectionCounter,
@@ -68,7 +68,7 @@ export async function readPredecessorConnections(
 
 async function readLastStatsFlush(
   envoy: EnvoyAdmin,
-  { admin, pid }: AskedEnvoy,
+  { admin, pid }: EnvoyEndpoint,
   staleCount: number,
 ): Promise<Pick<RemainingConnections, "connections" | "flush"> | undefined> {
   const reply = await envoy.request(admin, pid, "GET", buildGaugesUrl(FLUSH_GAUGES));

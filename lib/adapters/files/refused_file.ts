@@ -62,7 +62,7 @@ export class RefusedFile implements RefusedBootstraps {
     return (await this.#read()).refused;
   }
 
-  keep(refused: readonly RefusedBootstrap[], good: string): Promise<void> {
+  save(refused: readonly RefusedBootstrap[], good: string): Promise<void> {
     return this.#queue.run(() => this.#write({ refused, good, starts: 0 }));
   }
 

@@ -74,7 +74,7 @@ export class RecordedGate implements FleetGate {
     };
   }
 
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse> {
+  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse> {
     return this.#queue.run(async () => {
       const { backend } = this;
       const isFirstRequest = backend.usesLock && this.#lock === undefined;
@@ -91,7 +91,7 @@ export class RecordedGate implements FleetGate {
     });
   }
 
-  leave(): Promise<string | undefined> {
+  releaseLock(): Promise<string | undefined> {
     return this.#queue.run(async () => {
       const problem = await this.backend.releaseLock();
       if (problem === undefined) await this.#recordLock(undefined);
@@ -99,13 +99,13 @@ export class RecordedGate implements FleetGate {
     });
   }
 
-  keepPlace(keptFor: string): Promise<void> {
+  recordFailure(keptFor: string): Promise<void> {
     return this.#queue.run(async () => {
       await this.#recordLock({ keptFor });
     });
   }
 
-  keepAdmitted(admitted: string): Promise<void> {
+  recordApproved(admitted: string): Promise<void> {
     return this.#queue.run(async () => {
       await this.#updateFile({ admitted, starts: 0 });
     });
@@ -117,7 +117,9 @@ export class RecordedGate implements FleetGate {
    */
   async close(): Promise<void> {
     await this.#queue.flush();
-    if (this.#hasRequestedLock && this.#lock !== undefined && this.#lock.keptFor === undefined) await this.leave();
+    if (this.#hasRequestedLock && this.#lock !== undefined && this.#lock.keptFor === undefined) {
+      await this.releaseLock();
+    }
   }
 
   async #recordLock(place: GateRecord["place"]): Promise<string | undefined> {

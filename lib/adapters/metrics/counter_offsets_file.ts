@@ -4,7 +4,7 @@ import { readBytes } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
-import { Sums } from "../../observe/metrics/sums.ts";
+import { CounterOffsets } from "../../observe/metrics/sums.ts";
 import { addressSchema } from "../peers/owner_file.ts";
 
 /** The counter offsets of one epoch: the totals that earlier epochs have counted. */
@@ -12,7 +12,7 @@ export interface SavedCounterOffsets {
   /** The epoch to whose counters the offsets are added. */
   readonly epoch: number;
   readonly admin: AdminAddress;
-  readonly sums: Sums;
+  readonly sums: CounterOffsets;
 }
 
 /** The schema of the file's first line. The encoded counter offsets follow it. */
@@ -35,7 +35,7 @@ export class CounterOffsetsFile {
       const bytes = await readBytes(this.#path);
       const end = bytes.indexOf(10);
       const { epoch, admin } = headSchema.parse(JSON.parse(new TextDecoder().decode(bytes.subarray(0, end))));
-      const sums = Sums.decode(bytes.subarray(end + 1));
+      const sums = CounterOffsets.decode(bytes.subarray(end + 1));
       return sums === undefined ? undefined : { epoch, admin, sums };
     } catch {
       return undefined;

@@ -10,10 +10,14 @@
 
 import { reason } from "../../base/errors.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
-import { ContinuedScrape, firstScrape, lastScrape } from "../../observe/metrics/continued_scrape.ts";
-import type { Exposition } from "../../observe/metrics/exposition.ts";
+import {
+  ContinuedScrape,
+  createFinalScrapeParser,
+  createFirstScrapeParser,
+} from "../../observe/metrics/continued_scrape.ts";
+import type { ExpositionParser } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
-import { Sums } from "../../observe/metrics/sums.ts";
+import { CounterOffsets } from "../../observe/metrics/sums.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
@@ -119,7 +123,7 @@ export class EnvoyMetrics {
 
   async #startTracking(epoch: Epoch): Promise<ScrapedEpoch> {
     const connection = await connectToAdmin(this.options.holder, epoch.plan.admin, epoch.pid);
-    const scraped = await this.#trackEpoch(epoch, new Sums(), connection);
+    const scraped = await this.#trackEpoch(epoch, new CounterOffsets(), connection);
     await this.#saveOffsets(scraped);
     return scraped;
   }
@@ -127,7 +131,7 @@ export class EnvoyMetrics {
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
   async #trackEpoch(
     { number, attempt, plan: { admin }, pid }: Epoch,
-    sums: Sums,
+    sums: CounterOffsets,
     connection: HttpConnection,
   ): Promise<ScrapedEpoch> {
     try {
@@ -159,9 +163,9 @@ export class EnvoyMetrics {
         getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
         getStream(forLast, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
-      await feedExposition(last, lastScrape(sums));
-      sums.beginNext();
-      await feedExposition(first, firstScrape(sums));
+      await feedExposition(last, createFinalScrapeParser(sums));
+      sums.startNextEpoch();
+      await feedExposition(first, createFirstScrapeParser(sums));
     } catch (error) {
       connection.close();
       throw error;
@@ -184,8 +188,8 @@ async function* streamMetricsWithOffsets(
   const isPartial = parameters.length > 0;
   const scrape = new ContinuedScrape(sums, { isPartial });
   const target = isPartial ? `${PROMETHEUS_PATH}?${parameters.join("&")}` : PROMETHEUS_PATH;
-  for await (const piece of getStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.take(piece);
-  if (!scrape.isWhole) throw new Error("Envoy's response ends in the middle of a line");
+  for await (const piece of getStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.push(piece);
+  if (!scrape.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }
 
 async function gzipWithLimit(
@@ -206,7 +210,7 @@ function closeConnections({ connection, finalScrapeConnection: forLast }: Scrape
   forLast.close();
 }
 
-async function feedExposition(text: AsyncIterable<Uint8Array>, exposition: Exposition): Promise<void> {
-  for await (const piece of text) exposition.take(piece);
-  if (!exposition.isWhole) throw new Error("Envoy's response ends in the middle of a line");
+async function feedExposition(text: AsyncIterable<Uint8Array>, exposition: ExpositionParser): Promise<void> {
+  for await (const piece of text) exposition.push(piece);
+  if (!exposition.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }

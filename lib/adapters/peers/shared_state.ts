@@ -84,7 +84,7 @@ export class SharedPodState implements PodState {
     this.#wallMs = options.wallMs ?? Date.now;
   }
 
-  async look({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
+  async observePeers({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
     const { sockets, self, baseId } = this.options;
     const [beat, recordedOwner, socketIndexes, handoffUnderWay, isToEnd] = await Promise.all([
       this.#heartbeat.read(),
@@ -171,7 +171,7 @@ export class SharedPodState implements PodState {
     });
   }
 
-  async askForEnd(isAsked: boolean): Promise<void> {
+  async requestColdTakeover(isAsked: boolean): Promise<void> {
     if (!isAsked) return this.#takeover.release();
     // If the lock cannot be acquired, the other slot never sees the request, and the wait for that slot times out.
     const isHeld = await this.#takeover.acquire(TAKEOVER_LOCK_TIMEOUT_MS).catch(() => false);

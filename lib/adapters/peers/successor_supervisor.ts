@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { installedPath } from "../../install/executable_upgrade.ts";
 import { launcherName } from "../../native/launch/launcher.ts";
-import type { Surroundings } from "../../runtime/upgrade/upgrade_obstacle.ts";
+import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_obstacle.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
@@ -78,7 +78,7 @@ export async function startSuccessorSupervisor(
     signal(name) {
       if (!hasExited) sendSignal(pid, name);
     },
-    endOrphans: () => killProcessesWithVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
+    killOrphans: () => killProcessesWithVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
     async release() {
       sendSignal(wrapper.pid, "SIGKILL");
       await wrapper.status;
@@ -137,14 +137,14 @@ export function watchPredecessorSupervisor(): (() => boolean) | undefined {
  * Collects the facts that decide whether this process can be upgraded in place, such as its parent and its systemd
  * setup.
  */
-export async function inspectUpgradeEnvironment(inPod: boolean): Promise<Surroundings> {
+export async function inspectUpgradeEnvironment(inPod: boolean): Promise<ProcessEnvironment> {
   const parentInit = Deno.ppid === 1 ? (await Deno.readTextFile("/proc/1/comm").catch(() => "")).trim() : undefined;
   const isMain = Deno.env.get("SYSTEMD_EXEC_PID") === String(Deno.pid);
   return {
     pid: Deno.pid,
     inPod,
     parentInit,
-    isUnheardMain: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
+    isSystemdMainWithoutNotify: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
     isPredecessorRunning: watchPredecessorSupervisor() !== undefined,
   };
 }

@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { ChildProcess, Processes, SocketKind, Spawned, SpawnRequest } from "../../runtime/service/ports.ts";
+import type { ChildProcess, Processes, SocketKind, SpawnRequest, SpawnResult } from "../../runtime/service/ports.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE } from "../binary_store/elf.ts";
 import { raiseOomScore, resetOomScore } from "./oom_score.ts";
 import { OpenBinaries } from "./open_binaries.ts";
@@ -43,7 +43,7 @@ export class EnvoyProcesses implements Processes {
     this.#openBinaries = new OpenBinaries(options.hasDigest);
   }
 
-  spawn(request: SpawnRequest): Spawned {
+  spawn(request: SpawnRequest): SpawnResult {
     const { epoch, plan } = request;
     const path = this.#resolveExecutable(request);
     const headerRefusal = checkBinaryHeader(path);
@@ -81,7 +81,7 @@ export class EnvoyProcesses implements Processes {
     return this.#runningPids;
   }
 
-  serves(pid: number): void {
+  markServing(pid: number): void {
     resetOomScore(pid);
   }
 

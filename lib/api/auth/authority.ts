@@ -16,7 +16,7 @@ export interface Session {
  * The current CA bundle for client certificates. Rechecks connections and resumed sessions that may have been verified
  * against an older bundle. This supplements the verification in the TLS handshake.
  */
-export class Authority {
+export class ClientCa {
   #text = "";
   #certificates: readonly X509Certificate[] = [];
   #generation = 0;
@@ -25,7 +25,7 @@ export class Authority {
     return this.#generation;
   }
 
-  use(pem: string): void {
+  setBundle(pem: string): void {
     if (pem === this.#text) return;
     this.#text = pem;
     this.#certificates = (pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [])

@@ -16,7 +16,7 @@ const extensionsTag = 0xa3;
 const versionTag = 0xa0;
 
 /** Undefined where it is none that can be read, or a name in it is not plain text. */
-export function certificateNames(der: Uint8Array): CertificateNames | undefined {
+export function readCertificateNames(der: Uint8Array): CertificateNames | undefined {
   try {
     const body = children(children(only(der))[0]!);
     // version (may be missing), serial, signature, issuer, validity, subject
@@ -32,7 +32,7 @@ export function certificateNames(der: Uint8Array): CertificateNames | undefined 
 }
 
 /** For people: `CN=alice,O=ops`, or its first alternative name. */
-export function nameOf({ subject, alternatives }: CertificateNames): string {
+export function formatCertificateName({ subject, alternatives }: CertificateNames): string {
   return subject.length > 0 ? subject.join(",") : alternatives[0] ?? "without a name";
 }
 

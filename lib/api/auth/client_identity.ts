@@ -22,7 +22,7 @@ export interface Identity {
 export const socketClient: Identity = { who: "unix socket", subject: "unix socket", role: "admin" };
 
 /** Returns the identity of a unix socket client, including its process credentials if they are known. */
-export function socketClientOf(peer: ClientCredentials | undefined): Identity {
+export function identifySocketClient(peer: ClientCredentials | undefined): Identity {
   if (peer === undefined) return socketClient;
   const { uid, gid, pid, command } = peer;
   // Sanitise the command name, which the client process controls.

@@ -4,7 +4,7 @@ import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
 import { type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { certificateNames, nameOf } from "./certificate.ts";
+import { formatCertificateName, readCertificateNames } from "./certificate.ts";
 import type { Identify, Identity } from "./client_identity.ts";
 import { findKey, type KeyEntry, parseKeys } from "./keys.ts";
 import { reason } from "../../base/errors.ts";
@@ -18,22 +18,22 @@ export class Credentials {
   constructor(
     readonly keysPath: string | undefined,
     rules: readonly ClientRole[],
-    readonly tell: (fact: SupervisorFact) => void,
+    readonly log: (fact: SupervisorFact) => void,
     /** Called when keys or rules change, since a connected client may have lost its role. */
-    readonly changed: () => void,
+    readonly onChange: () => void,
   ) {
     this.#rules = rules;
   }
 
   /** Loads the keys file and reloads it on every change. No key is accepted until the first load. */
-  begin(): void {
+  start(): void {
     if (this.keysPath === undefined) return;
     this.#watch = new ContentWatch().watch(this.keysPath, (content) => {
-      if (content.kind === "usable") return void this.#read();
+      if (content.kind === "usable") return void this.#loadKeys();
       // The file was removed or emptied, and not only briefly during an edit. Revoke all keys.
       this.#keys = [];
-      this.changed();
-      this.tell({
+      this.onChange();
+      this.log({
         kind: "api_credentials_failed",
         what: "keys",
         problem: `${content.problem}; all API keys are revoked`,
@@ -45,9 +45,9 @@ export class Credentials {
     this.#watch?.close();
   }
 
-  useRules(rules: readonly ClientRole[]): void {
+  setRoleRules(rules: readonly ClientRole[]): void {
     this.#rules = rules;
-    this.changed();
+    this.onChange();
   }
 
   /**
@@ -57,15 +57,17 @@ export class Credentials {
    * @param isCertificateValid Rechecks the verified client certificate against the current CA. Absent without mutual
    *   TLS.
    */
-  identifier(socket: Pick<Socket, "remoteAddress"> | TLSSocket, stands?: () => boolean): Identify {
+  createIdentifier(socket: Pick<Socket, "remoteAddress"> | TLSSocket, isCertificateValid?: () => boolean): Identify {
     const from = `from ${socket.remoteAddress ?? "an unknown address"}`;
-    const names = stands === undefined ? undefined : namesOf(socket as TLSSocket);
+    const names = isCertificateValid === undefined ? undefined : readPeerCertificateNames(socket as TLSSocket);
     const identity = (subject: string, role?: Role): Identity => ({ who: `${subject} ${from}`, subject, role });
     return (request) => {
       // This listener requires a valid certificate, so an API key cannot make up for it.
-      if (stands?.() === false) return identity("a certificate that is no longer valid");
+      if (isCertificateValid?.() === false) return identity("a certificate that is no longer valid");
       const role = names === undefined ? undefined : findCertificateRole(names, this.#rules);
-      if (names !== undefined && role !== undefined) return identity(`certificate ${nameOf(names)}`, role);
+      if (names !== undefined && role !== undefined) {
+        return identity(`certificate ${formatCertificateName(names)}`, role);
+      }
       const [, key] = /^Bearer +(\S+)$/i.exec(request.headers.get("authorization") ?? "") ?? [];
       const entry = key === undefined ? undefined : findKey(this.#keys, key);
       if (entry !== undefined) return identity(`key ${entry.id}`, entry.role);
@@ -73,31 +75,31 @@ export class Credentials {
         key !== undefined
           ? "an unknown key"
           : names !== undefined
-          ? `certificate ${nameOf(names)} without a role`
+          ? `certificate ${formatCertificateName(names)} without a role`
           : "a client without credentials",
       );
     };
   }
 
-  async #read(): Promise<void> {
-    const no = (problem: string) => this.tell({ kind: "api_credentials_failed", what: "keys", problem });
+  async #loadKeys(): Promise<void> {
+    const logFailure = (problem: string) => this.log({ kind: "api_credentials_failed", what: "keys", problem });
     try {
       const parsed = parseKeys(await readOwnerWritableText(this.keysPath!));
       // Keep the previous keys if the edited file is invalid.
-      if (parsed.kind === "refused") return no(`read ${this.keysPath}: ${parsed.problem}`);
+      if (parsed.kind === "refused") return logFailure(`read ${this.keysPath}: ${parsed.problem}`);
       this.#keys = parsed.entries;
-      this.changed();
-      this.tell({ kind: "api_credentials_read", what: "keys", count: parsed.entries.length });
+      this.onChange();
+      this.log({ kind: "api_credentials_read", what: "keys", count: parsed.entries.length });
     } catch (error) {
-      no(reason(error));
+      logFailure(reason(error));
     }
   }
 }
 
-function namesOf(socket: TLSSocket) {
+function readPeerCertificateNames(socket: TLSSocket) {
   // Ignore unverified certificates. A listener without a client CA does not request one.
   if (!socket.authorized) return undefined;
   const certificate = socket.getPeerCertificate();
   const raw = certificate === null || certificate === undefined ? undefined : certificate.raw as Uint8Array | undefined;
-  return raw === undefined || raw.length === 0 ? undefined : certificateNames(raw);
+  return raw === undefined || raw.length === 0 ? undefined : readCertificateNames(raw);
 }

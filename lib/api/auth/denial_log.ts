@@ -3,14 +3,14 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 type Denial = Extract<SupervisorFact, { kind: "api_audit" }>;
 
 /** Denials logged individually per client and window. Further ones are only counted. */
-const LINES_EACH = 10;
+const MAX_LINES_PER_CLIENT = 10;
 const WINDOW_MS = 60_000;
 /** Number of clients tracked individually. All others share one counter. */
-const MOST_CLIENTS = 200;
+const MAX_CLIENTS = 200;
 
 interface Count {
   lines: number;
-  more: number;
+  suppressed: number;
   last: Denial;
 }
 
@@ -19,18 +19,18 @@ export class DenialLog {
   readonly #counts = new Map<string, Count>();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(readonly tell: (fact: SupervisorFact) => void) {}
+  constructor(readonly log: (fact: SupervisorFact) => void) {}
 
   add(denial: Denial): void {
-    const isKnown = this.#counts.has(denial.who) || this.#counts.size < MOST_CLIENTS;
+    const isKnown = this.#counts.has(denial.who) || this.#counts.size < MAX_CLIENTS;
     const who = isKnown ? denial.who : "other clients";
-    const count = this.#counts.get(who) ?? { lines: 0, more: 0, last: denial };
+    const count = this.#counts.get(who) ?? { lines: 0, suppressed: 0, last: denial };
     this.#counts.set(who, count);
     count.last = denial;
-    if (count.lines < LINES_EACH) {
+    if (count.lines < MAX_LINES_PER_CLIENT) {
       count.lines++;
-      this.tell(denial);
-    } else count.more++;
+      this.log(denial);
+    } else count.suppressed++;
     if (this.#timer !== undefined) return;
     this.#timer = setTimeout(() => this.flush(), WINDOW_MS);
     Deno.unrefTimer(this.#timer as unknown as number);
@@ -40,10 +40,10 @@ export class DenialLog {
   flush(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    for (const [who, { more, last }] of this.#counts) {
-      if (more === 0) continue;
+    for (const [who, { suppressed, last }] of this.#counts) {
+      if (suppressed === 0) continue;
       const { action, status, outcome } = last;
-      this.tell({ kind: "api_denials", who, count: more, action, status, outcome });
+      this.log({ kind: "api_denials", who, count: suppressed, action, status, outcome });
     }
     this.#counts.clear();
   }

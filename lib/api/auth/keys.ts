@@ -32,7 +32,7 @@ export function isKeyId(id: string): boolean {
 /** Generates a random key and its entry for the keys file. The key cannot be recovered from the entry. */
 export function createKey(id: string, role: Role, note: string): { readonly key: string; readonly entry: KeyEntry } {
   const key = `${prefix}_${id}_${randomBytes(32).toString("base64url")}`;
-  return { key, entry: { id, role, hash: hashOf(key), note } };
+  return { key, entry: { id, role, hash: hashKey(key), note } };
 }
 
 /** Formats one line of the keys file, for example `ci operate sha256:... deploys of the edge team`. */
@@ -54,11 +54,11 @@ export function parseKeys(text: string): ParsedKeys {
     if (/^\s*(#|$)/.test(line)) continue;
     const [, id, role, hash, note] = /^(\S+)\s+(\S+)\s+sha256:([0-9a-f]{64})(?:\s+(.*))?$/.exec(line.trim()) ?? [];
     const known = roles.find((one) => one === role);
-    const no = (why: string): ParsedKeys => ({ kind: "refused", problem: `line ${index + 1}: ${why}` });
-    if (id === undefined || hash === undefined) return no("expected `ID ROLE sha256:HASH`");
-    if (!isKeyId(id)) return no(`${id}: expected an id of at most 32 lower case letters, digits and -`);
-    if (known === undefined) return no(`${role}: expected the role ${roles.join(", ")}`);
-    if (entries.some((entry) => entry.id === id)) return no(`duplicate key id ${id}`);
+    const refuse = (reason: string): ParsedKeys => ({ kind: "refused", problem: `line ${index + 1}: ${reason}` });
+    if (id === undefined || hash === undefined) return refuse("expected `ID ROLE sha256:HASH`");
+    if (!isKeyId(id)) return refuse(`${id}: expected an id of at most 32 lower case letters, digits and -`);
+    if (known === undefined) return refuse(`${role}: expected the role ${roles.join(", ")}`);
+    if (entries.some((entry) => entry.id === id)) return refuse(`duplicate key id ${id}`);
     entries.push({ id, role: known, hash, note: note ?? "" });
   }
   return { kind: "parsed", entries };
@@ -68,13 +68,13 @@ export function parseKeys(text: string): ParsedKeys {
 export function findKey(entries: readonly KeyEntry[], key: string): KeyEntry | undefined {
   const [, id] = keyPattern.exec(key) ?? [];
   const entry = entries.find((one) => one.id === id);
-  const isIt = timingSafeEqual(
-    new Uint8Array(Buffer.from(hashOf(key), "hex")),
+  const matches = timingSafeEqual(
+    new Uint8Array(Buffer.from(hashKey(key), "hex")),
     new Uint8Array(Buffer.from(entry?.hash ?? "00".repeat(32), "hex")),
   );
-  return isIt ? entry : undefined;
+  return matches ? entry : undefined;
 }
 
-function hashOf(key: string): string {
+function hashKey(key: string): string {
   return createHash("sha256").update(key).digest("hex");
 }

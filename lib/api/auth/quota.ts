@@ -1,7 +1,7 @@
 export interface QuotaLimits {
-  readonly requestsEach: number;
+  readonly requestsPerClient: number;
   readonly streams: number;
-  readonly streamsEach: number;
+  readonly streamsPerClient: number;
 }
 
 /** Limits the concurrent requests and event streams of one listener, in total and per client. */
@@ -12,30 +12,30 @@ export class Quota {
   constructor(readonly limits: QuotaLimits) {}
 
   /** Counts a request until `gone` aborts. Returns false if the client is at its limit. */
-  request(subject: string, gone: AbortSignal): boolean {
-    if ((this.#requests.get(subject) ?? 0) >= this.limits.requestsEach) return false;
-    take(this.#requests, subject, gone);
+  acquireRequest(subject: string, gone: AbortSignal): boolean {
+    if ((this.#requests.get(subject) ?? 0) >= this.limits.requestsPerClient) return false;
+    countUntilAborted(this.#requests, subject, gone);
     return true;
   }
 
   /** Counts an event stream until `gone` aborts. Returns an error message if a limit has been reached. */
-  stream(subject: string, gone: AbortSignal): string | undefined {
+  acquireStream(subject: string, gone: AbortSignal): string | undefined {
     const all = [...this.#streams.values()].reduce((sum, count) => sum + count, 0);
     const own = this.#streams.get(subject) ?? 0;
     if (all >= this.limits.streams) return `${all} event streams are open`;
-    if (own >= this.limits.streamsEach) return `${own} event streams of ${subject} are open`;
-    take(this.#streams, subject, gone);
+    if (own >= this.limits.streamsPerClient) return `${own} event streams of ${subject} are open`;
+    countUntilAborted(this.#streams, subject, gone);
     return undefined;
   }
 }
 
-function take(counts: Map<string, number>, subject: string, gone: AbortSignal): void {
+function countUntilAborted(counts: Map<string, number>, subject: string, gone: AbortSignal): void {
   counts.set(subject, (counts.get(subject) ?? 0) + 1);
-  const leave = () => {
+  const release = () => {
     const left = (counts.get(subject) ?? 1) - 1;
     if (left > 0) counts.set(subject, left);
     else counts.delete(subject);
   };
-  if (gone.aborted) leave();
-  else gone.addEventListener("abort", leave, { once: true });
+  if (gone.aborted) release();
+  else gone.addEventListener("abort", release, { once: true });
 }

@@ -14,13 +14,13 @@ import { readLimited } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import type { LedgerEntry } from "../../observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../observe/ledger/ledger.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
 import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { createEventParser } from "./event_reader.ts";
-import type { Until } from "../routes/outcome.ts";
+import type { WaitStage } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
 import { messageOf } from "../../base/errors.ts";
 
@@ -41,7 +41,7 @@ export interface RestartPlan {
 
 /** The query parameters of a restart request. */
 export interface RestartParams {
-  readonly wait: Until;
+  readonly wait: WaitStage;
   readonly force: boolean;
   readonly drained?: boolean;
   readonly takeover?: boolean;
@@ -52,7 +52,7 @@ export interface RestartParams {
 export interface RestartResponse {
   readonly service: string;
   readonly request: string;
-  readonly outcome: Until;
+  readonly outcome: WaitStage;
   /** What the restart is waiting for, if it is still queued. */
   readonly waiting?: WaitingStatus;
   readonly from?: number;
@@ -72,7 +72,7 @@ export interface PushParams {
 /** The response to a push or a rollback of the Envoy binary. */
 export interface BinarySwitchResponse {
   readonly service: string;
-  readonly outcome: "unchanged" | Until;
+  readonly outcome: "unchanged" | WaitStage;
   /** The digest of the stored binary now in use. Absent for the installed Envoy binary. */
   readonly digest?: string;
   readonly version?: string;
@@ -96,7 +96,7 @@ export type ConfigChangeResponse = Omit<ChangeDone, "kind">;
 
 /** The query parameters of a configuration change. */
 export interface ConfigChangeParams {
-  readonly wait: Until;
+  readonly wait: WaitStage;
   readonly dryRun: boolean;
   readonly force: boolean;
   /** Whether to write the change to the configuration file. Default: the supervisor's own setting. */
@@ -122,7 +122,7 @@ export interface PastRefusal extends RefusedChange {
 }
 
 /** A handoff in the supervisor's history. */
-export interface PastHandoff extends LedgerEntry {
+export interface PastHandoff extends HandoffRecord {
   readonly kind: "handoff";
 }
 

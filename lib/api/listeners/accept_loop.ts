@@ -3,7 +3,7 @@ export interface Listening {
   close(): void;
 }
 
-const PAUSE_MS = 100;
+const BACKOFF_MS = 100;
 const CLIENT_GONE = [Deno.errors.NotConnected, Deno.errors.ConnectionAborted, Deno.errors.ConnectionReset];
 
 /**
@@ -11,19 +11,19 @@ const CLIENT_GONE = [Deno.errors.NotConnected, Deno.errors.ConnectionAborted, De
  */
 export function acceptAll<C extends Deno.Conn>(
   listener: { accept(): Promise<C>; close(): void },
-  take: (connection: C) => void,
+  onConnection: (connection: C) => void,
 ): Listening {
   let isClosed = false;
   void (async () => {
     while (!isClosed) {
       try {
-        take(await listener.accept());
+        onConnection(await listener.accept());
       } catch (error) {
         // The client reset the connection before it was accepted. Do not back off, or ten resets a second could block
         // the port.
         if (CLIENT_GONE.some((kind) => error instanceof kind)) continue;
         // A transient error such as running out of file descriptors. Back off to avoid a busy loop.
-        if (!isClosed) await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+        if (!isClosed) await new Promise((resolve) => setTimeout(resolve, BACKOFF_MS));
       }
     }
   })();

@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { findLargestClientGroup, getClientNetwork } from "../../http/client_network.ts";
 
-interface HalfOpen {
+interface PendingHandshake {
   readonly socket: Socket;
   readonly from: string;
   readonly timer: ReturnType<typeof setTimeout>;
@@ -9,37 +9,37 @@ interface HalfOpen {
 }
 
 /** Limits the number and duration of connections that have not completed their TLS handshake. */
-export class HalfOpenConnections {
+export class PendingHandshakes {
   /** Keyed by the client's address and port, since clients on different addresses can use the same port. */
-  readonly #open = new Map<string, HalfOpen>();
+  readonly #open = new Map<string, PendingHandshake>();
 
-  constructor(readonly most: number, readonly boundMs: number) {}
+  constructor(readonly limit: number, readonly timeoutMs: number) {}
 
   /**
    * Tracks a new connection. At the limit, first closes the oldest connection from the address that has the most.
    * `generation` is that of the current client CA bundle.
    */
   add(socket: Socket, generation: number): void {
-    if (this.#open.size >= this.most) {
+    if (this.#open.size >= this.limit) {
       const oldest = findLargestClientGroup(this.#open.values())[0];
       // Remove it now. Its `close` event comes later, and until then it would be picked as the oldest again.
-      if (oldest !== undefined) this.done(oldest.socket);
+      if (oldest !== undefined) this.remove(oldest.socket);
       oldest?.socket.destroy();
     }
-    const key = keyOf(socket);
+    const key = connectionKey(socket);
     const end = () => {
       clearTimeout(timer);
       if (this.#open.get(key)?.socket === socket) this.#open.delete(key);
     };
-    const timer = setTimeout(() => socket.destroy(), this.boundMs);
+    const timer = setTimeout(() => socket.destroy(), this.timeoutMs);
     this.#open.set(key, { socket, from: getClientNetwork(socket.remoteAddress ?? ""), timer, generation });
     socket.once("close", end);
     if (socket.destroyed) end();
   }
 
   /** Stops tracking a connection. Returns the generation that it was added with, or undefined if it is not tracked. */
-  done(socket: Socket): number | undefined {
-    const key = keyOf(socket);
+  remove(socket: Socket): number | undefined {
+    const key = connectionKey(socket);
     const known = this.#open.get(key);
     this.#open.delete(key);
     clearTimeout(known?.timer);
@@ -47,6 +47,6 @@ export class HalfOpenConnections {
   }
 }
 
-function keyOf({ remoteAddress, remotePort }: Socket): string {
+function connectionKey({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress} ${remotePort}`;
 }

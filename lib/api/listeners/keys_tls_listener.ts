@@ -14,8 +14,8 @@ import type { ListenAddress } from "../../settings/address.ts";
 import { closeQuietly, type Connection, writeAll } from "../../http/connection.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
-import { listenOnTcp, type Take } from "./tcp_listener.ts";
-import { type TlsFiles, watchFiles } from "./tls_files.ts";
+import { listenOnTcp, type TcpListenerOptions } from "./tcp_listener.ts";
+import { type TlsFiles, watchTlsFiles } from "./tls_files.ts";
 
 /**
  * How long a relay stays open after the server closes. Megabytes for a slow client may still be in the loopback
@@ -30,15 +30,15 @@ const BUFFER_BYTES = 16_384;
 interface Relay {
   readonly remoteAddress: string;
   /** Closes the relay after `ms`, unless all data is delivered earlier. */
-  endWithin(ms: number): void;
+  closeWithin(ms: number): void;
 }
 
 /** Listens for TLS connections on `address`, and reloads the certificate and key when their files change. */
 export function listenWithKeys(
   address: ListenAddress,
   files: TlsFiles,
-  tell: (fact: SupervisorFact) => void,
-  to: Take,
+  log: (fact: SupervisorFact) => void,
+  options: TcpListenerOptions,
 ): Listening {
   /** Keyed by the source port of the loopback connection. */
   const relays = new Map<number, Relay>();
@@ -47,38 +47,42 @@ export function listenWithKeys(
   let outer: Listening | undefined;
   let closed = false;
 
-  const isFull = () => to.isFull() || relays.size + connecting.size >= to.bounds.relays;
-  const renew = async (): Promise<void> => {
+  const isFull = () => options.isFull() || relays.size + connecting.size >= options.bounds.relays;
+  const reloadCertificate = async (): Promise<void> => {
     try {
       const [cert, key] = await Promise.all([readText(files.certPath), readOwnerWritableText(files.keyPath)]);
       if (closed) return;
       const fresh = Deno.listenTls({ hostname: LOOPBACK, port: 0, cert, key });
       inner?.close();
       inner = { ...acceptAll(fresh, (connection) => void take(connection)), port: fresh.addr.port };
-      if (outer !== undefined) tell({ kind: "api_credentials_read", what: "certificates", count: 1 });
-      outer ??= listenOnTcp(address, tell, { ...to, isFull, take: (client, from) => void relay(client, from) });
+      if (outer !== undefined) log({ kind: "api_credentials_read", what: "certificates", count: 1 });
+      outer ??= listenOnTcp(address, log, {
+        ...options,
+        isFull,
+        onConnection: (client, from) => void relay(client, from),
+      });
     } catch (error) {
-      tell({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
+      log({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
     }
   };
   const relay = async (client: Connection, remoteAddress: string): Promise<void> => {
     const connected = Deno.connect({ hostname: LOOPBACK, port: inner!.port }).catch(() => undefined);
     connecting.add(connected);
-    const way = await connected;
+    const loopback = await connected;
     connecting.delete(connected);
-    if (way === undefined) return client.close();
-    const { port } = way.localAddr;
+    if (loopback === undefined) return client.close();
+    const { port } = loopback.localAddr;
     const { promise: ended, resolve: end } = Promise.withResolvers<void>();
-    const endWithin = (ms: number) => {
+    const closeWithin = (ms: number) => {
       const timer = setTimeout(end, ms);
       void ended.then(() => clearTimeout(timer));
     };
-    relays.set(port, { remoteAddress, endWithin });
-    copy(client, way).then(() => way.closeWrite()).catch(() => {});
-    void copy(way, client).then(end);
+    relays.set(port, { remoteAddress, closeWithin });
+    copy(client, loopback).then(() => loopback.closeWrite()).catch(() => {});
+    void copy(loopback, client).then(end);
     await ended;
     relays.delete(port);
-    [way, client].forEach(closeQuietly);
+    [loopback, client].forEach(closeQuietly);
   };
   const take = async (connection: Deno.TlsConn): Promise<void> => {
     const { port } = connection.remoteAddr;
@@ -86,10 +90,10 @@ export function listenWithKeys(
     if (!relays.has(port)) await Promise.all(connecting);
     const relay = relays.get(port);
     if (relay === undefined) closeQuietly(connection);
-    else to.take(endable(connection, relay), relay.remoteAddress);
+    else options.onConnection(linkToRelay(connection, relay), relay.remoteAddress);
   };
-  const watches = watchFiles(files, () => void renew());
-  void renew();
+  const watches = watchTlsFiles(files, () => void reloadCertificate());
+  void reloadCertificate();
   return {
     close() {
       closed = true;
@@ -99,25 +103,25 @@ export function listenWithKeys(
 }
 
 /** Copies bytes until either side closes or fails. */
-async function copy(from: Connection, to: Connection): Promise<void> {
+async function copy(from: Connection, options: Connection): Promise<void> {
   const buffer = new Uint8Array(BUFFER_BYTES);
   try {
-    for (let count; (count = await from.read(buffer)) !== null;) await writeAll(to, buffer.subarray(0, count));
+    for (let count; (count = await from.read(buffer)) !== null;) await writeAll(options, buffer.subarray(0, count));
   } catch { /* The caller closes the other side. */ }
 }
 
-function endable(connection: Deno.TlsConn, relay: Relay): Connection {
-  let hasAnswered = false;
+function linkToRelay(connection: Deno.TlsConn, relay: Relay): Connection {
+  let hasWritten = false;
   return {
     read: (buffer) => connection.read(buffer),
     async write(bytes) {
       const count = await connection.write(bytes);
-      hasAnswered = true;
+      hasWritten = true;
       return count;
     },
     close() {
       closeQuietly(connection);
-      relay.endWithin(hasAnswered ? LINGER_MS : 0);
+      relay.closeWithin(hasWritten ? LINGER_MS : 0);
     },
   };
 }

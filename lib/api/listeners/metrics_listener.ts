@@ -10,9 +10,9 @@ import { ConnectionLimiter, type ListenerLimits } from "../../http/connection_li
 import { computePortLimits } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import type { Observed } from "../../observe/observed.ts";
+import type { TelemetrySource } from "../../observe/observed.ts";
 import { envoyMetricsResponse, metricsResponse } from "../routes/observed_routes.ts";
-import { calledByOtherName } from "../auth/browser_guard.ts";
+import { checkHostHeader } from "../auth/browser_guard.ts";
 import { listenOnTcp } from "./tcp_listener.ts";
 
 const path = "/metrics";
@@ -25,9 +25,9 @@ type ScrapeEnvoy = (service: string, request: Request, gone: AbortSignal) => Pro
 /** Serves epochd's and Envoy's metrics on `address`. Keeps retrying if the port is in use. */
 export function listenForMetrics(
   address: ListenAddress,
-  observed: Observed,
+  telemetry: TelemetrySource,
   limits: ListenerLimits,
-  tell: (fact: SupervisorFact) => void,
+  log: (fact: SupervisorFact) => void,
 ): { close(): Promise<void> } {
   // This listener has its own connection limits and accepts no request bodies, since scrapers send none.
   const { isStreamed: _, ...bounds } = limits;
@@ -41,25 +41,25 @@ export function listenForMetrics(
         return problemResponse({ status: 503, name: "too_many_requests", detail });
       }
       scraping.add(connection);
-      return await envoyMetricsResponse(observed, service, request, { isAuthenticated: false, gone });
+      return await envoyMetricsResponse(telemetry, service, request, { isAuthenticated: false, gone });
     };
     // Release the scrape on close and not when `gone` aborts, because a half-closed client still holds its connection.
     const close = () => {
       scraping.delete(connection);
       connection.close();
     };
-    const handler: Handler = (request, gone) => answer(request, observed, scrapeEnvoy, address, gone);
+    const handler: Handler = (request, gone) => handleMetricsRequest(request, telemetry, scrapeEnvoy, address, gone);
     gate.serve(
       { read: (buffer) => connection.read(buffer), write: (bytes) => connection.write(bytes), close },
       handler,
       from,
     );
   };
-  const listening = listenOnTcp(address, tell, {
-    events: { listening: "metrics_listening", waits: "metrics_waits" },
+  const listening = listenOnTcp(address, log, {
+    events: { listening: "metrics_listening", retrying: "metrics_listen_retrying" },
     bounds: computePortLimits(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
-    take: serve,
+    onConnection: serve,
   });
   return {
     close() {
@@ -69,16 +69,16 @@ export function listenForMetrics(
   };
 }
 
-async function answer(
+async function handleMetricsRequest(
   request: Request,
-  observed: Observed,
+  telemetry: TelemetrySource,
   scrapeEnvoy: ScrapeEnvoy,
   address: ListenAddress,
   gone: AbortSignal,
 ): Promise<Response> {
   // Check Host only on loopback, where a local browser is open to DNS rebinding. Remote scrapers may use any host name.
-  const foreign = isLoopback(address) ? calledByOtherName(request, address.host) : undefined;
-  if (foreign !== undefined) return problemResponse(foreign);
+  const hostProblem = isLoopback(address) ? checkHostHeader(request, address.host) : undefined;
+  if (hostProblem !== undefined) return problemResponse(hostProblem);
   const { pathname } = new URL(request.url);
   const [, service] = envoyPath.exec(pathname) ?? [];
   if (pathname !== path && service === undefined) {
@@ -91,6 +91,6 @@ async function answer(
     response.headers.set("allow", methods.join(", "));
     return response;
   }
-  const response = service === undefined ? await metricsResponse(observed) : await scrapeEnvoy(service, request, gone);
+  const response = service === undefined ? await metricsResponse(telemetry) : await scrapeEnvoy(service, request, gone);
   return request.method === "HEAD" ? new Response(null, response) : response;
 }

@@ -12,21 +12,21 @@ import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.
 import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { reason } from "../../base/errors.ts";
-import { Authority } from "../auth/authority.ts";
-import { HalfOpenConnections } from "./half_open.ts";
-import { OwnPort } from "./own_port.ts";
+import { ClientCa } from "../auth/authority.ts";
+import { PendingHandshakes } from "./half_open.ts";
+import { AcceptWatchdog } from "./own_port.ts";
 import type { Listening } from "./accept_loop.ts";
-import { keepListening, type Take } from "./tcp_listener.ts";
-import { type TlsFiles, watchFiles } from "./tls_files.ts";
+import { keepListening, type TcpListenerOptions } from "./tcp_listener.ts";
+import { type TlsFiles, watchTlsFiles } from "./tls_files.ts";
 
-export interface MutualTake extends Pick<Take, "isFull"> {
+export interface MutualTlsOptions extends Pick<TcpListenerOptions, "isFull"> {
   readonly handshakeMs: number;
   /** Maximum number of concurrent TLS handshakes. */
-  readonly halfOpen: number;
+  readonly maxHandshakes: number;
   /** Called after the certificates have been reloaded, since the client CA may have changed. */
-  readonly changed: () => void;
+  readonly onCertificatesChanged: () => void;
   /** Receives each verified connection. `isCertificateValid` rechecks its certificate against the current CA. */
-  readonly take: (socket: net.Socket, stands: () => boolean) => void;
+  readonly onConnection: (socket: net.Socket, isCertificateValid: () => boolean) => void;
 }
 
 /**
@@ -36,35 +36,35 @@ export interface MutualTake extends Pick<Take, "isFull"> {
 export function listenWithClientCertificates(
   address: ListenAddress,
   files: Required<TlsFiles>,
-  tell: (fact: SupervisorFact) => void,
-  to: MutualTake,
+  log: (fact: SupervisorFact) => void,
+  options: MutualTlsOptions,
 ): Listening {
   const { host, port } = address;
   let server: tls.Server | undefined;
-  const authority = new Authority();
-  const renew = async () => {
+  const clientCa = new ClientCa();
+  const reloadCertificates = async () => {
     if (server === undefined) return;
     try {
-      const context = await readContext(files);
+      const context = await readTlsFiles(files);
       server?.setSecureContext(context);
-      authority.use(context.ca);
-      to.changed();
-      tell({ kind: "api_credentials_read", what: "certificates", count: 1 });
+      clientCa.setBundle(context.ca);
+      options.onCertificatesChanged();
+      log({ kind: "api_credentials_read", what: "certificates", count: 1 });
     } catch (error) {
-      tell({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
+      log({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
     }
   };
-  const watches = watchFiles(files, () => void renew());
-  const listening = keepListening(address, tell, async (lost) => {
-    const fresh = await makeServer(files, to, authority);
+  const watches = watchTlsFiles(files, () => void reloadCertificates());
+  const listening = keepListening(address, log, async (onLost) => {
+    const fresh = await createTlsServer(files, options, clientCa);
     // Later errors are ignored. `AcceptWatchdog` detects a listener that has stopped accepting connections.
     await new Promise<void>((resolve, reject) => fresh.on("error", reject).listen({ host, port }, resolve));
-    const ownPort = new OwnPort(host, port, lost);
-    server = fresh.on("connection", () => ownPort.accepted());
+    const watchdog = new AcceptWatchdog(host, port, onLost);
+    server = fresh.on("connection", () => watchdog.onAccepted());
     return {
       close() {
         server = undefined;
-        ownPort.close();
+        watchdog.close();
         fresh.close();
       },
     };
@@ -72,11 +72,15 @@ export function listenWithClientCertificates(
   return { close: () => [...watches, listening].forEach((each) => each.close()) };
 }
 
-async function makeServer(files: Required<TlsFiles>, to: MutualTake, authority: Authority): Promise<tls.Server> {
-  const { handshakeMs } = to;
-  const context = await readContext(files);
-  authority.use(context.ca);
-  const halfOpen = new HalfOpenConnections(to.halfOpen, handshakeMs);
+async function createTlsServer(
+  files: Required<TlsFiles>,
+  options: MutualTlsOptions,
+  clientCa: ClientCa,
+): Promise<tls.Server> {
+  const { handshakeMs } = options;
+  const context = await readTlsFiles(files);
+  clientCa.setBundle(context.ca);
+  const halfOpen = new PendingHandshakes(options.maxHandshakes, handshakeMs);
   const server = tls.createServer({
     ...context,
     minVersion: "TLSv1.2",
@@ -84,24 +88,24 @@ async function makeServer(files: Required<TlsFiles>, to: MutualTake, authority: 
     rejectUnauthorized: true,
     handshakeTimeout: handshakeMs,
   }, (socket) => {
-    const generation = halfOpen.done(socket);
+    const generation = halfOpen.remove(socket);
     const certificate = socket.getPeerCertificate()?.raw as Uint8Array | undefined;
     // Check again, in case the runtime does not enforce `rejectUnauthorized`.
     if (!socket.authorized || certificate === undefined || generation === undefined) return void socket.destroy();
     const session = { generation, isResumed: socket.isSessionReused(), certificate: new Uint8Array(certificate) };
-    const stands = () => authority.accepts(session);
-    if (stands()) to.take(socket, stands);
+    const isCertificateValid = () => clientCa.accepts(session);
+    if (isCertificateValid()) options.onConnection(socket, isCertificateValid);
     else socket.destroy();
   });
   server.on("connection", (socket: net.Socket) => {
-    if (to.isFull()) socket.destroy();
-    else halfOpen.add(socket, authority.generation);
+    if (options.isFull()) socket.destroy();
+    else halfOpen.add(socket, clientCa.generation);
   });
   server.on("tlsClientError", () => {});
   return server;
 }
 
-async function readContext(paths: Required<TlsFiles>) {
+async function readTlsFiles(paths: Required<TlsFiles>) {
   const [cert, key, ca] = await Promise.all([
     readText(paths.certPath),
     readOwnerWritableText(paths.keyPath),

@@ -1,12 +1,12 @@
 /** Interval for probing an idle listener. A single failed probe may only mean that the process was busy. */
-const LOOK_MS = 2_000;
-const FAILED_LOOKS = 2;
+const PROBE_INTERVAL_MS = 2_000;
+const MAX_FAILED_PROBES = 2;
 
 /**
  * Detects a node:tls listener that has stopped accepting connections, by connecting to it while it is idle. Deno 2.9.8
  * silently exits its accept loop on the first EMFILE.
  */
-export class OwnPort {
+export class AcceptWatchdog {
   #acceptedMs = performance.now();
   #wake = () => {};
   #failed = 0;
@@ -14,12 +14,12 @@ export class OwnPort {
   #closed = false;
 
   /** @param onStalled Called once, when the listener is found to have stopped accepting. */
-  constructor(readonly host: string, readonly port: number, readonly deaf: (problem: string) => void) {
-    this.#plan();
+  constructor(readonly host: string, readonly port: number, readonly onStalled: (problem: string) => void) {
+    this.#scheduleProbe();
   }
 
   /** Must be called for every accepted connection, including this watchdog's own probes. */
-  accepted(): void {
+  onAccepted(): void {
     this.#acceptedMs = performance.now();
     this.#failed = 0;
     this.#wake();
@@ -30,20 +30,20 @@ export class OwnPort {
     clearTimeout(this.#timer);
   }
 
-  #plan(): void {
+  #scheduleProbe(): void {
     if (this.#closed) return;
     this.#timer = setTimeout(async () => {
-      if (performance.now() - this.#acceptedMs >= LOOK_MS) await this.#look();
-      if (this.#failed < FAILED_LOOKS || this.#closed) return this.#plan();
+      if (performance.now() - this.#acceptedMs >= PROBE_INTERVAL_MS) await this.#probe();
+      if (this.#failed < MAX_FAILED_PROBES || this.#closed) return this.#scheduleProbe();
       this.close();
-      this.deaf(
+      this.onStalled(
         "the listener stopped accepting connections, probably after running out of file descriptors; reopening it",
       );
-    }, LOOK_MS);
+    }, PROBE_INTERVAL_MS);
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  async #look(): Promise<void> {
+  async #probe(): Promise<void> {
     const hostname = this.host === "0.0.0.0" ? "127.0.0.1" : this.host === "::" ? "::1" : this.host;
     const startMs = performance.now();
     let connection: Deno.Conn;
@@ -58,7 +58,7 @@ export class OwnPort {
       let timer: ReturnType<typeof setTimeout> | undefined;
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
-        timer = setTimeout(resolve, LOOK_MS);
+        timer = setTimeout(resolve, PROBE_INTERVAL_MS);
       });
       clearTimeout(timer);
     }

@@ -1,18 +1,18 @@
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { livingHolder, moveLink } from "./socket_path.ts";
+import { findLinkHolder, moveLink } from "./socket_path.ts";
 import { parseSocketPid, type SocketLocation } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 
-const LOOK_MS = 1_000;
+const POLL_MS = 1_000;
 
 export interface SocketLinkOptions {
   readonly place: SocketLocation;
   /** The socket that this supervisor listens on. */
   readonly socket: string;
-  readonly tell: (fact: SupervisorFact) => void;
+  readonly log: (fact: SupervisorFact) => void;
   /** Once this resolves, this supervisor has taken over and may take the link from a running supervisor, one time. */
-  readonly turn?: Promise<void>;
-  readonly lookMs?: number;
+  readonly takeover?: Promise<void>;
+  readonly pollMs?: number;
 }
 
 /**
@@ -22,8 +22,8 @@ export interface SocketLinkOptions {
 export class SocketLink {
   readonly #options: SocketLinkOptions;
   /** The link holder or error that was logged last, to avoid repeating it. */
-  #told: string | undefined;
-  #isItsTurn = false;
+  #lastLogged: string | undefined;
+  #canTakeOver = false;
   #isClosed = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -35,13 +35,13 @@ export class SocketLink {
    * Checks the link, then keeps polling until closed. Resolves to an error message if the link cannot be read or
    * created.
    */
-  async begin(): Promise<string | undefined> {
-    const problem = await this.#look();
+  async start(): Promise<string | undefined> {
+    const problem = await this.#checkLink();
     if (problem !== undefined) return problem;
-    this.#plan();
-    void this.#options.turn?.then(() => {
-      this.#isItsTurn = true;
-      this.#plan(0);
+    this.#schedulePoll();
+    void this.#options.takeover?.then(() => {
+      this.#canTakeOver = true;
+      this.#schedulePoll(0);
     });
     return undefined;
   }
@@ -55,40 +55,40 @@ export class SocketLink {
     clearTimeout(this.#timer);
   }
 
-  #plan(waitMs = this.#options.lookMs ?? LOOK_MS): void {
+  #schedulePoll(waitMs = this.#options.pollMs ?? POLL_MS): void {
     clearTimeout(this.#timer);
     if (this.#isClosed) return;
     this.#timer = setTimeout(async () => {
-      const problem = await this.#look();
-      if (problem !== undefined && problem !== this.#told) {
-        this.#told = problem;
-        this.#options.tell({ kind: "api_failed", path: this.#options.place.link, problem });
+      const problem = await this.#checkLink();
+      if (problem !== undefined && problem !== this.#lastLogged) {
+        this.#lastLogged = problem;
+        this.#options.log({ kind: "api_failed", path: this.#options.place.link, problem });
       }
-      this.#plan();
+      this.#schedulePoll();
     }, waitMs);
   }
 
   /** Reads the link and claims it if allowed. Resolves to an error message on failure. */
-  async #look(): Promise<string | undefined> {
-    const { place, socket, tell } = this.#options;
+  async #checkLink(): Promise<string | undefined> {
+    const { place, socket, log } = this.#options;
     let holder: string | undefined;
     try {
-      holder = await livingHolder(place, socket);
+      holder = await findLinkHolder(place, socket);
     } catch (error) {
       return `cannot read ${place.link}: ${reason(error)}`;
     }
     if (this.#isClosed) return undefined;
-    if (holder === undefined || (this.#isItsTurn && holder !== socket)) {
+    if (holder === undefined || (this.#canTakeOver && holder !== socket)) {
       const problem = moveLink(place, socket);
       if (problem !== undefined) return problem;
       holder = socket;
     }
     // Take the link by force only once. A supervisor that takes it after this is newer and keeps it.
-    this.#isItsTurn = false;
-    if (holder === this.#told) return undefined;
-    this.#told = holder;
-    if (holder === socket) tell({ kind: "api_listening", path: place.link });
-    else tell({ kind: "api_link_held", path: place.link, holder, pid: parseSocketPid(place, holder), socket });
+    this.#canTakeOver = false;
+    if (holder === this.#lastLogged) return undefined;
+    this.#lastLogged = holder;
+    if (holder === socket) log({ kind: "api_listening", path: place.link });
+    else log({ kind: "api_link_held", path: place.link, holder, pid: parseSocketPid(place, holder), socket });
     return undefined;
   }
 }

@@ -44,10 +44,10 @@ export function prepareDirectory(place: SocketLocation): string | undefined {
  * Checks at startup that the API socket can be created, by binding and removing one. Returns an error message on
  * failure.
  */
-export function socketProblem(path: string): string | undefined {
+export function checkSocketUsable(path: string): string | undefined {
   const place = parseSocketLocation(path);
-  const wrong = checkSocketPath(path) ?? prepareDirectory(place) ?? linkProblem(place);
-  if (wrong !== undefined) return wrong;
+  const problem = checkSocketPath(path) ?? prepareDirectory(place) ?? checkLinkReplaceable(place);
+  if (problem !== undefined) return problem;
   const socket = supervisorSocketPath(place, Deno.pid, 0);
   try {
     Deno.listen({ transport: "unix", path: socket }).close();
@@ -60,18 +60,18 @@ export function socketProblem(path: string): string | undefined {
   }
 }
 
-function linkProblem(place: SocketLocation): string | undefined {
+function checkLinkReplaceable(place: SocketLocation): string | undefined {
   const info = lstat(place.link);
   if (info === undefined || info.isSymlink) return undefined;
   return `${place.link} exists and is not a symlink created by epochd: remove it or choose another path`;
 }
 
 /** Returns the link's target if it is `own` or a socket that some process is listening on. */
-export async function livingHolder(place: SocketLocation, own: string): Promise<string | undefined> {
-  const target = linkTarget(place.link);
+export async function findLinkHolder(place: SocketLocation, own: string): Promise<string | undefined> {
+  const target = readLinkTarget(place.link);
   if (target === undefined) return undefined;
   const socket = target.startsWith("/") ? target : `${place.directory}/${target}`;
-  return socket === own || await isServed(socket) ? socket : undefined;
+  return socket === own || await mayHaveListener(socket) ? socket : undefined;
 }
 
 /**
@@ -80,8 +80,8 @@ export async function livingHolder(place: SocketLocation, own: string): Promise<
  */
 export function moveLink(place: SocketLocation, target: string): string | undefined {
   try {
-    const wrong = linkProblem(place);
-    if (wrong !== undefined) return wrong;
+    const problem = checkLinkReplaceable(place);
+    if (problem !== undefined) return problem;
     const fresh = `${target}.link`;
     if (lstat(fresh) !== undefined) Deno.removeSync(fresh);
     Deno.symlinkSync(target.slice(target.lastIndexOf("/") + 1), fresh);
@@ -93,16 +93,16 @@ export function moveLink(place: SocketLocation, target: string): string | undefi
 }
 
 /** A socket younger than this is never stale, because its owner may have bound it without listening yet. */
-const YOUNG_MS = 5_000;
+const MIN_STALE_AGE_MS = 5_000;
 
 /** Removes the sockets of exited supervisors, which refuse connections, and returns their paths. */
-export async function removeStale(place: SocketLocation): Promise<readonly string[]> {
+export async function removeStaleSockets(place: SocketLocation): Promise<readonly string[]> {
   const removed: string[] = [];
   for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(place.directory)) {
     if (isFile || isDirectory || isSymlink || !name.startsWith(`${place.stem}-`) || !name.endsWith(".sock")) continue;
     const path = `${place.directory}/${name}`;
-    const born = lstat(path)?.mtime?.getTime() ?? Date.now();
-    if (Date.now() - born < YOUNG_MS || await accepts(path)) continue;
+    const modifiedAtMs = lstat(path)?.mtime?.getTime() ?? Date.now();
+    if (Date.now() - modifiedAtMs < MIN_STALE_AGE_MS || await mayAcceptConnections(path)) continue;
     try {
       Deno.removeSync(path);
       removed.push(path);
@@ -111,7 +111,7 @@ export async function removeStale(place: SocketLocation): Promise<readonly strin
   return removed;
 }
 
-async function accepts(path: string): Promise<boolean> {
+async function mayAcceptConnections(path: string): Promise<boolean> {
   try {
     (await Deno.connect({ transport: "unix", path })).close();
     return true;
@@ -124,7 +124,7 @@ async function accepts(path: string): Promise<boolean> {
  * Returns false only if the socket certainly has no listener. Other errors may mean that this process is out of file
  * descriptors or the other one is busy.
  */
-async function isServed(path: string): Promise<boolean> {
+async function mayHaveListener(path: string): Promise<boolean> {
   try {
     (await Deno.connect({ transport: "unix", path })).close();
     return true;
@@ -135,7 +135,7 @@ async function isServed(path: string): Promise<boolean> {
 }
 
 /** Returns a symlink's target, or undefined if the path is not a symlink. */
-function linkTarget(path: string): string | undefined {
+function readLinkTarget(path: string): string | undefined {
   try {
     return Deno.readLinkSync(path);
   } catch {

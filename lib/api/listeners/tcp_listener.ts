@@ -17,56 +17,60 @@ import { acceptAll, type Listening } from "./accept_loop.ts";
 /** Retry interval for binding. During a rolling update, the new pod gets the port only after the old pod exits. */
 const RETRY_MS = 1_000;
 
-export interface Take {
+export interface TcpListenerOptions {
   /** The log events for this listener. Defaults to those of the API. */
-  readonly events?: { readonly listening: "metrics_listening"; readonly waits: "metrics_waits" };
+  readonly events?: { readonly listening: "metrics_listening"; readonly retrying: "metrics_listen_retrying" };
   readonly bounds: PortLimits;
   /** If this returns true, new connections are closed immediately. */
   readonly isFull: () => boolean;
-  readonly take: (connection: Connection, remoteAddress: string) => void;
+  readonly onConnection: (connection: Connection, remoteAddress: string) => void;
 }
 
 /** Accepts TCP connections on `address`, within the total and per-address connection limits. */
-export function listenOnTcp(address: ListenAddress, tell: (fact: SupervisorFact) => void, to: Take): Listening {
-  const connections = new TcpConnections(to.bounds);
+export function listenOnTcp(
+  address: ListenAddress,
+  log: (fact: SupervisorFact) => void,
+  options: TcpListenerOptions,
+): Listening {
+  const connections = new TcpConnections(options.bounds);
   const take = (client: Deno.TcpConn) => {
     const from = client.remoteAddr.hostname;
-    if (to.isFull() || !connections.hasRoomFor(from)) client.close();
-    else to.take(connections.wrapSocket(client), from);
+    if (options.isFull() || !connections.hasRoomFor(from)) client.close();
+    else options.onConnection(connections.wrapSocket(client), from);
   };
   const open = () => acceptAll(Deno.listen({ hostname: address.host, port: address.port }), take);
-  return keepListening(address, tell, open, to.events);
+  return keepListening(address, log, open, options.events);
 }
 
 /** Calls `open` once a second until it succeeds, and again whenever the listener calls `onLost`. */
 export function keepListening(
   { host, port }: ListenAddress,
-  tell: (fact: SupervisorFact) => void,
-  open: (lost: (problem: string) => void) => Listening | Promise<Listening>,
-  events?: Take["events"],
+  log: (fact: SupervisorFact) => void,
+  open: (onLost: (problem: string) => void) => Listening | Promise<Listening>,
+  events?: TcpListenerOptions["events"],
 ): Listening {
   const address = hostPort(host, port);
   let listening: Listening | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
   let closed = false;
-  let told = "";
-  const again = (problem: string) => {
+  let lastProblem = "";
+  const scheduleRetry = (problem: string) => {
     if (closed) return;
     listening?.close();
     listening = undefined;
-    if (problem !== told) tell({ kind: events?.waits ?? "api_waits", address, problem });
-    told = problem;
+    if (problem !== lastProblem) log({ kind: events?.retrying ?? "api_listen_retrying", address, problem });
+    lastProblem = problem;
     timer = setTimeout(() => void attempt(), RETRY_MS);
   };
   const attempt = async () => {
     try {
-      listening = await open(again);
+      listening = await open(scheduleRetry);
     } catch (error) {
-      return again(reason(error));
+      return scheduleRetry(reason(error));
     }
     if (closed) return listening.close();
-    told = "";
-    tell(events === undefined ? { kind: "api_listening", path: address } : { kind: events.listening, address });
+    lastProblem = "";
+    log(events === undefined ? { kind: "api_listening", path: address } : { kind: events.listening, address });
   };
   void attempt();
   return {

@@ -2,7 +2,7 @@ import { type ClientCredentials, ClientCredentialsReader } from "../../adapters/
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";
-import { prepareDirectory, removeStale } from "./socket_path.ts";
+import { prepareDirectory, removeStaleSockets } from "./socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
 import { reason } from "../../base/errors.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
@@ -15,15 +15,15 @@ const NAME_ATTEMPTS = 10;
  */
 export async function listenOnSocket(
   path: string,
-  tell: (fact: SupervisorFact) => void,
-  take: (connection: Connection, peer: ClientCredentials | undefined) => void,
-  turn?: Promise<void>,
+  log: (fact: SupervisorFact) => void,
+  onConnection: (connection: Connection, peer: ClientCredentials | undefined) => void,
+  takeover?: Promise<void>,
 ): Promise<Listening | { readonly problem: string }> {
-  const bound = await bind(path, tell, turn);
+  const bound = await bind(path, log, takeover);
   if ("problem" in bound) return bound;
   const { listener, socket, link } = bound;
   const peers = new ClientCredentialsReader(listener.addr.transport === "unix" ? listener.addr.path : "");
-  const accepting = acceptAll(listener, (connection) => take(connection, peers.readLastAccepted()));
+  const accepting = acceptAll(listener, (connection) => onConnection(connection, peers.readLastAccepted()));
   return {
     close() {
       link.close();
@@ -39,13 +39,13 @@ type Bound =
 
 async function bind(
   path: string,
-  tell: (fact: SupervisorFact) => void,
-  turn: Promise<void> | undefined,
+  log: (fact: SupervisorFact) => void,
+  takeover: Promise<void> | undefined,
 ): Promise<Bound> {
   const place = parseSocketLocation(path);
-  const wrong = checkSocketPath(path) ?? prepareDirectory(place);
-  if (wrong !== undefined) return { problem: wrong };
-  for (const stale of await removeStale(place)) tell({ kind: "stale_socket_removed", path: stale });
+  const directoryProblem = checkSocketPath(path) ?? prepareDirectory(place);
+  if (directoryProblem !== undefined) return { problem: directoryProblem };
+  for (const stale of await removeStaleSockets(place)) log({ kind: "stale_socket_removed", path: stale });
   for (let attempt = 0; attempt < NAME_ATTEMPTS; attempt++) {
     const socket = supervisorSocketPath(place, Deno.pid, attempt);
     let listener: Deno.Listener;
@@ -55,8 +55,8 @@ async function bind(
       if (error instanceof Deno.errors.AddrInUse) continue;
       return { problem: `cannot bind ${socket}: ${reason(error)}` };
     }
-    const link = new SocketLink({ place, socket, tell, turn });
-    const problem = secure(socket) ?? await link.begin();
+    const link = new SocketLink({ place, socket, log, takeover });
+    const problem = restrictToOwner(socket) ?? await link.start();
     if (problem === undefined) return { listener, socket, link };
     listener.close();
     removeQuietly(socket);
@@ -75,7 +75,7 @@ function listenPrivately(path: string): Deno.Listener {
   }
 }
 
-function secure(socket: string): string | undefined {
+function restrictToOwner(socket: string): string | undefined {
   try {
     Deno.chmodSync(socket, 0o600);
     return undefined;

@@ -6,34 +6,37 @@
 
 import {
   badParameter,
-  closing,
+  booleanParameter,
   json,
+  notModified,
   type Operation,
+  preconditionFailed,
   problem,
   reason,
   refusedByState,
-  stale,
-  unchangedSince,
+  unavailable,
   unknownService,
   wait,
-  waitOver,
-  yesNo,
+  waitTimedOut,
 } from "./operation_parts.ts";
 
-const drainedSwitch = yesNo(
+const drainedSwitch = booleanParameter(
   "use a cold restart, for a binary that cannot hot restart from the running one; connections are closed",
   "false",
 );
-const forceSwitch = yesNo("switch even if this binary is already running or the control plane is unreachable", "false");
-const switched = {
+const forceSwitch = booleanParameter(
+  "switch even if this binary is already running or the control plane is unreachable",
+  "false",
+);
+const switchResponses = {
   200: json("the stage requested by `wait` was reached, or this binary is already running (unchanged)", "Switched"),
   202: json("the binary was switched and a hot restart was requested", "Switched"),
   400: badParameter,
   404: problem("no such service or binary"),
   409: refusedByState,
-  412: stale,
-  503: closing,
-  504: waitOver,
+  412: preconditionFailed,
+  503: unavailable,
+  504: waitTimedOut,
 } as const;
 
 export const binaryOperations: readonly Operation[] = [
@@ -44,9 +47,9 @@ export const binaryOperations: readonly Operation[] = [
     summary: "List the stored Envoy binaries, newest first, and show which one is running",
     role: "read",
     headers: ["if-none-match"],
-    answers: {
+    responses: {
       200: json("the stored binaries", "Binaries"),
-      304: unchangedSince,
+      304: notModified,
       404: unknownService,
       409: problem("the service has no binary_dir"),
     },
@@ -71,8 +74,8 @@ export const binaryOperations: readonly Operation[] = [
     },
     headers: ["epochd-signature", "if-match"],
     stream: { type: "application/octet-stream" },
-    answers: {
-      ...switched,
+    responses: {
+      ...switchResponses,
       413: problem("the binary is larger than 1 GiB"),
       422: problem("the size, digest or signature is wrong"),
       507: problem("not enough disk space"),
@@ -96,6 +99,6 @@ export const binaryOperations: readonly Operation[] = [
       reason,
     },
     headers: ["if-match"],
-    answers: switched,
+    responses: switchResponses,
   },
 ];

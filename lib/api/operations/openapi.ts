@@ -7,7 +7,7 @@ import { schemas } from "./schemas.ts";
 type Json = Record<string, unknown>;
 
 /** Builds the OpenAPI 3.1 document from the table of operations and their schemas. */
-export function openApi(): Json {
+export function buildOpenApi(): Json {
   const paths: Record<string, Json> = {};
   for (const operation of operations) {
     paths[operation.path] ??= {};
@@ -27,7 +27,7 @@ export function openApi(): Json {
     security: [{ key: [] }, { certificate: [] }, {}],
     paths,
     components: {
-      schemas: Object.fromEntries(Object.entries(schemas).map(([name, schema]) => [name, jsonSchema(schema)])),
+      schemas: Object.fromEntries(Object.entries(schemas).map(([name, schema]) => [name, toJsonSchema(schema)])),
       securitySchemes: {
         key: { type: "http", scheme: "bearer", description: "an API key created by `epochd key create`" },
         certificate: { type: "mutualTLS" },
@@ -36,7 +36,7 @@ export function openApi(): Json {
   };
 }
 
-function jsonSchema(schema: z.core.$ZodType): Json {
+function toJsonSchema(schema: z.core.$ZodType): Json {
   const { $schema: _, ...json } = z.toJSONSchema(schema, {
     io: "input",
     unrepresentable: "any",
@@ -46,7 +46,7 @@ function jsonSchema(schema: z.core.$ZodType): Json {
 }
 
 function describeOperation(
-  { id, summary, role, query = {}, headers = [], path, body, stream, answers }: Operation,
+  { id, summary, role, query = {}, headers = [], path, body, stream, responses }: Operation,
 ): Json {
   const parameters = [
     ...[...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => ({
@@ -63,11 +63,11 @@ function describeOperation(
         ? { type: "string", enum: parameter.choices, default: parameter.default }
         : { type: "string", pattern: parameter.pattern },
     })),
-    ...headers.map((name) => ({ name, in: "header", ...headerOf[name] })),
+    ...headers.map((name) => ({ name, in: "header", ...headerDefinitions[name] })),
   ];
-  const responses = Object.entries({ ...answers, ...always }).map((
-    [status, answer],
-  ) => [status, describeAnswer(answer)]);
+  const describedResponses = Object.entries({ ...responses, ...commonResponses }).map((
+    [status, response],
+  ) => [status, describeResponse(response)]);
   return {
     operationId: id,
     summary,
@@ -76,16 +76,16 @@ function describeOperation(
     ...(body === undefined ? {} : {
       requestBody: {
         required: body.required,
-        content: Object.fromEntries(body.types.map((type) => [type, { schema: reference(body.schema) }])),
+        content: Object.fromEntries(body.types.map((type) => [type, { schema: schemaRef(body.schema) }])),
       },
     }),
     ...(stream === undefined ? {} : { requestBody: { required: true, content: { [stream.type]: {} } } }),
-    responses: Object.fromEntries(responses),
+    describedResponses: Object.fromEntries(describedResponses),
   };
 }
 
 /** Error responses that any operation can return, from the HTTP server or from authentication. */
-const always: Readonly<Record<number, Answer>> = {
+const commonResponses: Readonly<Record<number, Answer>> = {
   ...Object.fromEntries(
     ([
       [400, "malformed request or invalid parameter"],
@@ -102,7 +102,7 @@ const always: Readonly<Record<number, Answer>> = {
   ),
 };
 
-const headerOf: Readonly<Record<NonNullable<Operation["headers"]>[number], Json>> = {
+const headerDefinitions: Readonly<Record<NonNullable<Operation["headers"]>[number], Json>> = {
   "epochd-signature": {
     description: "the minisign signature file in base64; required if binary_public_keys is set",
     schema: { type: "string", maxLength: 8192 },
@@ -122,14 +122,14 @@ const headerOf: Readonly<Record<NonNullable<Operation["headers"]>[number], Json>
   "last-event-id": { description: "resume the stream after this event", schema: { type: "string" } },
 };
 
-function describeAnswer({ description, schema, type }: Answer): Json {
+function describeResponse({ description, schema, type }: Answer): Json {
   if (type === undefined) return { description };
   const shape = schema === undefined
     ? (type.includes("json") ? { type: "object" } : { type: "string" })
-    : reference(schema);
+    : schemaRef(schema);
   return { description, content: { [type]: { schema: shape } } };
 }
 
-function reference(name: SchemaName): Json {
+function schemaRef(name: SchemaName): Json {
   return { $ref: `#/components/schemas/${name}` };
 }

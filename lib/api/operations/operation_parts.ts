@@ -39,7 +39,7 @@ export type SchemaName =
   | "Upgrade"
   | "Upgraded";
 
-export interface Answer {
+export interface ResponseSpec {
   readonly description: string;
   /** Absent for text, HTML, and JSON whose schema is defined elsewhere. */
   readonly schema?: SchemaName;
@@ -66,18 +66,18 @@ export interface Operation {
   readonly body?: { readonly schema: SchemaName; readonly types: readonly string[]; readonly required: boolean };
   /** Set instead of `body` if the request body is streamed and may be of any length. */
   readonly stream?: { readonly type: string };
-  readonly answers: Readonly<Record<number, Answer>>;
+  readonly responses: Readonly<Record<number, ResponseSpec>>;
 }
 
-export const json = (description: string, schema: SchemaName): Answer => ({
+export const json = (description: string, schema: SchemaName): ResponseSpec => ({
   description,
   schema,
   type: "application/json",
 });
 export const problemType = "application/problem+json";
-export const problem = (description: string): Answer => ({ description, schema: "Problem", type: problemType });
+export const problem = (description: string): ResponseSpec => ({ description, schema: "Problem", type: problemType });
 
-export const yesNo = (description: string, value: "true" | "false"): Parameter => {
+export const booleanParameter = (description: string, value: "true" | "false"): Parameter => {
   return { description, choices: ["true", "false"], default: value };
 };
 export const wait: Parameter = {
@@ -87,11 +87,14 @@ export const wait: Parameter = {
   choices: ["accepted", "live", "drained", "verdict"],
   default: "accepted",
 };
-export const force = yesNo(
+export const force = booleanParameter(
   "proceed even if the control plane is unreachable or Envoy rejects a file that the bootstrap references",
   "false",
 );
-export const dryRun = yesNo("validate, run preflight and report what would happen, without changing anything", "false");
+export const dryRun = booleanParameter(
+  "validate, run preflight and report what would happen, without changing anything",
+  "false",
+);
 export const persist: Parameter = {
   description: "write the change to epochd.yaml; `default` follows api.persist",
   choices: ["true", "false", "default"],
@@ -122,12 +125,12 @@ export const unknownService = problem("no such service");
 export const refusedByState = problem(
   "refused in the current state, nothing was changed; `type` gives the reason",
 );
-export const stale = problem("If-Match does not match the current state");
-export const invalid = problem("invalid configuration; `problems` lists the errors");
-export const waitOver = problem("timed out waiting for the outcome; the operation continues");
-export const closing = problem("the API is shutting down or overloaded");
-export const unchangedSince: Answer = { description: "not modified: If-None-Match matches the current state" };
-export const changed = {
+export const preconditionFailed = problem("If-Match does not match the current state");
+export const invalidConfig = problem("invalid configuration; `problems` lists the errors");
+export const waitTimedOut = problem("timed out waiting for the outcome; the operation continues");
+export const unavailable = problem("the API is shutting down or overloaded");
+export const notModified: ResponseSpec = { description: "not modified: If-None-Match matches the current state" };
+export const configChangeResponses = {
   200: json(
     "the change was applied and the stage requested by `wait` was reached, or the result of a dry run",
     "Change",
@@ -135,10 +138,10 @@ export const changed = {
   202: json("the change was applied; `request` identifies each requested hot restart", "Change"),
   400: badParameter,
   409: refusedByState,
-  412: stale,
-  422: invalid,
-  503: closing,
-  504: waitOver,
+  412: preconditionFailed,
+  422: invalidConfig,
+  503: unavailable,
+  504: waitTimedOut,
 } as const;
 export const jsonBody = ["application/json"];
 export const mergeBody = ["application/merge-patch+json", "application/json"];

@@ -8,28 +8,28 @@
 import { binaryOperations } from "./binary_operations.ts";
 import {
   badParameter,
-  changed,
-  closing,
+  booleanParameter,
+  configChangeResponses,
   dryRun,
   force,
   json,
   jsonBody,
   mergeBody,
+  notModified,
   type Operation,
   persist,
   problem,
   reason,
   refusedByState,
   scrapeParameters,
-  unchangedSince,
+  unavailable,
   unknownService,
   wait,
-  waitOver,
-  yesNo,
+  waitTimedOut,
 } from "./operation_parts.ts";
 
 export { problemType } from "./operation_parts.ts";
-export type { Answer, Operation, Parameter, SchemaName } from "./operation_parts.ts";
+export type { Operation, Parameter, ResponseSpec as Answer, SchemaName } from "./operation_parts.ts";
 
 export const operations: readonly Operation[] = [
   {
@@ -38,9 +38,9 @@ export const operations: readonly Operation[] = [
     path: "/v1/status",
     summary: "Get the status of all services, their epochs and the configuration",
     role: "read",
-    query: { connections: yesNo("include connection counts from Envoy, cached for one second", "false") },
+    query: { connections: booleanParameter("include connection counts from Envoy, cached for one second", "false") },
     headers: ["if-none-match"],
-    answers: { 200: json("the current status", "Status"), 304: unchangedSince, 400: badParameter },
+    responses: { 200: json("the current status", "Status"), 304: notModified, 400: badParameter },
   },
   {
     id: "epochs",
@@ -49,7 +49,7 @@ export const operations: readonly Operation[] = [
     summary: "List the running epochs of a service, newest first",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("the running epochs", "Epochs"), 304: unchangedSince, 404: unknownService },
+    responses: { 200: json("the running epochs", "Epochs"), 304: notModified, 404: unknownService },
   },
   {
     id: "restart",
@@ -60,28 +60,28 @@ export const operations: readonly Operation[] = [
     query: {
       wait,
       force,
-      drained: yesNo(
+      drained: booleanParameter(
         "cold restart: drain and stop the serving Envoy, then start a new one; connections are closed",
         "false",
       ),
-      gated: yesNo("wait for the fleet gate's approval, as a file change does", "false"),
-      takeover: yesNo(
+      gated: booleanParameter("wait for the fleet gate's approval, as a file change does", "false"),
+      takeover: booleanParameter(
         "make this standby slot take over from the pod's other slot; with `drained`, after the other slot's Envoy has exited",
         "false",
       ),
-      dry_run: yesNo("report how many connections a cold restart would close, without restarting", "false"),
+      dry_run: booleanParameter("report how many connections a cold restart would close, without restarting", "false"),
       reason,
     },
     headers: ["idempotency-key"],
-    answers: {
+    responses: {
       200: json("the stage requested by `wait` was reached, or the result of a dry run", "Restarted"),
       202: json("accepted", "Restarted"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,
       422: problem("Idempotency-Key was already used for a different request"),
-      503: closing,
-      504: waitOver,
+      503: unavailable,
+      504: waitTimedOut,
     },
   },
   {
@@ -91,7 +91,7 @@ export const operations: readonly Operation[] = [
     summary: "Terminate the draining epoch now, closing its remaining connections",
     role: "operate",
     query: { reason },
-    answers: {
+    responses: {
       202: json("the epoch is being terminated", "Finished"),
       400: badParameter,
       404: unknownService,
@@ -99,19 +99,19 @@ export const operations: readonly Operation[] = [
     },
   },
   {
-    id: "releasePlace",
+    id: "releaseFleetLock",
     method: "POST",
     path: "/v1/services/{name}/gate/release",
     summary: "Release this node's fleet lock, even after a failed handoff, so that other nodes can proceed",
     role: "operate",
     query: { reason },
-    answers: {
+    responses: {
       200: json("the lock was released or was not held", "Released"),
       400: badParameter,
       404: unknownService,
       409: problem("the service has no fleet gate"),
       503: problem("the fleet gate is unreachable, or the API is shutting down"),
-      504: waitOver,
+      504: waitTimedOut,
     },
   },
   ...binaryOperations,
@@ -122,7 +122,7 @@ export const operations: readonly Operation[] = [
     summary: "Get the running configuration, including defaults",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("the configuration, in a form that PUT accepts unchanged", "Config"), 304: unchangedSince },
+    responses: { 200: json("the configuration, in a form that PUT accepts unchanged", "Config"), 304: notModified },
   },
   {
     id: "putConfig",
@@ -133,7 +133,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "Config", types: jsonBody, required: true },
-    answers: { ...changed, 415: problem("unsupported content type") },
+    responses: { ...configChangeResponses, 415: problem("unsupported content type") },
   },
   {
     id: "patchConfig",
@@ -144,7 +144,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    answers: { ...changed, 415: problem("unsupported content type") },
+    responses: { ...configChangeResponses, 415: problem("unsupported content type") },
   },
   {
     id: "getServices",
@@ -153,7 +153,7 @@ export const operations: readonly Operation[] = [
     summary: "Get the configuration of all services",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("the services' configurations by name", "Services"), 304: unchangedSince },
+    responses: { 200: json("the services' configurations by name", "Services"), 304: notModified },
   },
   {
     id: "getService",
@@ -162,7 +162,7 @@ export const operations: readonly Operation[] = [
     summary: "Get the configuration of one service, including defaults",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: json("the service's running configuration", "Service"), 304: unchangedSince, 404: unknownService },
+    responses: { 200: json("the service's running configuration", "Service"), 304: notModified, 404: unknownService },
   },
   {
     id: "patchService",
@@ -173,7 +173,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    answers: { ...changed, 404: unknownService, 415: problem("unsupported content type") },
+    responses: { ...configChangeResponses, 404: unknownService, 415: problem("unsupported content type") },
   },
   {
     id: "reload",
@@ -183,7 +183,7 @@ export const operations: readonly Operation[] = [
     role: "operate",
     query: { dry_run: dryRun, wait, force, reason },
     headers: ["if-match"],
-    answers: changed,
+    responses: configChangeResponses,
   },
   {
     id: "rollback",
@@ -195,8 +195,8 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "Rollback", types: jsonBody, required: false },
-    answers: {
-      ...changed,
+    responses: {
+      ...configChangeResponses,
       404: problem("no such configuration in the history"),
       415: problem("unsupported content type"),
     },
@@ -207,15 +207,15 @@ export const operations: readonly Operation[] = [
     path: "/v1/upgrade",
     summary: "Start another epochd executable that takes over all services; progress is reported in the status",
     role: "admin",
-    query: { dry_run: yesNo("run all checks without starting the new supervisor", "false"), reason },
+    query: { dry_run: booleanParameter("run all checks without starting the new supervisor", "false"), reason },
     body: { schema: "Upgrade", types: jsonBody, required: true },
-    answers: {
+    responses: {
       200: json("all checks passed (dry_run)", "Upgraded"),
       202: json("the new supervisor was started with this pid", "Upgraded"),
       400: badParameter,
       409: refusedByState,
       415: problem("unsupported content type"),
-      503: closing,
+      503: unavailable,
     },
   },
   {
@@ -225,7 +225,7 @@ export const operations: readonly Operation[] = [
     summary: "Get the JSON Schema of epochd.yaml; x-lifecycle shows how a change to each field takes effect",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: { description: "JSON Schema 2020-12", type: "application/schema+json" }, 304: unchangedSince },
+    responses: { 200: { description: "JSON Schema 2020-12", type: "application/schema+json" }, 304: notModified },
   },
   {
     id: "history",
@@ -241,12 +241,12 @@ export const operations: readonly Operation[] = [
       },
     },
     headers: ["if-none-match"],
-    answers: {
+    responses: {
       200: json(
         "up to 100 handoffs, 20 configurations, and 20 refusals since this supervisor started",
         "History",
       ),
-      304: unchangedSince,
+      304: notModified,
       400: badParameter,
     },
   },
@@ -257,9 +257,15 @@ export const operations: readonly Operation[] = [
     summary:
       "Stream events as server-sent events; Last-Event-ID resumes after an event, and 0 replays all buffered events",
     role: "read",
-    query: { follow: yesNo("keep streaming new events; false closes the stream after the buffered ones", "true") },
+    query: {
+      follow: booleanParameter("keep streaming new events; false closes the stream after the buffered ones", "true"),
+    },
     headers: ["last-event-id"],
-    answers: { 200: { description: "the event stream", type: "text/event-stream" }, 400: badParameter, 503: closing },
+    responses: {
+      200: { description: "the event stream", type: "text/event-stream" },
+      400: badParameter,
+      503: unavailable,
+    },
   },
   {
     id: "metrics",
@@ -267,7 +273,7 @@ export const operations: readonly Operation[] = [
     path: "/metrics",
     summary: "Get epochd's metrics in the Prometheus text format",
     role: "read",
-    answers: { 200: { description: "the metrics listed in docs/metrics.md", type: "text/plain" } },
+    responses: { 200: { description: "the metrics listed in docs/metrics.md", type: "text/plain" } },
   },
   {
     id: "envoyMetrics",
@@ -277,7 +283,7 @@ export const operations: readonly Operation[] = [
       "Get Envoy's metrics in the Prometheus text format, with counters and histograms that continue across hot restarts",
     role: "read",
     query: scrapeParameters,
-    answers: {
+    responses: {
       200: {
         description: "the format of Envoy's `/stats/prometheus`, gzipped if the client accepts it",
         type: "text/plain",
@@ -293,7 +299,7 @@ export const operations: readonly Operation[] = [
     path: "/healthz",
     summary: "Check that the supervisor is responsive",
     role: "read",
-    answers: { 200: { description: "the supervisor is responsive", type: "text/plain" } },
+    responses: { 200: { description: "the supervisor is responsive", type: "text/plain" } },
   },
   {
     id: "readyz",
@@ -301,7 +307,7 @@ export const operations: readonly Operation[] = [
     path: "/readyz",
     summary: "Check that all services are ready",
     role: "read",
-    answers: {
+    responses: {
       200: { description: "all services are ready", type: "text/plain" },
       503: problem("at least one service is not ready"),
     },
@@ -313,7 +319,7 @@ export const operations: readonly Operation[] = [
     summary: "Get this API's OpenAPI 3.1 document",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: { description: "OpenAPI 3.1", type: "application/json" }, 304: unchangedSince },
+    responses: { 200: { description: "OpenAPI 3.1", type: "application/json" }, 304: notModified },
   },
   {
     id: "reference",
@@ -322,7 +328,7 @@ export const operations: readonly Operation[] = [
     summary: "Get this API's reference as a self-contained HTML page",
     role: "read",
     headers: ["if-none-match"],
-    answers: { 200: { description: "an HTML page", type: "text/html" }, 304: unchangedSince },
+    responses: { 200: { description: "an HTML page", type: "text/html" }, 304: notModified },
   },
   {
     id: "page",
@@ -331,28 +337,28 @@ export const operations: readonly Operation[] = [
     summary: "Get the live status page; it needs no role because it contains no data and prompts for an API key",
     role: "none",
     headers: ["if-none-match"],
-    answers: { 200: { description: "an HTML page", type: "text/html" }, 304: unchangedSince },
+    responses: { 200: { description: "an HTML page", type: "text/html" }, 304: notModified },
   },
 ];
 
 /** Converts an operation's path template to Hono's route syntax. */
-export function routeOf({ path }: Operation): string {
+export function toHonoRoute({ path }: Operation): string {
   return path.replaceAll(/\{(\w+)\}/g, ":$1");
 }
 
 /** Returns whether the operation for this method and request target streams its body instead of buffering it. */
-export function isStreamed(method: string, target: string): boolean {
+export function hasStreamedBody(method: string, target: string): boolean {
   const path = target.split("?", 1)[0]!;
   return operations.some((operation) =>
-    operation.stream !== undefined && operation.method === method && patternOf(operation).test(path)
+    operation.stream !== undefined && operation.method === method && pathPattern(operation).test(path)
   );
 }
 
 /** Returns the HTTP methods allowed on a path, or an empty list for an unknown path. */
-export function methodsAt(path: string): readonly string[] {
-  return operations.filter((operation) => patternOf(operation).test(path)).map(({ method }) => method);
+export function allowedMethods(path: string): readonly string[] {
+  return operations.filter((operation) => pathPattern(operation).test(path)).map(({ method }) => method);
 }
 
-function patternOf({ path }: Operation): RegExp {
+function pathPattern({ path }: Operation): RegExp {
   return new RegExp(`^${path.replaceAll(".", "\\.").replaceAll(/\{\w+\}/g, "[^/]+")}$`);
 }

@@ -20,15 +20,15 @@ export function readQuery(operation: Pick<Operation, "query">, request: Request)
   for (const [name, value] of new URL(request.url).searchParams) {
     if (!Object.hasOwn(known, name)) {
       const names = Object.keys(known).join(", ");
-      return bad(`unknown parameter ${name}: expected ${names === "" ? "none" : names}`);
+      return badRequest(`unknown parameter ${name}: expected ${names === "" ? "none" : names}`);
     }
-    if (given.has(name)) return bad(`parameter ${name} is given twice`);
+    if (given.has(name)) return badRequest(`parameter ${name} is given twice`);
     const parameter = known[name]!;
     if ("choices" in parameter) {
       const { choices } = parameter;
-      if (!choices.includes(value)) return bad(`${name}=${value}: expected ${choices.join(", ")}`);
+      if (!choices.includes(value)) return badRequest(`${name}=${value}: expected ${choices.join(", ")}`);
     } else if (!new RegExp(parameter.pattern).test(value)) {
-      return bad(`${name}=${value}: expected ${parameter.expected}`);
+      return badRequest(`${name}=${value}: expected ${parameter.expected}`);
     }
     given.set(name, value);
   }
@@ -58,27 +58,29 @@ export async function readBody(
     const detail = `content-type ${type === "" ? "is missing" : type}: expected ${body.types.join(" or ")}`;
     return problemResponse({ status: 415, name: "content_type", detail });
   }
-  if (isTooDeep(text)) return bad(`the body is nested deeper than ${MOST_DEPTH}`);
+  if (isTooDeep(text)) return badRequest(`the body is nested deeper than ${MAX_JSON_DEPTH}`);
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch (error) {
-    return bad(`the body is not valid JSON: ${messageOf(error)}`);
+    return badRequest(`the body is not valid JSON: ${messageOf(error)}`);
   }
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return bad("the body is not a JSON object");
+  if (typeof value !== "object" || value === null || Array.isArray(value)) {
+    return badRequest("the body is not a JSON object");
+  }
   return { value };
 }
 
 /** Returns a predicate that tests ETags against the If-Match header, or undefined if the request has none. */
-export function ifMatch(request: Request): ((etags: readonly string[]) => boolean) | undefined {
+export function parseIfMatch(request: Request): ((etags: readonly string[]) => boolean) | undefined {
   const header = request.headers.get("if-match");
   if (header === null) return undefined;
-  const wanted = tagsOf(header);
+  const wanted = parseStrongEtags(header);
   return (etags) => wanted.includes("*") || wanted.some((tag) => etags.includes(tag));
 }
 
 /** Parses an If-Match header. Weak tags (`W/"..."`) become empty strings, since they never match (RFC 9110, 13.1.1). */
-function tagsOf(header: string): readonly string[] {
+function parseStrongEtags(header: string): readonly string[] {
   return header.split(",").map((tag) => tag.trim()).map((tag) =>
     /^"([^"]*)"$/.exec(tag)?.[1] ?? (tag === "*" ? "*" : "")
   );
@@ -95,7 +97,7 @@ export function withEtag(request: Request, etag: string, response: Response): Re
   return response;
 }
 
-const MOST_DEPTH = 32;
+const MAX_JSON_DEPTH = 32;
 
 /** Checks the nesting depth before parsing, because the code that processes the body is recursive. */
 function isTooDeep(text: string): boolean {
@@ -108,13 +110,13 @@ function isTooDeep(text: string): boolean {
       else if (char === '"') inString = false;
     } else if (char === '"') inString = true;
     else if (char === "{" || char === "[") {
-      if (++depth > MOST_DEPTH) return true;
+      if (++depth > MAX_JSON_DEPTH) return true;
     } else if (char === "}" || char === "]") depth--;
   }
   return false;
 }
 
 /** Returns a 400 `bad_parameter` response. */
-export function bad(detail: string): Response {
+export function badRequest(detail: string): Response {
   return problemResponse({ status: 400, name: "bad_parameter", detail });
 }

@@ -13,16 +13,16 @@ import type { FieldChange } from "../../config/rules/lifecycle.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus, WaitingStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import type { RecordedFact } from "../../observe/record.ts";
-import type { BinaryList, SlotInfo } from "../../runtime/binaries/binaries.ts";
+import type { BinaryList, StoredBinary } from "../../runtime/binaries/binaries.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { UpgradeStatus } from "../../runtime/upgrade/upgrade_status.ts";
 import type { History, PastConfig, PastHandoff, PastRefusal, UpgradeResponse } from "../client/client.ts";
-import type { Until } from "../routes/outcome.ts";
+import type { WaitStage } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
 
 /** A recorded fact as it appears in the event stream. */
-type ToldFact = RecordedFact & { readonly level: string; readonly message: string };
+type StreamedEvent = RecordedFact & { readonly level: string; readonly message: string };
 
 /** Requires exactly one schema for each field of T, optional if the field is. */
 type Shape<T> = { readonly [K in keyof T]-?: Record<never, never> extends Pick<T, K> ? z.ZodOptional : z.ZodType };
@@ -167,7 +167,7 @@ const change = z.looseObject(
             "for a dry run, the open connections of the epoch that would be replaced or stopped",
           ),
           outcome: z.enum(["live", "drained", "verdict"]).optional(),
-        } satisfies Shape<ServiceOutcome & { readonly outcome?: Until }>,
+        } satisfies Shape<ServiceOutcome & { readonly outcome?: WaitStage }>,
       ),
     ),
     digest: z.string().describe("digest and ETag of the resulting configuration"),
@@ -188,7 +188,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       fact: z.looseObject({ kind: z.string() }),
       level: z.string(),
       message: z.string(),
-    } satisfies Shape<ToldFact>,
+    } satisfies Shape<StreamedEvent>,
   ),
   History: z.looseObject(
     {
@@ -315,7 +315,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           previous: z.boolean(),
           running: z.boolean(),
           signed: z.boolean(),
-        } satisfies Shape<SlotInfo>,
+        } satisfies Shape<StoredBinary>,
       )),
     } satisfies Shape<BinaryList & { readonly service: string }>,
   ),

@@ -18,7 +18,7 @@ const icon =
   "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Crect x='1' y='2' width='10' height='5' rx='1' fill='%23e0a11b'/%3E%3Crect x='5' y='9' width='10' height='5' rx='1' fill='%232c9c6a'/%3E%3C/svg%3E";
 
 /** Builds a self-contained HTML page with its ETag and security headers. */
-export async function pageOf({ title, body, script }: Content): Promise<Page> {
+export async function buildPage({ title, body, script }: Content): Promise<Page> {
   const html = `<!doctype html>
 <html lang="en">
 <head>

@@ -1,4 +1,4 @@
-import { type Page, pageOf } from "./document.ts";
+import { buildPage, type Page } from "./document.ts";
 import { script } from "./script.ts";
 
 const body = `<header>
@@ -28,11 +28,11 @@ const body = `<header>
 </section>
 </main>`;
 
-let made: Promise<Page> | undefined;
+let cached: Promise<Page> | undefined;
 
 /**
  * Returns the status page, building it on first use. The page contains no data. Its script fetches that from the API.
  */
 export function statusPage(): Promise<Page> {
-  return made ??= pageOf({ title: "epochd", body, script });
+  return cached ??= buildPage({ title: "epochd", body, script });
 }

@@ -1,13 +1,13 @@
 import type { RefusalName } from "../../core/model/refusal.ts";
-import { digestOf } from "../../runtime/configuration/config_summary.ts";
-import type { Switched, SwitchOptions, Upload } from "../../runtime/binaries/binaries.ts";
-import type { ApiContext, Asked, Handle } from "./context.ts";
+import { digestJson } from "../../runtime/configuration/config_summary.ts";
+import type { SwitchOptions, SwitchResult, Upload } from "../../runtime/binaries/binaries.ts";
+import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
-import type { Outcome, Until } from "./outcome.ts";
-import { ifMatch, withEtag } from "../operations/parameters.ts";
+import type { Outcome, WaitStage } from "./outcome.ts";
+import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
-import { unknownService, waitsFor } from "./service_routes.ts";
-import { waiter } from "./wait.ts";
+import { getWaitingStatus, unknownService } from "./service_routes.ts";
+import { createOutcomeWaiter } from "./wait.ts";
 
 /** HTTP status by refusal. All other refusals are 409. */
 const statuses: Partial<Record<RefusalName, number>> = {
@@ -22,7 +22,7 @@ const statuses: Partial<Record<RefusalName, number>> = {
 };
 
 /** Returns the handlers that list, push and roll back Envoy binaries, keyed by operation id. */
-export function binaryHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
+export function binaryHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { binaries, control } = context;
   const unknown = (name: string) => unknownService(name, Object.keys(control.status().services));
   return {
@@ -31,23 +31,23 @@ export function binaryHandlers(context: ApiContext): Readonly<Record<string, Han
       if (listed === undefined) return unknown(name);
       if (listed.kind === "refused") return refusedResponse(listed.refusal, name);
       const body = { service: name, ...listed.list };
-      return withEtag(request, digestOf(body), jsonResponse(body));
+      return withEtag(request, digestJson(body), jsonResponse(body));
     },
-    push: async (asked) => {
-      const upload = uploadOf(asked);
+    push: async (call) => {
+      const upload = parseUpload(call);
       if (upload instanceof Response) return upload;
-      return await change(context, asked, (options) => binaries.push(asked.name, upload, options)) ??
-        unknown(asked.name);
+      return await handleSwitch(context, call, (options) => binaries.push(call.name, upload, options)) ??
+        unknown(call.name);
     },
-    rollbackBinary: async (asked) => {
-      const to = asked.query.to === "" ? undefined : asked.query.to;
-      return await change(context, asked, (options) => binaries.rollBack(asked.name, to, options)) ??
-        unknown(asked.name);
+    rollbackBinary: async (call) => {
+      const to = call.query.to === "" ? undefined : call.query.to;
+      return await handleSwitch(context, call, (options) => binaries.rollBack(call.name, to, options)) ??
+        unknown(call.name);
     },
   };
 }
 
-function uploadOf({ request, name, query: { sha256, size } }: Asked): Upload | Response {
+function parseUpload({ request, name, query: { sha256, size } }: ValidatedRequest): Upload | Response {
   const length = request.headers.get("content-length");
   if (size !== "" && length !== null && Number(size) !== Number(length)) {
     const detail = `size=${size} does not match Content-Length ${length}`;
@@ -62,20 +62,20 @@ function uploadOf({ request, name, query: { sha256, size } }: Asked): Upload | R
     });
   }
   const given = request.headers.get("epochd-signature");
-  const signature = given === null ? undefined : decode(given);
+  const signature = given === null ? undefined : decodeBase64Text(given);
   if (given !== null && signature === undefined) {
     const detail = "Epochd-Signature: expected a minisign signature file in base64";
     return refusedResponse({ name: "signature_invalid", detail }, name);
   }
   return {
-    pieces: request.body ?? new ReadableStream({ start: (controller) => controller.close() }),
+    chunks: request.body ?? new ReadableStream({ start: (controller) => controller.close() }),
     sizeBytes: sizeBytes === null ? undefined : Number(sizeBytes),
     sha256: sha256 || undefined,
     signature,
   };
 }
 
-function decode(base64: string): string | undefined {
+function decodeBase64Text(base64: string): string | undefined {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
   } catch {
@@ -83,35 +83,35 @@ function decode(base64: string): string | undefined {
   }
 }
 
-async function change(
+async function handleSwitch(
   context: ApiContext,
-  asked: Asked,
-  act: (options: SwitchOptions) => Promise<Switched | undefined>,
+  call: ValidatedRequest,
+  act: (options: SwitchOptions) => Promise<SwitchResult | undefined>,
 ): Promise<Response | undefined> {
-  const { binaries, control, limits, observed } = context;
-  const { name, query, gone, identity, request } = asked;
-  const matches = ifMatch(request);
+  const { binaries, control, limits, telemetry } = context;
+  const { name, query, gone, identity, request } = call;
+  const matches = parseIfMatch(request);
   if (matches !== undefined) {
     const listed = await binaries.list(name);
-    if (listed?.kind === "listed" && !matches([digestOf({ service: name, ...listed.list })])) {
+    if (listed?.kind === "listed" && !matches([digestJson({ service: name, ...listed.list })])) {
       const detail = "If-Match does not match the current list of binaries";
       return problemResponse({ status: 412, name: "etag_differs", detail, service: name });
     }
   }
   // Subscribe before triggering the restart, or its first facts would be missed.
-  const waiting = waiter(control, gone);
+  const waiting = createOutcomeWaiter(control, gone);
   try {
     const switched = await act({ force: query.force === "true", drained: query.drained === "true", gone });
     if (switched === undefined) return undefined;
     if (switched.kind === "refused") return refusedResponse(switched.refusal, name);
     const { kind: _, ...told } = switched;
     if (switched.kind === "unchanged") return jsonResponse({ service: name, outcome: "unchanged", ...told }, 200);
-    observed.credit(switched.request, identity.who, query.reason || undefined, identity.peer);
-    const until = query.wait as Until;
-    const waits = until === "accepted" ? waitsFor(control, name) : {};
+    telemetry.recordRequester(switched.request, identity.who, query.reason || undefined, identity.peer);
+    const until = query.wait as WaitStage;
+    const waits = until === "accepted" ? getWaitingStatus(control, name) : {};
     const outcome = until === "accepted"
       ? { kind: "accepted" as const }
-      : await waiting.outcome(name, switched.request, until, limits.waitMs);
+      : await waiting.waitForOutcome(name, switched.request, until, limits.waitMs);
     return switchedResponse(name, told, switched.request, outcome, gone, limits.waitMs, waits);
   } finally {
     waiting.close();
@@ -120,7 +120,7 @@ async function change(
 
 function switchedResponse(
   service: string,
-  told: object,
+  result: object,
   request: string,
   outcome: Outcome | undefined,
   gone: AbortSignal,
@@ -132,11 +132,11 @@ function switchedResponse(
       return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
     }
     const detail = `no outcome within ${waitMs / 1000} s; request ${request} is still in progress`;
-    return problemResponse({ status: 504, name: "wait_over", detail, service, request });
+    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request });
   }
   if (outcome.kind === "refused") return refusalResponse(outcome.refusal, service, request);
   const { kind, ...values } = outcome;
-  return jsonResponse({ service, ...told, outcome: kind, ...values, ...waits }, kind === "accepted" ? 202 : 200);
+  return jsonResponse({ service, ...result, outcome: kind, ...values, ...waits }, kind === "accepted" ? 202 : 200);
 }
 
 function refusedResponse(refusal: { readonly name: RefusalName; readonly detail: string }, service: string): Response {

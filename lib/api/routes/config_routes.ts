@@ -5,45 +5,45 @@ import { isSameValue } from "../../config/rules/lifecycle.ts";
 import type { Sections } from "../../config/load.ts";
 import { mergePatch } from "../../config/file/merge_patch.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import { digestOf } from "../../runtime/configuration/config_summary.ts";
+import { digestJson } from "../../runtime/configuration/config_summary.ts";
 import type { ChangeOptions } from "../../runtime/configuration/configuration.ts";
-import type { ApiContext, Asked, Handle } from "./context.ts";
+import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
-import type { Until } from "./outcome.ts";
-import { ifMatch, withEtag } from "../operations/parameters.ts";
+import type { WaitStage } from "./outcome.ts";
+import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
-import { unknownService, waitsFor } from "./service_routes.ts";
-import { type Waiter, waiter } from "./wait.ts";
+import { getWaitingStatus, unknownService } from "./service_routes.ts";
+import { createOutcomeWaiter, type OutcomeWaiter } from "./wait.ts";
 
 /**
  * Returns the handlers that read, change, reload and roll back the configuration and list its history, keyed by
  * operation id.
  */
-export function configHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
+export function configHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { configuration } = context;
   const written = () => configuration.running.written;
   return {
     getConfig: ({ request }) => withEtag(request, configuration.digest, jsonResponse(written())),
-    getServices: ({ request }) => withEtag(request, digestOf(written().services), jsonResponse(written().services)),
+    getServices: ({ request }) => withEtag(request, digestJson(written().services), jsonResponse(written().services)),
     getService: ({ request, name }) => {
       const { services } = written();
       if (!Object.hasOwn(services, name)) return unknownService(name, Object.keys(services));
-      return withEtag(request, digestOf(services[name]), jsonResponse(services[name]));
+      return withEtag(request, digestJson(services[name]), jsonResponse(services[name]));
     },
-    putConfig: (asked) =>
-      change(context, asked, (options) =>
+    putConfig: (call) =>
+      handleConfigChange(context, call, (options) =>
         configuration.edit((document, now) => {
-          return { kind: "asked", sections: withoutEchoes(asked.body as Sections, document, now) };
+          return { kind: "asked", sections: removeEchoedDefaults(call.body as Sections, document, now) };
         }, { ...options, source: "put" })),
-    patchConfig: (asked) =>
-      change(context, asked, (options) =>
+    patchConfig: (call) =>
+      handleConfigChange(context, call, (options) =>
         configuration.edit((document) => {
-          return { kind: "asked", sections: mergePatch(document, asked.body) as Sections };
+          return { kind: "asked", sections: mergePatch(document, call.body) as Sections };
         }, { ...options, source: "patch" })),
-    patchService: (asked) => {
-      const { name, body } = asked;
+    patchService: (call) => {
+      const { name, body } = call;
       if (!Object.hasOwn(written().services, name)) return unknownService(name, Object.keys(written().services));
-      return change(context, asked, (options) =>
+      return handleConfigChange(context, call, (options) =>
         configuration.edit((document, now) => {
           if (!Object.hasOwn(now.services, name)) {
             return refuseChange("unknown_service", `service ${name} no longer exists`);
@@ -51,21 +51,26 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Han
           return { kind: "asked", sections: mergePatch(document, { services: { [name]: body } }) as Sections };
         }, { ...options, source: "patch" }), name);
     },
-    reload: (asked) => change(context, asked, (options) => configuration.reload({ ...options, source: "reload" })),
-    rollback: (asked) => {
-      const { to, ...others } = (asked.body ?? {}) as Readonly<Record<string, unknown>>;
+    reload: (call) =>
+      handleConfigChange(context, call, (options) => configuration.reload({ ...options, source: "reload" })),
+    rollback: (call) => {
+      const { to, ...others } = (call.body ?? {}) as Readonly<Record<string, unknown>>;
       const isName = to === undefined || typeof to === "string" || (typeof to === "number" && Number.isInteger(to));
       if (!isName || Object.keys(others).length > 0) {
         const detail = 'invalid body: expected {"to": NUMBER or DIGEST}, or no body';
         return problemResponse({ status: 400, name: "bad_parameter", detail });
       }
       const target = to === undefined ? undefined : String(to);
-      return change(context, asked, (options) => configuration.rollback(target, { ...options, source: "rollback" }));
+      return handleConfigChange(
+        context,
+        call,
+        (options) => configuration.rollback(target, { ...options, source: "rollback" }),
+      );
     },
     history: async ({ request, query: { kind } }) => {
       const [entries, handoffs] = await Promise.all([
         kind === "handoff" ? [] : configuration.history(),
-        kind === "configuration" ? [] : context.observed.handoffs(MOST_HANDOFFS),
+        kind === "configuration" ? [] : context.telemetry.handoffs(MAX_HANDOFFS),
       ]);
       const runs = entries.findIndex(({ digest }) => digest === configuration.digest);
       const body = {
@@ -79,12 +84,12 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Han
         })),
         refusals: kind === "handoff" ? [] : configuration.refusals.map((entry) => ({ kind: "refusal", ...entry })),
       };
-      return withEtag(request, digestOf(body), jsonResponse(body));
+      return withEtag(request, digestJson(body), jsonResponse(body));
     },
   };
 }
 
-const MOST_HANDOFFS = 100;
+const MAX_HANDOFFS = 100;
 
 type Change = (options: Omit<ChangeOptions, "source">) => Promise<ChangeOutcome>;
 
@@ -92,10 +97,15 @@ type Change = (options: Omit<ChangeOptions, "source">) => Promise<ChangeOutcome>
  * Applies a configuration change and builds the response. If `service` is given, If-Match may also name that service's
  * ETag.
  */
-async function change(context: ApiContext, asked: Asked, act: Change, service?: string): Promise<Response> {
-  const { query, identity, request, gone } = asked;
-  const matches = ifMatch(request);
-  const waiting = waiter(context.control, gone);
+async function handleConfigChange(
+  context: ApiContext,
+  call: ValidatedRequest,
+  act: Change,
+  service?: string,
+): Promise<Response> {
+  const { query, identity, request, gone } = call;
+  const matches = parseIfMatch(request);
+  const waiting = createOutcomeWaiter(context.control, gone);
   try {
     const outcome = await act({
       who: identity.peer ?? identity.who,
@@ -109,10 +119,10 @@ async function change(context: ApiContext, asked: Asked, act: Change, service?: 
     if (outcome.kind === "refused") return refusedResponse(outcome.refusal);
     for (const { request } of Object.values(outcome.services)) {
       if (request !== undefined) {
-        context.observed.credit(request, identity.who, query.reason || undefined, identity.peer);
+        context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
       }
     }
-    return await doneResponse(context, asked, outcome, waiting);
+    return await awaitChangeResponse(context, call, outcome, waiting);
   } finally {
     waiting.close();
   }
@@ -131,28 +141,31 @@ function refusedResponse(refusal: ConfigRefusal): Response {
   return problemResponse({ status: statuses[name] ?? 409, name, detail, ...more });
 }
 
-async function doneResponse(
+async function awaitChangeResponse(
   { control, limits }: ApiContext,
-  { query, gone }: Asked,
+  { query, gone }: ValidatedRequest,
   done: ChangeDone,
-  waiting: Waiter,
+  waiting: OutcomeWaiter,
 ): Promise<Response> {
-  const until = query.wait as Until;
+  const until = query.wait as WaitStage;
   const { kind: _, ...body } = done;
   const begun = Object.entries(done.services).filter(([, { request, action }]) =>
     request !== undefined || (action === "add" && !done.dryRun)
   );
-  if (begun.length === 0) return changed(body, 200);
+  if (begun.length === 0) return responseWithDigestEtag(body, 200);
   if (until === "accepted") {
     const services = Object.entries(done.services).map(([name, service]) => {
-      return [name, service.request === undefined ? service : { ...service, ...waitsFor(control, name) }] as const;
+      return [
+        name,
+        service.request === undefined ? service : { ...service, ...getWaitingStatus(control, name) },
+      ] as const;
     });
-    return changed({ ...body, services: Object.fromEntries(services) }, 202);
+    return responseWithDigestEtag({ ...body, services: Object.fromEntries(services) }, 202);
   }
   const outcomes = await Promise.all(begun.map(async ([name, { request }]) => {
     const outcome = request === undefined
-      ? await waiting.started(name, limits.waitMs)
-      : await waiting.outcome(name, request, until, limits.waitMs);
+      ? await waiting.waitForStart(name, limits.waitMs)
+      : await waiting.waitForOutcome(name, request, until, limits.waitMs);
     return [name, outcome] as const;
   }));
   const late = outcomes.find(([, outcome]) => outcome === undefined);
@@ -163,15 +176,15 @@ async function doneResponse(
     const detail = `the configuration was applied, but service ${late[0]} had no outcome within ${
       limits.waitMs / 1000
     } s`;
-    return problemResponse({ status: 504, name: "wait_over", detail, service: late[0] });
+    return problemResponse({ status: 504, name: "wait_timeout", detail, service: late[0] });
   }
   const services = { ...body.services } as Record<string, unknown>;
   for (const [name, outcome] of outcomes) {
     const { kind, ...values } = outcome!;
-    const told = outcome!.kind === "refused"
+    const result = outcome!.kind === "refused"
       ? { outcome: kind, refusal: outcome!.refusal.name, detail: outcome!.refusal.detail }
       : { outcome: kind, ...values };
-    services[name] = { ...body.services[name], ...told };
+    services[name] = { ...body.services[name], ...result };
   }
   const failed = outcomes.find(([, outcome]) => outcome?.kind === "refused");
   if (failed?.[1]?.kind === "refused") {
@@ -184,10 +197,10 @@ async function doneResponse(
       service: failed[0],
     });
   }
-  return changed({ ...body, services }, 200);
+  return responseWithDigestEtag({ ...body, services }, 200);
 }
 
-function changed(
+function responseWithDigestEtag(
   body: Omit<ChangeDone, "kind" | "services"> & { readonly services: unknown },
   status: number,
 ): Response {
@@ -200,7 +213,7 @@ function changed(
  * Removes the defaults that a client read with GET and sent back unchanged with PUT, so that they are not written to
  * the file.
  */
-function withoutEchoes(asked: Sections, document: Sections, written: SerializedConfig): Sections {
+function removeEchoedDefaults(requested: Sections, document: Sections, written: SerializedConfig): Sections {
   const prune = (value: unknown, path: readonly string[], depth: number): unknown => {
     if (depth === 0 || typeof value !== "object" || value === null || Array.isArray(value)) return value;
     const kept = Object.entries(value).flatMap(([key, inner]) => {
@@ -212,7 +225,7 @@ function withoutEchoes(asked: Sections, document: Sections, written: SerializedC
     return Object.fromEntries(kept);
   };
   return Object.fromEntries(
-    Object.entries(asked).flatMap(([section, value]) => {
+    Object.entries(requested).flatMap(([section, value]) => {
       const kept = prune(value, [section], section === "services" ? 2 : 1);
       const isEmpty = typeof kept === "object" && kept !== null && Object.keys(kept).length === 0;
       return isEmpty && section !== "services" && !Object.hasOwn(document, section) ? [] : [[section, kept]];

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Observed } from "../../observe/observed.ts";
+import type { TelemetrySource } from "../../observe/observed.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../../runtime/binaries/binaries.ts";
 import type { Configuration } from "../../runtime/configuration/configuration.ts";
@@ -18,32 +18,32 @@ import type { Query } from "../operations/parameters.ts";
 import type { RouteLimits } from "../operations/route_limits.ts";
 
 /** Per-request information that the listener passes to the router. */
-export interface Client {
+export interface RequestBindings {
   readonly gone: AbortSignal;
   readonly identify: Identify;
   readonly quota: Quota;
   /** Validates the Host header. Absent with TLS, where the server certificate already restricts the host names. */
-  readonly otherName?: (request: Request) => HttpProblem | undefined;
+  readonly checkHost?: (request: Request) => HttpProblem | undefined;
 }
 
 export interface Env {
-  readonly Bindings: Client;
+  readonly Bindings: RequestBindings;
 }
 
 export interface ApiContext {
   readonly control: Control;
   readonly configuration: Configuration;
-  readonly observed: Observed;
+  readonly telemetry: TelemetrySource;
   readonly binaries: Binaries;
   /** Absent if this supervisor cannot be upgraded. */
   readonly upgrade?: UpgradeControl;
   readonly limits: RouteLimits;
-  readonly tell: (fact: SupervisorFact) => void;
+  readonly log: (fact: SupervisorFact) => void;
   readonly denials: DenialLog;
 }
 
 /** A request that has been validated against its operation. */
-export interface Asked {
+export interface ValidatedRequest {
   readonly request: Request;
   /** The `{name}` variable of the path, which is a service name. */
   readonly name: string;
@@ -54,4 +54,4 @@ export interface Asked {
   readonly quota: Quota;
 }
 
-export type Handle = (asked: Asked) => Response | Promise<Response>;
+export type RouteHandler = (call: ValidatedRequest) => Response | Promise<Response>;

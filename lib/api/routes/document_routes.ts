@@ -1,38 +1,38 @@
-import { digestOf } from "../../runtime/configuration/config_summary.ts";
-import type { Handle } from "./context.ts";
+import { digestJson } from "../../runtime/configuration/config_summary.ts";
+import type { RouteHandler } from "./context.ts";
 import { withEtag } from "../operations/parameters.ts";
 
 /**
  * Returns the handlers for the JSON Schema, the OpenAPI document and the reference page. Each is loaded on first use.
  */
-export function documentHandlers(): Readonly<Record<string, Handle>> {
+export function documentHandlers(): Readonly<Record<string, RouteHandler>> {
   return {
-    schema: once("application/schema+json", async () => {
+    schema: cachedDocumentHandler("application/schema+json", async () => {
       const { configJsonSchema } = await import("../../config/fields/json_schema.ts");
       return `${JSON.stringify(configJsonSchema(), undefined, 2)}\n`;
     }),
-    openapi: once("application/json", async () => {
-      const { openApi } = await import("../operations/openapi.ts");
+    openapi: cachedDocumentHandler("application/json", async () => {
+      const { buildOpenApi: openApi } = await import("../operations/openapi.ts");
       return `${JSON.stringify(openApi(), undefined, 2)}\n`;
     }),
-    reference: once("text/html; charset=utf-8", async () => {
-      const { referencePage } = await import("../operations/reference.ts");
+    reference: cachedDocumentHandler("text/html; charset=utf-8", async () => {
+      const { renderReferencePage: referencePage } = await import("../operations/reference.ts");
       return referencePage();
     }),
   };
 }
 
 /** Returns a handler that builds a document on the first request and caches it for the life of the process. */
-function once(type: string, make: () => Promise<string>): Handle {
-  let made: Promise<{ readonly text: string; readonly etag: string }> | undefined;
+function cachedDocumentHandler(type: string, make: () => Promise<string>): RouteHandler {
+  let cached: Promise<{ readonly text: string; readonly etag: string }> | undefined;
   return async ({ request }) => {
-    made ??= make().then((text) => ({ text, etag: digestOf(text) }));
-    const { text, etag } = await made;
-    return withEtag(request, etag, new Response(text, { headers: headersOf(type) }));
+    cached ??= make().then((text) => ({ text, etag: digestJson(text) }));
+    const { text, etag } = await cached;
+    return withEtag(request, etag, new Response(text, { headers: documentHeaders(type) }));
   };
 }
 
-function headersOf(type: string): Record<string, string> {
+function documentHeaders(type: string): Record<string, string> {
   if (!type.startsWith("text/html")) return { "content-type": type };
   // The page needs only its inline style, so forbid scripts and external resources.
   return { "content-type": type, "content-security-policy": "default-src 'none'; style-src 'unsafe-inline'" };

@@ -1,4 +1,4 @@
-import { describe } from "../../observe/log/describe.ts";
+import { describeFact } from "../../observe/log/describe.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
 import { toJson } from "../../http/json.ts";
@@ -19,7 +19,7 @@ const encoder = new TextEncoder();
  * Formats a fact as a server-sent event. Includes the log level and message for clients that do not interpret facts.
  */
 export function formatEvent(record: RecordedFact): string {
-  const { level, message } = describe(record.fact);
+  const { level, message } = describeFact(record.fact);
   return `id: ${record.seq}\nevent: ${record.fact.kind}\ndata: ${toJson({ ...record, level, message })}\n\n`;
 }
 
@@ -27,7 +27,7 @@ export function formatEvent(record: RecordedFact): string {
  * Streams facts as server-sent events. A client that falls more than `backlogEvents` behind is disconnected, and can
  * resume with Last-Event-ID.
  */
-export function eventStream(control: Control, options: EventStreamOptions): ReadableStream<Uint8Array> {
+export function createEventStream(control: Control, options: EventStreamOptions): ReadableStream<Uint8Array> {
   let stop = () => {};
   return new ReadableStream<Uint8Array>({
     start(controller) {
@@ -65,7 +65,7 @@ export function eventStream(control: Control, options: EventStreamOptions): Read
  * Returns the sequence number to resume after. An id beyond the newest event comes from an earlier supervisor and
  * yields 0, which replays all buffered events.
  */
-export function resumeAfter(lastEventId: string | null, control: Control): number | undefined {
+export function parseLastEventId(lastEventId: string | null, control: Control): number | undefined {
   if (lastEventId === null || !/^\d{1,15}$/.test(lastEventId)) return undefined;
   const newest = control.recent().at(-1)?.seq ?? 0;
   return Number(lastEventId) > newest ? 0 : Number(lastEventId);

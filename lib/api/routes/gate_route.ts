@@ -2,26 +2,26 @@ import { jsonResponse } from "../../http/json.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import type { Control } from "../../runtime/control.ts";
-import type { ApiContext, Asked, Handle } from "./context.ts";
+import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { unknownService } from "./service_routes.ts";
 
 /** Long enough for two requests to a slow fleet gate. */
-const ANSWER_MS = 12_000;
+const RELEASE_TIMEOUT_MS = 12_000;
 
 /** Returns the handler with which an operator releases this node's fleet lock. */
-export function gateHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
-  return { releasePlace: (asked) => releasePlace(context, asked) };
+export function gateHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
+  return { releaseFleetLock: (call) => releaseFleetLock(context, call) };
 }
 
-async function releasePlace({ control }: ApiContext, { name: service, gone }: Asked): Promise<Response> {
+async function releaseFleetLock({ control }: ApiContext, { name: service, gone }: ValidatedRequest): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
   if (services[service]!.gate === undefined) {
     const detail = `service ${service} has no fleet gate; set one with --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
-  const answer = answerOf(control, service, gone);
-  control.releasePlace(service);
+  const answer = awaitReleaseResult(control, service, gone);
+  control.releaseFleetLock(service);
   const fact = await answer;
   if (fact?.kind === "gate_left") return jsonResponse({ service, outcome: "released" });
   if (fact?.kind === "gate_away") {
@@ -29,14 +29,14 @@ async function releasePlace({ control }: ApiContext, { name: service, gone }: As
     return problemResponse({ status: 503, name: "gate_away", detail, service });
   }
   const detail = "the fleet gate has not responded yet; epochd keeps retrying";
-  return problemResponse({ status: 504, name: "wait_over", detail, service });
+  return problemResponse({ status: 504, name: "wait_timeout", detail, service });
 }
 
 /**
  * Resolves to the fact that reports the result of the release, or to undefined on timeout or disconnect. Call it before
  * releasing the lock.
  */
-function answerOf(control: Control, service: string, gone: AbortSignal): Promise<Fact | undefined> {
+function awaitReleaseResult(control: Control, service: string, gone: AbortSignal): Promise<Fact | undefined> {
   return new Promise((resolve) => {
     const settle = (fact: Fact | undefined) => {
       clearTimeout(timer);
@@ -45,7 +45,7 @@ function answerOf(control: Control, service: string, gone: AbortSignal): Promise
       resolve(fact);
     };
     const giveUp = () => settle(undefined);
-    const timer = setTimeout(giveUp, ANSWER_MS);
+    const timer = setTimeout(giveUp, RELEASE_TIMEOUT_MS);
     gone.addEventListener("abort", giveUp);
     const unsubscribe = control.subscribe(({ service: of, fact }) => {
       if (of === service && (fact.kind === "gate_left" || fact.kind === "gate_away")) settle(fact);

@@ -4,16 +4,16 @@
  * @module
  */
 
-import type { ApiContext, Handle } from "./context.ts";
-import type { Observed, ScrapeRequest } from "../../observe/observed.ts";
+import type { ApiContext, RouteHandler } from "./context.ts";
+import type { ScrapeRequest, TelemetrySource } from "../../observe/observed.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { scrapeParameters } from "../operations/operation_parts.ts";
-import { bad, readQuery, withEtag } from "../operations/parameters.ts";
+import { badRequest, readQuery, withEtag } from "../operations/parameters.ts";
 import { unknownService } from "./service_routes.ts";
 
 /** Responds to a scrape of epochd's own metrics, for the API and for the metrics listener. */
-export async function metricsResponse(observed: Observed): Promise<Response> {
-  const { text, type } = await observed.metrics();
+export async function metricsResponse(telemetry: TelemetrySource): Promise<Response> {
+  const { text, type } = await telemetry.metrics();
   return new Response(text, { headers: { "content-type": type, "cache-control": "no-store" } });
 }
 
@@ -22,29 +22,29 @@ const SEND_TIMEOUT_MS = 60_000;
 
 /** Responds to a scrape of Envoy's metrics, for the API and for the metrics listener. */
 export async function envoyMetricsResponse(
-  observed: Observed,
+  telemetry: TelemetrySource,
   service: string,
   request: Request,
   client: Pick<ScrapeRequest, "isAuthenticated" | "gone">,
 ): Promise<Response> {
-  const { services } = observed;
+  const { services } = telemetry;
   if (!services.includes(service)) return unknownService(service, services);
   const query = readQuery({ query: scrapeParameters }, request);
   if (query instanceof Response) return query;
   const filter = query.filter!;
   if (!isCheapFilter(filter)) {
-    return bad(
+    return badRequest(
       `filter=${filter}: expected at most ${MAX_FILTER_OPERATORS} operators and wildcards, and none of {n}, \\p and \\Q`,
     );
   }
   const usedOnly = new URL(request.url).searchParams.has("usedonly");
-  const scrape = await observed.envoyMetrics(service, { usedOnly, filter, ...client });
+  const scrape = await telemetry.envoyMetrics(service, { usedOnly, filter, ...client });
   switch (scrape.kind) {
     case "invalid_filter":
-      return bad(`filter=${filter}: expected an RE2 expression, Envoy reports: ${scrape.problem}`);
+      return badRequest(`filter=${filter}: expected an RE2 expression, Envoy reports: ${scrape.problem}`);
     case "unavailable": {
       const detail = `cannot read Envoy's metrics: ${scrape.problem}`;
-      return problemResponse({ status: 503, name: "envoy_silent", detail, service });
+      return problemResponse({ status: 503, name: "envoy_unresponsive", detail, service });
     }
     case "scraped": {
       const gzip = ReadableStream.from(withDeadline(scrape.gzipChunks, performance.now() + SEND_TIMEOUT_MS));
@@ -87,11 +87,11 @@ function acceptsGzip(request: Request): boolean {
 }
 
 /** Returns the handlers for metrics and the status page, keyed by operation id. */
-export function observedHandlers({ observed }: ApiContext): Readonly<Record<string, Handle>> {
+export function telemetryHandlers({ telemetry }: ApiContext): Readonly<Record<string, RouteHandler>> {
   return {
-    metrics: () => metricsResponse(observed),
+    metrics: () => metricsResponse(telemetry),
     envoyMetrics: ({ name, request, gone }) =>
-      envoyMetricsResponse(observed, name, request, { isAuthenticated: true, gone }),
+      envoyMetricsResponse(telemetry, name, request, { isAuthenticated: true, gone }),
     page: async ({ request }) => {
       const { statusPage } = await import("../page/page.ts");
       const { html, headers, etag } = await statusPage();

@@ -11,9 +11,9 @@ import type { RecordedFact } from "../../observe/record.ts";
  * The stage of a restart to wait for. `accepted`: it is queued or running. `live`: the new epoch is serving. `drained`:
  * the predecessor has also exited. `verdict`: the new epoch's traffic has been compared with the predecessor's.
  */
-export type Until = "accepted" | Waited;
+export type WaitStage = "accepted" | WaitFlagValue;
 /** The values of `--wait`. */
-export type Waited = "live" | "drained" | "verdict";
+export type WaitFlagValue = "live" | "drained" | "verdict";
 
 export type Outcome =
   | { readonly kind: "accepted" }
@@ -38,10 +38,10 @@ export type Outcome =
  * Returns a function to call with every fact in order. It returns the request's outcome once the `until` stage is
  * reached or the request fails, and undefined before that.
  */
-export function followRequest(
+export function trackRequestOutcome(
   service: string,
   request: string,
-  until: Until,
+  until: WaitStage,
 ): (record: RecordedFact) => Outcome | undefined {
   let tookMs: number | undefined;
   let from = 0;
@@ -58,7 +58,7 @@ export function followRequest(
       case "handoff_live":
         tookMs = fact.tookMs;
         from = fact.from;
-        if (until === "verdict") return fact.verdictInMs === undefined ? unjudged(fact) : undefined;
+        if (until === "verdict") return fact.verdictInMs === undefined ? verdictDisabledOutcome(fact) : undefined;
         return until === "drained" ? undefined : { kind: "live", from, to: fact.to, tookMs };
       case "epoch_judged":
         if (until !== "verdict") return undefined;
@@ -81,6 +81,6 @@ export function followRequest(
   };
 }
 
-function unjudged({ from, to }: { readonly from: number; readonly to: number }): Outcome {
+function verdictDisabledOutcome({ from, to }: { readonly from: number; readonly to: number }): Outcome {
   return { kind: "verdict", from, to, verdict: "none", why: "verdict_window is 0s, traffic is not compared" };
 }

@@ -3,12 +3,12 @@ import { type Context, Hono } from "hono";
 import { hasRole } from "../../settings/client_role.ts";
 import { binaryHandlers } from "./binary_routes.ts";
 import { configHandlers } from "./config_routes.ts";
-import type { ApiContext, Env, Handle } from "./context.ts";
+import type { ApiContext, Env, RouteHandler } from "./context.ts";
 import { documentHandlers } from "./document_routes.ts";
-import { cameFromElsewhere } from "../auth/browser_guard.ts";
+import { checkSameOrigin } from "../auth/browser_guard.ts";
 import type { Identity } from "../auth/client_identity.ts";
-import { observedHandlers } from "./observed_routes.ts";
-import { methodsAt, type Operation, operations, routeOf } from "../operations/operations.ts";
+import { telemetryHandlers } from "./observed_routes.ts";
+import { allowedMethods, type Operation, operations, toHonoRoute } from "../operations/operations.ts";
 import { readBody, readQuery } from "../operations/parameters.ts";
 import { getProblemName, type HttpProblem, problemResponse } from "../../http/problem_json.ts";
 import { gateHandlers } from "./gate_route.ts";
@@ -21,39 +21,43 @@ import { upgradeHandlers } from "./upgrade_routes.ts";
  *
  * @throws {Error} If an operation has no handler.
  */
-export function routes(context: ApiContext, onBug: (error: Error) => void): Hono<Env> {
+export function createRouter(context: ApiContext, onBug: (error: Error) => void): Hono<Env> {
   const app = new Hono<Env>();
   const routeOfRequest = new WeakMap<Request, string>();
   app.use(async (c, next) => {
     await next();
     const { method } = c.req;
     const route = routeOfRequest.get(c.req.raw) ?? "none";
-    context.observed.countRequest({ route, method: known.has(method) ? method : "other", code: c.res.status });
+    context.telemetry.countRequest({
+      route,
+      method: labelledMethods.has(method) ? method : "other",
+      code: c.res.status,
+    });
   });
-  const handlers: Readonly<Record<string, Handle>> = {
+  const handlers: Readonly<Record<string, RouteHandler>> = {
     ...serviceHandlers(context),
     ...gateHandlers(context),
     ...configHandlers(context),
     ...binaryHandlers(context),
     ...documentHandlers(),
-    ...observedHandlers(context),
+    ...telemetryHandlers(context),
     ...upgradeHandlers(context),
   };
   for (const operation of operations) {
     const handle = handlers[operation.id];
     if (handle === undefined) throw new Error(`operation ${operation.id} has no handler`);
-    app.on(operation.method, routeOf(operation), (c) => {
+    app.on(operation.method, toHonoRoute(operation), (c) => {
       routeOfRequest.set(c.req.raw, operation.path);
-      return answer(c, operation, handle, context);
+      return handleRequest(c, operation, handle, context);
     });
   }
   app.notFound((c) => {
     // Authenticate first, so that an unknown client cannot discover which routes exist.
     const { role, who } = c.env.identify(c.req.raw);
-    const foreign = c.env.otherName?.(c.req.raw);
-    if (foreign !== undefined) return deny(context, who, c, foreign);
-    if (role === undefined) return deny(context, who, c, unknownClient);
-    const methods = methodsAt(c.req.path);
+    const browserProblem = c.env.checkHost?.(c.req.raw);
+    if (browserProblem !== undefined) return denyRequest(context, who, c, browserProblem);
+    if (role === undefined) return denyRequest(context, who, c, unknownClient);
+    const methods = allowedMethods(c.req.path);
     if (methods.length === 0) {
       return problemResponse({ status: 404, name: "not_found", detail: `there is no resource at ${c.req.path}` });
     }
@@ -76,7 +80,7 @@ export function routes(context: ApiContext, onBug: (error: Error) => void): Hono
  * The methods that get their own metrics label. Clients can send arbitrary methods, so all others are counted as
  * `other`.
  */
-const known: ReadonlySet<string> = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]);
+const labelledMethods: ReadonlySet<string> = new Set(["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]);
 
 const unknownClient: HttpProblem = {
   status: 401,
@@ -90,33 +94,33 @@ const tooMany: HttpProblem = {
   detail: "this client has too many requests in progress, try again",
 };
 
-async function answer(
+async function handleRequest(
   c: Context<Env>,
   operation: Operation,
-  handle: Handle,
+  handle: RouteHandler,
   context: ApiContext,
 ): Promise<Response> {
-  const { identify, otherName, quota, gone } = c.env;
+  const { identify, checkHost, quota, gone } = c.env;
   const identity = identify(c.req.raw);
-  const foreign = otherName?.(c.req.raw) ?? cameFromElsewhere(c.req.raw);
-  if (foreign !== undefined) return deny(context, identity.who, c, foreign);
-  if (operation.role === "none") return await checkedAnswer(c, operation, handle, identity);
-  if (identity.role === undefined) return deny(context, identity.who, c, unknownClient);
+  const browserProblem = checkHost?.(c.req.raw) ?? checkSameOrigin(c.req.raw);
+  if (browserProblem !== undefined) return denyRequest(context, identity.who, c, browserProblem);
+  if (operation.role === "none") return await validateAndHandle(c, operation, handle, identity);
+  if (identity.role === undefined) return denyRequest(context, identity.who, c, unknownClient);
   if (!hasRole(identity.role, operation.role)) {
     const detail =
       `${operation.method} ${c.req.path} needs the role ${operation.role}, this client has ${identity.role}`;
-    return deny(context, identity.who, c, { status: 403, name: "forbidden", detail });
+    return denyRequest(context, identity.who, c, { status: 403, name: "forbidden", detail });
   }
-  if (!quota.request(identity.subject, gone)) return deny(context, identity.who, c, tooMany);
-  const response = await checkedAnswer(c, operation, handle, identity);
-  if (operation.method !== "GET") await audit(context, identity, c, response);
+  if (!quota.acquireRequest(identity.subject, gone)) return denyRequest(context, identity.who, c, tooMany);
+  const response = await validateAndHandle(c, operation, handle, identity);
+  if (operation.method !== "GET") await auditRequest(context, identity, c, response);
   return response;
 }
 
-async function checkedAnswer(
+async function validateAndHandle(
   c: Context<Env>,
   operation: Operation,
-  handle: Handle,
+  handle: RouteHandler,
   identity: Identity,
 ): Promise<Response> {
   const query = readQuery(operation, c.req.raw);
@@ -134,14 +138,14 @@ async function checkedAnswer(
   });
 }
 
-function deny({ denials }: ApiContext, who: string, c: Context<Env>, problem: HttpProblem): Response {
+function denyRequest({ denials }: ApiContext, who: string, c: Context<Env>, problem: HttpProblem): Response {
   denials.add({
     kind: "api_audit",
     who,
-    action: actionOf(c),
+    action: formatAuditAction(c),
     status: problem.status,
     outcome: problem.name,
-    ...reasonOf(c),
+    ...readAuditReason(c),
   });
   const response = problemResponse(problem);
   if (problem.status === 401) response.headers.set("www-authenticate", 'Bearer realm="epochd"');
@@ -149,8 +153,8 @@ function deny({ denials }: ApiContext, who: string, c: Context<Env>, problem: Ht
 }
 
 /** Writes a modifying request and its outcome to the audit log. */
-async function audit(
-  { tell }: ApiContext,
+async function auditRequest(
+  { log }: ApiContext,
   { who, peer }: Identity,
   c: Context<Env>,
   response: Response,
@@ -159,26 +163,26 @@ async function audit(
   const text = await response.clone().json().catch(() => ({})) as Readonly<Record<string, unknown>>;
   const outcome = status < 400 ? text.verdict ?? text.outcome ?? "ok" : getProblemName({ type: String(text.type) });
   const dryRun = new URL(c.req.url).searchParams.get("dry_run") === "true";
-  tell({
+  log({
     kind: "api_audit",
     who,
-    action: actionOf(c),
+    action: formatAuditAction(c),
     status,
     outcome: String(outcome),
     ...(dryRun ? { dryRun } : {}),
     peer,
-    ...reasonOf(c),
+    ...readAuditReason(c),
   });
 }
 
 /** Formats method, path and query for the audit log, without `reason`, which has its own field. */
-function actionOf(c: Context<Env>): string {
+function formatAuditAction(c: Context<Env>): string {
   const url = new URL(c.req.url);
   url.searchParams.delete("reason");
   return `${c.req.method} ${url.pathname}${url.search}`.slice(0, 256);
 }
 
-function reasonOf(c: Context<Env>): { readonly reason?: string } {
+function readAuditReason(c: Context<Env>): { readonly reason?: string } {
   const reason = new URL(c.req.url).searchParams.get("reason");
   return reason === null || reason === "" ? {} : { reason: oneLine(reason).slice(0, 200) };
 }

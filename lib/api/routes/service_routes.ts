@@ -1,24 +1,24 @@
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { Control, SupervisorStatus } from "../../runtime/control.ts";
-import type { ApiContext, Asked, Handle } from "./context.ts";
-import { eventStream, resumeAfter } from "./event_stream.ts";
+import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
+import { createEventStream, parseLastEventId } from "./event_stream.ts";
 import { IdempotencyKeys } from "./idempotency.ts";
 import { jsonResponse, toJson } from "../../http/json.ts";
-import { type Outcome, type Until } from "./outcome.ts";
-import { bad, withEtag } from "../operations/parameters.ts";
+import { type Outcome, type WaitStage } from "./outcome.ts";
+import { badRequest, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
-import { waiter } from "./wait.ts";
-import { digestOf } from "../../runtime/configuration/config_summary.ts";
+import { createOutcomeWaiter } from "./wait.ts";
+import { digestJson } from "../../runtime/configuration/config_summary.ts";
 
 /** Returns the handlers for status, epochs, restarts, drains, events and health checks, keyed by operation id. */
-export function serviceHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
+export function serviceHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { control, configuration } = context;
   const keys = new IdempotencyKeys();
   return {
-    healthz: () => text("ok\n"),
-    readyz: () => ready(context),
+    healthz: () => textResponse("ok\n"),
+    readyz: () => readinessResponse(context),
     status: async ({ request, query }) => {
-      const connections = query.connections === "true" ? await context.observed.connections() : undefined;
+      const connections = query.connections === "true" ? await context.telemetry.connections() : undefined;
       const { status: upgrade, runningExecutable: executable } = context.upgrade ?? {};
       const status: SupervisorStatus = {
         ...control.status(),
@@ -27,15 +27,15 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
         upgrade,
         connections,
       };
-      return withEtag(request, digestOf(toJson(status)), jsonResponse(status));
+      return withEtag(request, digestJson(toJson(status)), jsonResponse(status));
     },
     epochs: ({ request, name }) => {
       const { services } = control.status();
       if (!Object.hasOwn(services, name)) return unknownService(name, Object.keys(services));
       const body = { service: name, epochs: services[name]!.epochs };
-      return withEtag(request, digestOf(toJson(body)), jsonResponse(body));
+      return withEtag(request, digestJson(toJson(body)), jsonResponse(body));
     },
-    restart: (asked) => restart(context, keys, asked),
+    restart: (call) => handleRestart(context, keys, call),
     finishDrain: ({ name: service }) => {
       const done = control.finishDrain(service);
       if (done === undefined) return unknownService(service, Object.keys(control.status().services));
@@ -43,12 +43,12 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
     },
     events: ({ request, query, gone: signal, identity, quota }) => {
       const { heartbeatMs, backlogEvents } = context.limits;
-      const full = quota.stream(identity.subject, signal);
+      const full = quota.acquireStream(identity.subject, signal);
       if (full !== undefined) return problemResponse({ status: 503, name: "too_many_streams", detail: full });
-      const afterSeq = resumeAfter(request.headers.get("last-event-id"), control);
+      const afterSeq = parseLastEventId(request.headers.get("last-event-id"), control);
       const follow = query.follow !== "false";
       const options = { heartbeatMs, backlogEvents, signal, follow, afterSeq };
-      return new Response(eventStream(control, options), {
+      return new Response(createEventStream(control, options), {
         headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
       });
     },
@@ -56,14 +56,14 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ha
 }
 
 /** Returns what the service's queued restart is waiting for, or an empty object if none is queued. */
-export function waitsFor(control: Control, service: string): { readonly waiting?: WaitingStatus } {
+export function getWaitingStatus(control: Control, service: string): { readonly waiting?: WaitingStatus } {
   const { services } = control.status();
   const waiting = Object.hasOwn(services, service) ? services[service]!.waiting : undefined;
   return waiting === undefined ? {} : { waiting };
 }
 
 /** Returns a 200 response with a UTF-8 text body. */
-export function text(body: string, type = "text/plain"): Response {
+export function textResponse(body: string, type = "text/plain"): Response {
   return new Response(body, { headers: { "content-type": `${type}; charset=utf-8` } });
 }
 
@@ -73,49 +73,49 @@ export function unknownService(service: string, known: readonly string[]): Respo
   return problemResponse({ status: 404, name: "unknown_service", detail, service });
 }
 
-function ready({ control }: ApiContext): Response {
+function readinessResponse({ control }: ApiContext): Response {
   const services = Object.entries(control.status().services);
   const notReady = services.filter(([, service]) => !service.ready);
-  if (notReady.length === 0 && services.length > 0) return text("ready\n");
+  if (notReady.length === 0 && services.length > 0) return textResponse("ready\n");
   const names = notReady.map(([name, { phase, note }]) => `${name} (${phase}${note === undefined ? "" : `, ${note}`})`);
   return problemResponse({ status: 503, name: "not_ready", detail: `not ready: ${names.join(", ") || "no service"}` });
 }
 
-async function restart(context: ApiContext, keys: IdempotencyKeys, asked: Asked): Promise<Response> {
+async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: ValidatedRequest): Promise<Response> {
   const { control, limits } = context;
-  const { name: service, query, gone, identity, request: { headers } } = asked;
-  const until = query.wait as Until;
+  const { name: service, query, gone, identity, request: { headers } } = call;
+  const until = query.wait as WaitStage;
   const force = query.force === "true";
   const drained = query.drained === "true";
   const takeover = query.takeover === "true";
   const gated = query.gated === "true";
-  if (query.dry_run === "true") return await planned(context, service);
+  if (query.dry_run === "true") return await dryRunRestartResponse(context, service);
   const given = headers.get("idempotency-key");
-  const wrong = IdempotencyKeys.check(given);
-  if (wrong !== undefined) return bad(wrong);
+  const keyProblem = IdempotencyKeys.check(given);
+  if (keyProblem !== undefined) return badRequest(keyProblem);
   const key = given === null ? null : `${identity.who}\n${given}`;
-  const what = JSON.stringify([service, force, drained, takeover, gated]);
+  const parameters = JSON.stringify([service, force, drained, takeover, gated]);
   const before = keys.find(key);
-  if (before !== undefined && before.asked !== what) {
+  if (before !== undefined && before.parameters !== parameters) {
     const detail = "Idempotency-Key was already used for a different request: use a new key";
     return problemResponse({ status: 422, name: "idempotency_key_reused", detail, service, request: before.request });
   }
   const newest = control.recent().at(-1)?.seq ?? 0;
   const oldest = control.recent()[0]?.seq ?? 0;
   // Subscribe before triggering the restart, or its first facts would be missed.
-  const waiting = waiter(control, gone, before?.afterSeq ?? newest);
+  const waiting = createOutcomeWaiter(control, gone, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
       control.trigger(service, "api", { force, drained, ...(takeover && { takeover }), ...(gated && { gated }) })
         ?.request;
     if (request === undefined) return unknownService(service, Object.keys(control.status().services));
-    context.observed.credit(request, identity.who, query.reason || undefined, identity.peer);
-    if (before === undefined) keys.remember(key, { asked: what, request, afterSeq: newest });
+    context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
+    if (before === undefined) keys.remember(key, { parameters, request, afterSeq: newest });
     // If the original request's facts have left the buffer, its outcome may never arrive, so wait only briefly.
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
-    const boundMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
-    const outcome = await waiting.outcome(service, request, until, boundMs);
-    const response = restartAnswer(context, service, request, until, outcome, gone, before === undefined);
+    const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
+    const outcome = await waiting.waitForOutcome(service, request, until, timeoutMs);
+    const response = restartResponse(context, service, request, until, outcome, gone, before === undefined);
     if (before !== undefined) response.headers.set("idempotency-replayed", "true");
     return response;
   } finally {
@@ -126,19 +126,22 @@ async function restart(context: ApiContext, keys: IdempotencyKeys, asked: Asked)
 /**
  * Responds to a dry run with the number of connections that a cold restart would close if no client disconnected first.
  */
-async function planned({ control, configuration, observed }: ApiContext, service: string): Promise<Response> {
+async function dryRunRestartResponse(
+  { control, configuration, telemetry }: ApiContext,
+  service: string,
+): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
-  const connections = (await observed.connections())[service]?.active;
+  const connections = (await telemetry.connections())[service]?.active;
   const drainTimeMs = configuration.running.config.services[service]?.drainTimeMs;
   return jsonResponse({ service, outcome: "planned", connections, drainTimeMs });
 }
 
-function restartAnswer(
+function restartResponse(
   { control, limits }: ApiContext,
   service: string,
   request: string,
-  until: Until,
+  until: WaitStage,
   outcome: Outcome | undefined,
   gone: AbortSignal,
   isNew: boolean,
@@ -148,12 +151,12 @@ function restartAnswer(
       return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
     }
     const detail = `no outcome within ${limits.waitMs / 1000} s; request ${request} is still in progress`;
-    return problemResponse({ status: 504, name: "wait_over", detail, service, request });
+    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request });
   }
   if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, request);
   const { kind, ...values } = outcome ?? { kind: "accepted" as const };
   if (kind !== "accepted") return jsonResponse({ service, request, outcome: kind, ...values });
   // A replayed request may have finished long ago, in which case the queued restart belongs to another request.
-  const waits = isNew ? waitsFor(control, service) : {};
+  const waits = isNew ? getWaitingStatus(control, service) : {};
   return jsonResponse({ service, request, outcome: kind, ...waits }, 202);
 }

@@ -1,20 +1,20 @@
-import type { ApiContext, Asked, Handle } from "./context.ts";
+import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
-import { bad } from "../operations/parameters.ts";
+import { badRequest } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 
 /** Returns the handler that starts an upgrade of epochd. */
-export function upgradeHandlers(context: ApiContext): Readonly<Record<string, Handle>> {
-  return { upgrade: (asked) => upgrade(context, asked) };
+export function upgradeHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
+  return { upgrade: (call) => handleUpgrade(context, call) };
 }
 
-async function upgrade({ upgrade }: ApiContext, { body, query, identity }: Asked): Promise<Response> {
+async function handleUpgrade({ upgrade }: ApiContext, { body, query, identity }: ValidatedRequest): Promise<Response> {
   const { executable, ...others } = body as Readonly<Record<string, unknown>>;
   if (typeof executable !== "string" || Object.keys(others).length > 0) {
-    return bad('invalid body: expected {"executable": FILE}');
+    return badRequest('invalid body: expected {"executable": FILE}');
   }
   if (!executable.startsWith("/") || executable.includes("\0")) {
-    return bad(`executable ${JSON.stringify(executable)}: expected an absolute path`);
+    return badRequest(`executable ${JSON.stringify(executable)}: expected an absolute path`);
   }
   if (upgrade === undefined) {
     return problemResponse({ status: 409, name: "not_upgradable", detail: "this supervisor cannot be upgraded" });

@@ -1,15 +1,15 @@
 import { refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
-import { followRequest, type Outcome, type Until } from "./outcome.ts";
+import { type Outcome, trackRequestOutcome, type WaitStage } from "./outcome.ts";
 
-type Follow = (record: RecordedFact) => Outcome | undefined;
+type OutcomeTracker = (record: RecordedFact) => Outcome | undefined;
 
-export interface Waiter {
+export interface OutcomeWaiter {
   /** Waits for the outcome of a restart request. Resolves to undefined on timeout or if the client disconnects. */
-  outcome(service: string, request: string, until: Until, boundMs: number): Promise<Outcome | undefined>;
+  waitForOutcome(service: string, request: string, until: WaitStage, timeoutMs: number): Promise<Outcome | undefined>;
   /** Waits for a newly added service to become LIVE or to stop. */
-  started(service: string, boundMs: number): Promise<Outcome | undefined>;
+  waitForStart(service: string, timeoutMs: number): Promise<Outcome | undefined>;
   close(): void;
 }
 
@@ -17,14 +17,14 @@ export interface Waiter {
  * Starts recording facts, so that an outcome is not missed if it occurs before the request id is known. Call it before
  * making the request. With `afterSeq`, buffered facts after that number are included.
  */
-export function waiter(control: Control, gone: AbortSignal, afterSeq?: number): Waiter {
+export function createOutcomeWaiter(control: Control, gone: AbortSignal, afterSeq?: number): OutcomeWaiter {
   const seen: RecordedFact[] = [];
   const watching = new Set<(record: RecordedFact) => void>();
   const unsubscribe = control.subscribe((record) => {
     seen.push(record);
     for (const watch of [...watching]) watch(record);
   }, afterSeq);
-  const until = (follow: Follow, boundMs: number) =>
+  const until = (follow: OutcomeTracker, timeoutMs: number) =>
     new Promise<Outcome | undefined>((resolve) => {
       const settle = (found: Outcome | undefined) => {
         clearTimeout(timer);
@@ -38,15 +38,16 @@ export function waiter(control: Control, gone: AbortSignal, afterSeq?: number): 
         if (found !== undefined) settle(found);
         return found !== undefined;
       };
-      const timer = setTimeout(giveUp, boundMs);
+      const timer = setTimeout(giveUp, timeoutMs);
       if (seen.some(watch)) return;
       if (gone.aborted) return giveUp();
       gone.addEventListener("abort", giveUp);
       watching.add(watch);
     });
   return {
-    outcome: (service, request, wanted, boundMs) => until(followRequest(service, request, wanted), boundMs),
-    started: (service, boundMs) => until(followStart(service), boundMs),
+    waitForOutcome: (service, request, wanted, timeoutMs) =>
+      until(trackRequestOutcome(service, request, wanted), timeoutMs),
+    waitForStart: (service, timeoutMs) => until(trackStartOutcome(service), timeoutMs),
     close: () => {
       watching.clear();
       unsubscribe();
@@ -54,7 +55,7 @@ export function waiter(control: Control, gone: AbortSignal, afterSeq?: number): 
   };
 }
 
-function followStart(service: string): Follow {
+function trackStartOutcome(service: string): OutcomeTracker {
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if (fact.kind === "epoch_live") return { kind: "live", from: fact.epoch, to: fact.epoch, tookMs: fact.tookMs };

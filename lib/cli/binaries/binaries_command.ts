@@ -1,5 +1,5 @@
 import { createApiClient } from "../../api/client/client.ts";
-import type { SlotInfo } from "../../runtime/binaries/binaries.ts";
+import type { StoredBinary } from "../../runtime/binaries/binaries.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";
@@ -41,7 +41,7 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
 }
 
 function getBinaryLabels(
-  { digest, running, current, previous }: SlotInfo,
+  { digest, running, current, previous }: StoredBinary,
   onTrial: string | undefined,
 ): readonly string[] {
   return [

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import type { Waited } from "../../api/routes/outcome.ts";
+import type { WaitFlagValue } from "../../api/routes/outcome.ts";
 import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import type { SwitchCommandOptions } from "./push_command.ts";
@@ -14,7 +14,7 @@ import type { Terminal } from "../output/terminal.ts";
 type SetExitCode = (code: number) => void;
 
 export interface SwitchFlags {
-  readonly wait?: true | Waited;
+  readonly wait?: true | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
   readonly drained?: true;

@@ -6,7 +6,7 @@
 
 import { createHash } from "node:crypto";
 import { type BinarySwitchResponse, type Client, createApiClient, type EventStream } from "../../api/client/client.ts";
-import type { Waited } from "../../api/routes/outcome.ts";
+import type { WaitFlagValue } from "../../api/routes/outcome.ts";
 import { oneLine, shortDigest } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -22,7 +22,7 @@ export interface SwitchCommandOptions {
   readonly reason?: string;
   readonly socket: string;
   readonly service?: string;
-  readonly wait?: Waited;
+  readonly wait?: WaitFlagValue;
   readonly force: boolean;
   /** Drain and restart instead of hot restarting, which closes all connections. */
   readonly drained: boolean;

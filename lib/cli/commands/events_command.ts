@@ -1,5 +1,5 @@
 import { type Client, createApiClient } from "../../api/client/client.ts";
-import { describe } from "../../observe/log/describe.ts";
+import { describeFact } from "../../observe/log/describe.ts";
 import { formatLine } from "../../observe/log/line.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import { exitCode } from "../exit_code.ts";
@@ -104,11 +104,11 @@ function formatEvent(
   { json }: EventsOptions,
   { colour }: Terminal,
 ): string {
-  const described = describe(fact);
+  const described = describeFact(fact);
   if (!json) {
     // A supervisor event that concerns a service already names it in the message.
     const of = service === "" || "service" in fact ? {} : { service };
-    return formatLine({ wallMs, event: fact.kind, ...of, described }, { form: "text", colour });
+    return formatLine({ wallMs, event: fact.kind, ...of, entry: described }, { form: "text", colour });
   }
   const { level, message, fields } = described;
   const time = new Date(wallMs).toISOString();

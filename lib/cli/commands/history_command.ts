@@ -12,8 +12,8 @@ import {
   type PastHandoff,
   type PastRefusal,
 } from "../../api/client/client.ts";
-import { LedgerFile } from "../../observe/ledger/ledger_file.ts";
-import { oneLine, plural, showMs } from "../../observe/words.ts";
+import { HandoffHistoryFile } from "../../observe/ledger/ledger_file.ts";
+import { formatDuration, oneLine, plural } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
@@ -59,7 +59,7 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
     terminal.err(`error: read state directory ${stateDir}: ${why}\n`);
     return exitCode.refused;
   }
-  const file = new LedgerFile({ directory: stateDir, problem: () => {} });
+  const file = new HandoffHistoryFile({ directory: stateDir, onError: () => {} });
   const entries = await file.read(options.last);
   return { handoffs: entries.map((entry) => ({ kind: "handoff", ...entry })), configurations: [], refusals: [] };
 }
@@ -129,8 +129,8 @@ function formatHandoffDetails(entry: PastHandoff): string {
   const { refusal, liveMs, drainMs, fromVersion, envoyVersion, connectionsAtDrain, connectionsAtEnd } = entry;
   const parts = [
     ...(refusal === undefined ? [] : [`${refusal.name}: ${oneLine(refusal.detail)}`]),
-    ...(liveMs === undefined ? [] : [`LIVE after ${showMs(liveMs)}`]),
-    ...(drainMs === undefined ? [] : [`drained ${showMs(drainMs)}`]),
+    ...(liveMs === undefined ? [] : [`LIVE after ${formatDuration(liveMs)}`]),
+    ...(drainMs === undefined ? [] : [`drained ${formatDuration(drainMs)}`]),
     ...formatConnectionCounts(connectionsAtDrain, connectionsAtEnd, entry.outcome === "done"),
     ...formatVersionChange(fromVersion, envoyVersion),
   ];

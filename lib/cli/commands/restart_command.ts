@@ -1,6 +1,6 @@
 import { type Client, createApiClient, type EventStream, type RestartResponse } from "../../api/client/client.ts";
-import type { Waited } from "../../api/routes/outcome.ts";
-import { plural, showMs } from "../../observe/words.ts";
+import type { WaitFlagValue } from "../../api/routes/outcome.ts";
+import { formatDuration, plural } from "../../observe/words.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -16,7 +16,7 @@ export interface RestartOptions {
   readonly service?: string;
   /** Restart all services in parallel. */
   readonly all?: boolean;
-  readonly wait?: Waited;
+  readonly wait?: WaitFlagValue;
   readonly force: boolean;
   /** Drain and restart instead of hot restarting, which closes all connections. */
   readonly drained: boolean;
@@ -83,7 +83,7 @@ export async function printDrainedRestartImpact(
   }
   const { connections, drainTimeMs } = plan.value;
   const held = connections === undefined ? "an unknown number of connections" : plural(connections, "connection");
-  const given = drainTimeMs === undefined ? "the drain time" : showMs(drainTimeMs);
+  const given = drainTimeMs === undefined ? "the drain time" : formatDuration(drainTimeMs);
   terminal.out(
     `a drained restart of ${service} closes ${held} after draining for ${given}; new connections are refused until the new Envoy is LIVE\n`,
   );
@@ -118,7 +118,7 @@ function formatAccepted({ service, request, waiting }: RestartResponse): string 
 async function requestRestartsAndWait(
   client: Client,
   services: readonly string[],
-  wait: Waited,
+  wait: WaitFlagValue,
   options: RestartOptions,
   events: EventStream,
   terminal: Terminal,

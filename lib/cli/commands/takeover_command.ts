@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
-import type { Waited } from "../../api/routes/outcome.ts";
+import type { WaitFlagValue } from "../../api/routes/outcome.ts";
 import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import { chooseService } from "../choose_service.ts";
@@ -16,7 +16,7 @@ import { waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 interface TakeoverFlags {
-  readonly wait?: true | Waited;
+  readonly wait?: true | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
   readonly drained?: true;

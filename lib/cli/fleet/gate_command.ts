@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
-import { showMs } from "../../observe/words.ts";
+import { formatDuration } from "../../observe/words.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -63,7 +63,7 @@ function formatGateStatus({ gate, waiting }: ServiceStatus, paint: Paint): strin
   const lockText = formatFleetLock(gate, paint);
   if (waiting?.reason !== "gate") return `${lockText}, no restart is waiting`;
   const { sources, forMs } = waiting;
-  return `${lockText}\n  a restart triggered by ${sources.join(", ")} has waited ${showMs(forMs)}: ${
+  return `${lockText}\n  a restart triggered by ${sources.join(", ")} has waited ${formatDuration(forMs)}: ${
     formatQueueStatus(waiting)
   }`;
 }

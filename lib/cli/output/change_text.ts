@@ -1,6 +1,6 @@
 import type { ConfigChangeResponse } from "../../api/client/client.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
-import { plural, showMs } from "../../observe/words.ts";
+import { formatDuration, plural } from "../../observe/words.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 import { formatQueueStatus } from "./waiting_text.ts";
 
@@ -33,7 +33,7 @@ export function formatConfigChange(changed: ConfigChangeResponse, terminal: Term
     const connections = service.connections === undefined ? "" : `, ${plural(service.connections, "connection")} open`;
     const epochs = outcome === undefined
       ? ""
-      : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${showMs(tookMs)}`}${
+      : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${formatDuration(tookMs)}`}${
         outcome === "drained" ? `, epoch ${from} has exited` : verdict === undefined ? "" : `, verdict: ${verdict}`
       }`;
     const queued = service.waiting === undefined ? "" : `, queued: ${formatQueueStatus(service.waiting)}`;

@@ -1,5 +1,5 @@
 import type { Member, NamedStatus } from "../../fleet/status.ts";
-import { oneLine, showMs } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/words.ts";
 import { formatTable } from "./table.ts";
 import type { Colour, Paint } from "./terminal.ts";
 
@@ -30,7 +30,7 @@ function formatFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint)
     member.envoy ?? "-",
     member.bootstrap ?? "-",
     member.epoch === undefined ? "-" : `${member.epoch}${member.drains ? " (drains)" : ""}`,
-    member.liveAt === undefined ? "-" : showMs(Math.max(0, nowMs - Date.parse(member.liveAt))),
+    member.liveAt === undefined ? "-" : formatDuration(Math.max(0, nowMs - Date.parse(member.liveAt))),
     member.verdict ?? "-",
     String(member.refusals ?? "-"),
     oneLine(member.problem ?? ""),

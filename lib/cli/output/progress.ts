@@ -1,4 +1,4 @@
-import { oneLine, showMs } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/words.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 
 export interface Progress {
@@ -23,12 +23,14 @@ export function openProgress(terminal: Terminal, nowMs: () => number = () => per
     if (terminal.interactive && current !== undefined) terminal.out("\r\x1b[K");
   };
   const draw = () => {
-    if (current !== undefined) terminal.out(`\r\x1b[K${paint("dim", `... ${current}, ${showMs(nowMs() - sinceMs)}`)}`);
+    if (current !== undefined) {
+      terminal.out(`\r\x1b[K${paint("dim", `... ${current}, ${formatDuration(nowMs() - sinceMs)}`)}`);
+    }
   };
   return {
     step(done, next) {
       clear();
-      terminal.out(`${paint("dim", showMs(nowMs() - beganMs).padStart(8))}  ${oneLine(done)}\n`);
+      terminal.out(`${paint("dim", formatDuration(nowMs() - beganMs).padStart(8))}  ${oneLine(done)}\n`);
       current = next;
       sinceMs = nowMs();
       if (!terminal.interactive) return;

@@ -5,8 +5,8 @@
  */
 
 import type { EventStream } from "../../api/client/client.ts";
-import { followRequest, type Outcome, type Waited } from "../../api/routes/outcome.ts";
-import { oneLine, showMs } from "../../observe/words.ts";
+import { type Outcome, trackRequestOutcome, type WaitFlagValue } from "../../api/routes/outcome.ts";
+import { formatDuration, oneLine } from "../../observe/words.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
 import { createStepTracker } from "./handoff_steps.ts";
@@ -32,13 +32,13 @@ export interface WaitOptions {
 /** Prints the progress of the restart requests and then the outcome of each. Resolves to the exit code. */
 export async function waitForRestarts(
   accepted: readonly AcceptedRequest[],
-  wait: Waited,
+  wait: WaitFlagValue,
   options: WaitOptions,
   terminal: Terminal,
 ): Promise<number> {
   const followed = accepted.map(({ service, request }) => ({
     label: accepted.length === 1 ? "" : `${service}: `,
-    outcomeOf: followRequest(service, request, wait),
+    outcomeOf: trackRequestOutcome(service, request, wait),
     phaseOf: createStepTracker(service, request),
   }));
   const outcomes = new Map<typeof followed[number], Outcome>();
@@ -89,7 +89,7 @@ function reportOutcome(
     terminal.out(`${JSON.stringify({ service, request, ...options.extraJson, outcome: kind, ...values })}\n`);
   } else if (outcome.kind === "live") {
     const before = `epoch ${outcome.from} ${options.drained === true ? "has already exited" : "is draining"}`;
-    const what = `epoch ${outcome.to} is LIVE after ${showMs(outcome.tookMs)}, ${before}`;
+    const what = `epoch ${outcome.to} is LIVE after ${formatDuration(outcome.tookMs)}, ${before}`;
     terminal.out(`${label}${paint("green", "done")}: ${what}\n`);
   } else if (outcome.kind === "verdict") {
     const what = outcome.verdict === "good" ? paint("green", "good") : paint("yellow", "no verdict");

@@ -4,7 +4,7 @@ import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
 import { envoyVersion } from "../../core/model/epoch.ts";
-import { oneLine, plural, shortDigest, showMs } from "../../observe/words.ts";
+import { formatDuration, oneLine, plural, shortDigest } from "../../observe/words.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
@@ -13,7 +13,7 @@ import { formatQueueStatus } from "./waiting_text.ts";
 
 /** Formats a supervisor's status for `epochd status`. `nowMs` is the current Unix time in milliseconds. */
 export function formatStatus(status: SupervisorStatus, nowMs: number, paint: Paint): string {
-  const up = showMs(Math.max(0, nowMs - status.startedAtMs));
+  const up = formatDuration(Math.max(0, nowMs - status.startedAtMs));
   const head = `epochd ${status.version}, pid ${status.pid}, up ${up}${status.stopping ? ", stopping" : ""}`;
   const services = Object.entries(status.services).map(([name, service]) =>
     formatService(name, service, paint, status.connections?.[name])
@@ -64,7 +64,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   }
   if (service.waiting !== undefined) {
     const { sources, forMs } = service.waiting;
-    const since = `has waited ${showMs(forMs)}`;
+    const since = `has waited ${formatDuration(forMs)}`;
     lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${formatQueueStatus(service.waiting)}`);
   }
   for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
@@ -73,7 +73,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
       ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
     ];
     const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
-    lines.push(`  refused ${showMs(agoMs)} ago: ${paint("yellow", what)}: ${oneLine(refusal.detail)}`);
+    lines.push(`  refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${oneLine(refusal.detail)}`);
   }
   for (const { subject, mode, content } of service.watch) {
     lines.push(
@@ -97,7 +97,7 @@ function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<Servic
 
 function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
   if (outcome === "awaited") {
-    const when = inMs === undefined ? "once enough requests are counted" : `in ${showMs(inMs)}`;
+    const when = inMs === undefined ? "once enough requests are counted" : `in ${formatDuration(inMs)}`;
     return `verdict on epoch ${epoch} ${when}`;
   }
   const word = {
@@ -110,7 +110,7 @@ function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: Verd
     : back.kind === "serves"
     ? `; rolled back in epoch ${back.epoch}`
     : "; rolling back";
-  return `${word[outcome]} on epoch ${epoch}, ${showMs(agoMs)} ago: ${oneLine(why)}${then}`;
+  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${oneLine(why)}${then}`;
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */
@@ -122,10 +122,10 @@ export function formatFleetLock(
     case "none":
       return "holds no fleet lock";
     case "held":
-      return `has held a fleet lock for ${showMs(forMs)}`;
+      return `has held a fleet lock for ${formatDuration(forMs)}`;
     case "kept": {
       const what = paint("red", "keeps its fleet lock to block other nodes");
-      return `${what}, for ${showMs(forMs)}: ${oneLine(why)}; run epochd gate release to release it`;
+      return `${what}, for ${formatDuration(forMs)}: ${oneLine(why)}; run epochd gate release to release it`;
     }
   }
 }
@@ -135,7 +135,7 @@ function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, pai
   const since = controlPlane === undefined
     ? ""
     : `, control plane ${controlPlane.connected ? "connected" : paint("yellow", "disconnected")} for ${
-      showMs(controlPlane.forMs)
+      formatDuration(controlPlane.forMs)
     }`;
   return [
     `${plural(listeners, "listener")}, ${plural(clusters, "cluster")}${since}`,
@@ -181,9 +181,9 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
     epoch.role,
     String(epoch.pid ?? "-"),
     epoch.version === undefined ? "-" : envoyVersion(epoch.version),
-    showMs(epoch.ageMs),
+    formatDuration(epoch.ageMs),
     ...(connectionCount === undefined ? [] : [formatEpochConnections(epoch.role, connectionCount)]),
-    ...(drains ? [epoch.endsInMs === undefined ? "-" : showMs(epoch.endsInMs)] : []),
+    ...(drains ? [epoch.endsInMs === undefined ? "-" : formatDuration(epoch.endsInMs)] : []),
     shortDigest(epoch.bootstrapDigest),
     shortDigest(epoch.binaryDigest),
     oneLine(epoch.admin),

@@ -8,7 +8,7 @@
 import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/observed.ts";
-import { oneLine, showMs } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/words.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
@@ -189,7 +189,7 @@ function formatDrainCountdowns({ services }: SupervisorStatus, paint: Paint): st
       const totalMs = endsInMs + (epochs.find(({ role }) => role === "newest")?.liveForMs ?? 0);
       const left = totalMs === 0 ? 0 : Math.round(BAR_CELLS * endsInMs / totalMs);
       const bar = `${"#".repeat(left)}${".".repeat(BAR_CELLS - left)}`;
-      return `\n${name}: epoch ${epoch} drains  ${paint("yellow", bar)}  ends in ${showMs(endsInMs)}\n`;
+      return `\n${name}: epoch ${epoch} drains  ${paint("yellow", bar)}  ends in ${formatDuration(endsInMs)}\n`;
     })
   ).join("");
 }
@@ -201,8 +201,8 @@ function formatRecentHandoffs(handoffs: readonly PastHandoff[], paint: Paint): s
     `${entry.service} ${entry.from} -> ${entry.to}`,
     entry.outcome.replace("_", " "),
     entry.source,
-    entry.liveMs === undefined ? "-" : showMs(entry.liveMs),
-    entry.drainMs === undefined ? "-" : showMs(entry.drainMs),
+    entry.liveMs === undefined ? "-" : formatDuration(entry.liveMs),
+    entry.drainMs === undefined ? "-" : formatDuration(entry.drainMs),
     entry.refusal === undefined ? "" : `${entry.refusal.name}: ${oneLine(entry.refusal.detail)}`,
   ]);
   const table = formatTable([["UTC", "HANDOFF", "OUTCOME", "BY", "LIVE", "DRAIN", ""], ...rows]);
@@ -221,7 +221,7 @@ function createLineRenderer(terminal: Terminal): Renderer {
         if (before.get(name) === text) continue;
         before.set(name, text);
         const ends = service.epochs.flatMap(({ epoch, endsInMs }) =>
-          endsInMs === undefined ? [] : [`, epoch ${epoch} ends in ${showMs(endsInMs)}`]
+          endsInMs === undefined ? [] : [`, epoch ${epoch} ends in ${formatDuration(endsInMs)}`]
         );
         terminal.out(`${new Date().toISOString()} ${name}: ${text}${ends.join("")}\n`);
       }

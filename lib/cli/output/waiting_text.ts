@@ -1,11 +1,11 @@
 import type { WaitingStatus } from "../../core/status/status.ts";
-import { oneLine, showMs } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/words.ts";
 
 /** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
 export function formatQueueStatus(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
   const text = `${formatQueueReason(waiting)}${
-    startsInMs === undefined ? "" : `, starts in about ${showMs(startsInMs)}`
+    startsInMs === undefined ? "" : `, starts in about ${formatDuration(startsInMs)}`
   }`;
   return refusal === undefined ? text : `${text}, and will be refused (${refusal.name}): ${oneLine(refusal.detail)}`;
 }

@@ -12,7 +12,7 @@ import type { RecordedFact } from "../record.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 /** One handoff, as stored in `handoffs.jsonl`. Durations are in milliseconds, and `beganAt` is ISO 8601. */
-export interface LedgerEntry {
+export interface HandoffRecord {
   readonly service: string;
   /** Handoff number, counted from 1 by each supervisor. Absent if the handoff took over from a peer's epoch. */
   readonly handoff?: number;
@@ -51,30 +51,30 @@ export interface LedgerEntry {
   readonly pid?: number;
 }
 
-export type OpenEntry = { -readonly [K in keyof LedgerEntry]: LedgerEntry[K] };
+export type OpenHandoffRecord = { -readonly [K in keyof HandoffRecord]: HandoffRecord[K] };
 
 /** A change that a fact made to a history entry. */
-export interface Taken {
+export interface RecordUpdate {
   readonly kind: "began" | "live" | "ended";
-  readonly entry: OpenEntry;
+  readonly entry: OpenHandoffRecord;
 }
 
 /** Tracks the handoffs in progress and fills in their history entries as facts arrive. Does no I/O. */
-export class LedgerBook {
-  readonly #open = new Map<string, OpenEntry>();
+export class HandoffTracker {
+  readonly #open = new Map<string, OpenHandoffRecord>();
   /** Envoy version of the epoch that most recently became LIVE, by service. */
   readonly #versions = new Map<string, string>();
   /** Explanation of the most recent traffic verdict, by service. Becomes the `reason` of a rollback. */
   readonly #verdicts = new Map<string, string>();
 
   /** Applies one fact and returns the entries that it opened, marked LIVE or closed. */
-  take(record: RecordedFact): readonly Taken[] {
+  apply(record: RecordedFact): readonly RecordUpdate[] {
     const { service, fact } = record;
     switch (fact.kind) {
       case "handoff_began": {
         const { handoff, from, to, slot, source, requests } = fact;
         const reason = source === "verdict" ? this.#verdicts.get(service) : undefined;
-        return [this.#begin(record, { handoff, from, to, source, requests, slot, reason })];
+        return [this.#openEntry(record, { handoff, from, to, source, requests, slot, reason })];
       }
       case "epoch_judged":
         this.#verdicts.set(service, fact.why);
@@ -82,56 +82,62 @@ export class LedgerBook {
       case "handoff_live": {
         const entry = this.#find(service, fact.handoff);
         if (entry === undefined) return [];
-        entry.liveMs = tenths(fact.tookMs);
+        entry.liveMs = roundToTenths(fact.tookMs);
         return [{ kind: "live", entry }];
       }
       case "handoff_done":
-        return this.#end(this.#find(service, fact.handoff), { outcome: "done", drainMs: tenths(fact.drainedMs) });
+        return this.#closeEntry(this.#find(service, fact.handoff), {
+          outcome: "done",
+          drainMs: roundToTenths(fact.drainedMs),
+        });
       case "handoff_failed":
-        return this.#end(this.#find(service, fact.handoff), { outcome: "failed", refusal: fact.refusal });
+        return this.#closeEntry(this.#find(service, fact.handoff), { outcome: "failed", refusal: fact.refusal });
       case "ended":
         // The service has stopped, so epochd will not see a draining predecessor exit.
-        return this.#of(service).flatMap((entry) => this.#end(entry, { outcome: "cut_short" }));
+        return this.#entriesFor(service).flatMap((entry) => this.#closeEntry(entry, { outcome: "cut_short" }));
       case "epoch_live":
-        return this.#live(record, fact);
+        return this.#onEpochLive(record, fact);
       default:
-        return this.#ofPods(record) ?? this.#details(service, fact);
+        return this.#applyPeerFact(record) ?? this.#applyPreflightFact(service, fact);
     }
   }
 
   /** Returns the handoffs in progress, newest first. */
-  open(): readonly LedgerEntry[] {
+  inProgress(): readonly HandoffRecord[] {
     return [...this.#open.values()].reverse();
   }
 
   /** Closes all open entries as `cut_short` and returns them. Called when the supervisor exits. */
-  cutShort(): readonly LedgerEntry[] {
+  closeAll(): readonly HandoffRecord[] {
     const all = [...this.#open.values()];
-    return all.flatMap((entry) => this.#end(entry, { outcome: "cut_short" })).map(({ entry }) => entry);
+    return all.flatMap((entry) => this.#closeEntry(entry, { outcome: "cut_short" })).map(({ entry }) => entry);
   }
 
-  #begin(
+  #openEntry(
     { service, wallMs }: RecordedFact,
-    rest: Pick<OpenEntry, "from" | "to" | "slot" | "source" | "requests" | "handoff" | "reason">,
-  ): Taken {
+    rest: Pick<OpenHandoffRecord, "from" | "to" | "slot" | "source" | "requests" | "handoff" | "reason">,
+  ): RecordUpdate {
     const fromVersion = this.#versions.get(service);
-    const entry: OpenEntry = {
+    const entry: OpenHandoffRecord = {
       service,
       ...rest,
       beganAt: new Date(wallMs).toISOString(),
       outcome: "under_way",
       fromVersion,
     };
-    this.#open.set(keyOf(service, rest.handoff), entry);
+    this.#open.set(entryKey(service, rest.handoff), entry);
     return { kind: "began", entry };
   }
 
-  #live({ service, wallMs }: RecordedFact, fact: Extract<Fact, { kind: "epoch_live" }>): readonly Taken[] {
+  #onEpochLive(
+    { service, wallMs }: RecordedFact,
+    fact: Extract<Fact, { kind: "epoch_live" }>,
+  ): readonly RecordUpdate[] {
     const version = envoyVersion(fact.version);
-    const entry = this.#starting(service);
+    const entry = this.#findStarting(service);
     this.#versions.set(service, version);
     if (entry === undefined) return [];
-    entry.startMs = tenths(fact.tookMs);
+    entry.startMs = roundToTenths(fact.tookMs);
     entry.envoyVersion = version;
     if (entry.source !== "join") return [];
     entry.liveMs = Math.max(entry.startMs, wallMs - Date.parse(entry.beganAt));
@@ -142,29 +148,36 @@ export class LedgerBook {
    * Tracks a handoff from a peer's epoch, which the core reports with different facts than a local handoff. Returns
    * undefined if the fact is not about one.
    */
-  #ofPods(record: RecordedFact): readonly Taken[] | undefined {
+  #applyPeerFact(record: RecordedFact): readonly RecordUpdate[] | undefined {
     const { service, fact } = record;
     const entry = this.#find(service, undefined);
     if (fact.kind === "start_began") {
-      const before = this.#end(entry, { outcome: "cut_short" });
+      const before = this.#closeEntry(entry, { outcome: "cut_short" });
       // A takeover between two slots already has an entry, opened by `handoff_began`.
-      if (fact.cause !== "join" || this.#starting(service) !== undefined) return before;
-      return [...before, this.#begin(record, { from: fact.epoch - 1, to: fact.epoch, source: "join", requests: [] })];
+      if (fact.cause !== "join" || this.#findStarting(service) !== undefined) return before;
+      return [
+        ...before,
+        this.#openEntry(record, { from: fact.epoch - 1, to: fact.epoch, source: "join", requests: [] }),
+      ];
     }
     if (entry === undefined) return undefined;
     switch (fact.kind) {
       case "peer_ended":
-        return this.#end(entry, { outcome: "done", drainMs: tenths(fact.drainedMs) });
+        return this.#closeEntry(entry, { outcome: "done", drainMs: roundToTenths(fact.drainedMs) });
       case "peer_lost":
-        return this.#end(entry, { outcome: "cut_short", drainMs: tenths(fact.drainedMs) });
+        return this.#closeEntry(entry, { outcome: "cut_short", drainMs: roundToTenths(fact.drainedMs) });
       case "peer_overdue":
-        return this.#end(entry, { outcome: "cut_short" });
+        return this.#closeEntry(entry, { outcome: "cut_short" });
       case "preflight_refused":
         if (entry.liveMs !== undefined) return undefined;
-        return this.#end(entry, { outcome: "failed", refusal: fact.refusal, preflightMs: tenths(fact.tookMs) });
+        return this.#closeEntry(entry, {
+          outcome: "failed",
+          refusal: fact.refusal,
+          preflightMs: roundToTenths(fact.tookMs),
+        });
       case "epoch_exited":
         if (fact.role !== "child" || entry.liveMs !== undefined) return undefined;
-        return this.#end(entry, {
+        return this.#closeEntry(entry, {
           outcome: "failed",
           refusal: refusal("child_died", `epoch ${fact.epoch} died before it was LIVE: ${formatExit(fact.exit)}`),
         });
@@ -173,43 +186,43 @@ export class LedgerBook {
     }
   }
 
-  #details(service: string, fact: RecordedFact["fact"]): readonly Taken[] {
-    const entry = this.#starting(service);
+  #applyPreflightFact(service: string, fact: RecordedFact["fact"]): readonly RecordUpdate[] {
+    const entry = this.#findStarting(service);
     if (entry === undefined) return [];
     if (fact.kind === "preflight_passed") {
-      entry.preflightMs = tenths(fact.tookMs);
+      entry.preflightMs = roundToTenths(fact.tookMs);
       entry.bootstrapDigest = fact.bootstrapDigest;
       entry.binaryDigest = fact.binaryDigest;
-    } else if (fact.kind === "preflight_refused") entry.preflightMs = tenths(fact.tookMs);
+    } else if (fact.kind === "preflight_refused") entry.preflightMs = roundToTenths(fact.tookMs);
     return [];
   }
 
-  #end(entry: OpenEntry | undefined, end: Partial<LedgerEntry>): readonly Taken[] {
+  #closeEntry(entry: OpenHandoffRecord | undefined, end: Partial<HandoffRecord>): readonly RecordUpdate[] {
     if (entry === undefined) return [];
-    this.#open.delete(keyOf(entry.service, entry.handoff));
+    this.#open.delete(entryKey(entry.service, entry.handoff));
     return [{ kind: "ended", entry: Object.assign(entry, end) }];
   }
 
-  #find(service: string, handoff: number | undefined): OpenEntry | undefined {
-    return this.#open.get(keyOf(service, handoff));
+  #find(service: string, handoff: number | undefined): OpenHandoffRecord | undefined {
+    return this.#open.get(entryKey(service, handoff));
   }
 
-  #of(service: string): readonly OpenEntry[] {
+  #entriesFor(service: string): readonly OpenHandoffRecord[] {
     return [...this.#open.values()].filter((entry) => entry.service === service);
   }
 
   /** Returns the service's open entry whose successor is not LIVE yet. */
-  #starting(service: string): OpenEntry | undefined {
-    const newest = this.#of(service).at(-1);
+  #findStarting(service: string): OpenHandoffRecord | undefined {
+    const newest = this.#entriesFor(service).at(-1);
     return newest?.liveMs === undefined ? newest : undefined;
   }
 }
 
-function keyOf(service: string, handoff: number | undefined): string {
+function entryKey(service: string, handoff: number | undefined): string {
   return `${service} ${handoff ?? "join"}`;
 }
 
 /** Rounds to a tenth of a millisecond. The clock's nanosecond precision is noise to a reader. */
-function tenths(ms: number): number {
+function roundToTenths(ms: number): number {
   return Math.round(ms * 10) / 10;
 }

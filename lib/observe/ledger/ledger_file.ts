@@ -1,15 +1,15 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { LedgerEntry } from "./ledger.ts";
+import type { HandoffRecord } from "./ledger.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
-export interface LedgerFileOptions {
+export interface HandoffHistoryFileOptions {
   readonly directory: string;
   /** Size at which the file is rotated to `handoffs.1.jsonl`, replacing the previous rotated file. */
   readonly maxBytes?: number;
   /** Called when a write fails. Not called again until a write has succeeded. */
-  readonly problem: (problem: string) => void;
+  readonly onError: (onError: string) => void;
 }
 
 /** Holds about 350 handoffs. Kept small because every history request reads the whole file. */
@@ -19,45 +19,45 @@ const DEFAULT_MAX_BYTES = 262_144;
  * The handoff history in a state directory: `handoffs.jsonl`, one line per handoff, rotated by size. A failed write,
  * for example on a full disk, loses the line but never throws.
  */
-export class LedgerFile {
+export class HandoffHistoryFile {
   readonly #path: string;
-  readonly #older: string;
+  readonly #rotatedPath: string;
   readonly #queue = new TaskQueue();
-  #told = false;
+  #hasReportedError = false;
 
-  constructor(private readonly options: LedgerFileOptions) {
+  constructor(private readonly options: HandoffHistoryFileOptions) {
     this.#path = join(options.directory, "handoffs.jsonl");
-    this.#older = join(options.directory, "handoffs.1.jsonl");
+    this.#rotatedPath = join(options.directory, "handoffs.1.jsonl");
   }
 
-  append(entry: LedgerEntry): Promise<void> {
+  append(entry: HandoffRecord): Promise<void> {
     return this.#queue.run(() => this.#write(entry));
   }
 
   /** Returns up to `limit` entries, newest first. Skips lines that a crash truncated. */
-  async read(limit: number): Promise<readonly LedgerEntry[]> {
-    const texts = await Promise.all([this.#older, this.#path].map((path) => readText(path).catch(() => "")));
+  async read(limit: number): Promise<readonly HandoffRecord[]> {
+    const texts = await Promise.all([this.#rotatedPath, this.#path].map((path) => readText(path).catch(() => "")));
     return texts.flatMap((text) => text.split("\n")).flatMap(parseLine).slice(-limit).reverse();
   }
 
-  async #write(entry: LedgerEntry): Promise<void> {
+  async #write(entry: HandoffRecord): Promise<void> {
     try {
       const { size, isFile } = await Deno.stat(this.#path).catch(() => ({ size: 0, isFile: true }));
       if (!isFile) throw new Error("is not a regular file");
-      if (size >= (this.options.maxBytes ?? DEFAULT_MAX_BYTES)) await Deno.rename(this.#path, this.#older);
+      if (size >= (this.options.maxBytes ?? DEFAULT_MAX_BYTES)) await Deno.rename(this.#path, this.#rotatedPath);
       // If a crash truncated the last line, start a new one so that this entry stays parseable.
-      const gap = size > 0 && !await endsWithLine(this.#path) ? "\n" : "";
+      const gap = size > 0 && !await endsWithNewline(this.#path) ? "\n" : "";
       await Deno.writeTextFile(this.#path, `${gap}${JSON.stringify(entry)}\n`, { append: true, mode: 0o600 });
-      this.#told = false;
+      this.#hasReportedError = false;
     } catch (error) {
-      if (this.#told) return;
-      this.#told = true;
-      this.options.problem(`append to ${this.#path}: ${reason(error)}`);
+      if (this.#hasReportedError) return;
+      this.#hasReportedError = true;
+      this.options.onError(`append to ${this.#path}: ${reason(error)}`);
     }
   }
 }
 
-async function endsWithLine(path: string): Promise<boolean> {
+async function endsWithNewline(path: string): Promise<boolean> {
   try {
     using file = await Deno.open(path);
     await file.seek(-1, Deno.SeekMode.End);
@@ -68,10 +68,10 @@ async function endsWithLine(path: string): Promise<boolean> {
   }
 }
 
-function parseLine(line: string): LedgerEntry[] {
+function parseLine(line: string): HandoffRecord[] {
   try {
     const value: unknown = line === "" ? undefined : JSON.parse(line);
-    return typeof value === "object" && value !== null && "service" in value ? [value as LedgerEntry] : [];
+    return typeof value === "object" && value !== null && "service" in value ? [value as HandoffRecord] : [];
   } catch {
     return [];
   }

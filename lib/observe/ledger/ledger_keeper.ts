@@ -1,26 +1,26 @@
 import type { TriggerSource } from "../../core/model/event.ts";
-import { LedgerBook, type LedgerEntry, type OpenEntry } from "./ledger.ts";
-import { LedgerFile } from "./ledger_file.ts";
+import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./ledger.ts";
+import { HandoffHistoryFile } from "./ledger_file.ts";
 import type { ConnectionCount } from "../observed.ts";
 import type { RecordedFact } from "../record.ts";
 
-export interface LedgerKeeperOptions {
+export interface HandoffHistoryOptions {
   readonly pid: number;
   /** Returns the directory that holds a service's handoff history. */
-  readonly directoryOf: (service: string) => string | undefined;
+  readonly getDirectory: (service: string) => string | undefined;
   /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
-  readonly problem: (problem: string) => void;
+  readonly onError: (onError: string) => void;
   /** Called with each completed entry as it is written. */
-  readonly written?: (entry: LedgerEntry) => void;
+  readonly onWritten?: (entry: HandoffRecord) => void;
   readonly pollMs?: number;
 }
 
 /** How often to poll a draining predecessor's connection count, so that the last value before it exits is known. */
 const DEFAULT_POLL_MS = 2_000;
-const MOST_CREDITS = 500;
+const MAX_REQUESTERS = 500;
 
-const origins: Readonly<Record<TriggerSource | "join", string>> = {
+const defaultRequesters: Readonly<Record<TriggerSource | "join", string>> = {
   signal: "SIGHUP",
   bootstrap: "watched bootstrap",
   binary: "watched executable",
@@ -37,7 +37,7 @@ const origins: Readonly<Record<TriggerSource | "join", string>> = {
 };
 
 /** The API caller behind a request id. */
-interface Credit {
+interface Requester {
   readonly who: string;
   readonly reason: string | undefined;
   readonly peer: string | undefined;
@@ -48,54 +48,57 @@ interface Credit {
  * entry, and writes it when the handoff completes. Never delays a handoff: a count that Envoy does not return in time
  * is omitted.
  */
-export class LedgerKeeper {
-  readonly #book = new LedgerBook();
-  readonly #files = new Map<string, LedgerFile>();
-  readonly #credits = new Map<string, Credit>();
-  readonly #polls = new Map<OpenEntry, ReturnType<typeof setInterval>>();
+export class HandoffHistory {
+  readonly #tracker = new HandoffTracker();
+  readonly #files = new Map<string, HandoffHistoryFile>();
+  readonly #requesters = new Map<string, Requester>();
+  readonly #polls = new Map<OpenHandoffRecord, ReturnType<typeof setInterval>>();
   readonly #writing = new Set<Promise<void>>();
 
-  constructor(private readonly options: LedgerKeeperOptions) {}
+  constructor(private readonly options: HandoffHistoryOptions) {}
 
   readonly observe = (record: RecordedFact): void => {
-    for (const { kind, entry } of this.#book.take(record)) {
-      if (kind === "live") this.#watch(entry);
-      else if (kind === "ended") this.#track(this.#write(entry));
+    for (const { kind, entry } of this.#tracker.apply(record)) {
+      if (kind === "live") this.#startPollingConnections(entry);
+      else if (kind === "ended") this.#trackWrite(this.#write(entry));
     }
   };
 
-  credit(request: string, who: string, reason?: string, peer?: string): void {
-    this.#credits.set(request, { who, reason, peer });
-    if (this.#credits.size > MOST_CREDITS) this.#credits.delete(this.#credits.keys().next().value!);
+  recordRequester(request: string, who: string, reason?: string, peer?: string): void {
+    this.#requesters.set(request, { who, reason, peer });
+    if (this.#requesters.size > MAX_REQUESTERS) this.#requesters.delete(this.#requesters.keys().next().value!);
   }
 
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
-  async recent(services: readonly string[], limit: number): Promise<readonly LedgerEntry[]> {
-    const kept = await Promise.all(services.map((service) => this.#fileOf(service)?.read(limit) ?? []));
+  async recent(services: readonly string[], limit: number): Promise<readonly HandoffRecord[]> {
+    const kept = await Promise.all(services.map((service) => this.#getFile(service)?.read(limit) ?? []));
     const past = kept.flat().sort((a, b) => a.beganAt < b.beganAt ? 1 : a.beganAt > b.beganAt ? -1 : 0);
-    return [...this.#book.open().map((entry) => this.#credited(entry)), ...past].slice(0, limit);
+    return [...this.#tracker.inProgress().map((entry) => this.#withRequester(entry)), ...past].slice(0, limit);
   }
 
   /** Records handoffs that are still in progress as `cut_short`, and resolves when all entries are written. */
   async close(): Promise<void> {
-    for (const entry of this.#book.cutShort()) this.#track(this.#write(entry));
+    for (const entry of this.#tracker.closeAll()) this.#trackWrite(this.#write(entry));
     await Promise.all(this.#writing);
   }
 
-  #watch(entry: OpenEntry): void {
-    void this.#look(entry).then((draining) => {
+  #startPollingConnections(entry: OpenHandoffRecord): void {
+    void this.#pollConnections(entry).then((draining) => {
       if (draining !== undefined) entry.connectionsAtDrain = draining;
     });
-    this.#polls.set(entry, setInterval(() => void this.#look(entry), this.options.pollMs ?? DEFAULT_POLL_MS));
+    this.#polls.set(
+      entry,
+      setInterval(() => void this.#pollConnections(entry), this.options.pollMs ?? DEFAULT_POLL_MS),
+    );
   }
 
-  async #look(entry: OpenEntry): Promise<number | undefined> {
+  async #pollConnections(entry: OpenHandoffRecord): Promise<number | undefined> {
     const draining = (await this.options.connectionCount(entry.service).catch(() => undefined))?.draining;
     if (draining !== undefined && entry.outcome === "under_way") entry.connectionsAtEnd = draining;
     return draining;
   }
 
-  async #write(entry: LedgerEntry): Promise<void> {
+  async #write(entry: HandoffRecord): Promise<void> {
     const { connectionsAtEnd } = entry;
     const polls = this.#polls.get(entry);
     clearInterval(polls);
@@ -106,37 +109,39 @@ export class LedgerKeeper {
       ? await this.options.connectionCount(entry.service).catch(() => undefined)
       : undefined;
     const atEnd = last?.draining !== undefined && last.draining > 0 ? last.draining : connectionsAtEnd;
-    const { pid, written } = this.options;
-    const whole = { ...this.#credited(entry), connectionsAtEnd: atEnd, pid };
-    written?.(whole);
-    await this.#fileOf(entry.service)?.append(whole);
+    const { pid, onWritten } = this.options;
+    const completed = { ...this.#withRequester(entry), connectionsAtEnd: atEnd, pid };
+    onWritten?.(completed);
+    await this.#getFile(entry.service)?.append(completed);
   }
 
-  #credited(entry: LedgerEntry): LedgerEntry {
-    const credits = entry.requests.map((request) => this.#credits.get(request)).filter((one) => one !== undefined);
-    const each = (values: readonly (string | undefined)[]) =>
+  #withRequester(entry: HandoffRecord): HandoffRecord {
+    const requesters = entry.requests.map((request) => this.#requesters.get(request)).filter((one) =>
+      one !== undefined
+    );
+    const joinUnique = (values: readonly (string | undefined)[]) =>
       [...new Set(values.filter((value) => value !== undefined))].join(", ");
-    const reason = each(credits.map((one) => one.reason));
-    const peer = each(credits.map((one) => one.peer));
+    const reason = joinUnique(requesters.map((one) => one.reason));
+    const peer = joinUnique(requesters.map((one) => one.peer));
     return {
       ...entry,
-      who: credits.length > 0 ? each(credits.map((one) => one.who)) : origins[entry.source],
+      who: requesters.length > 0 ? joinUnique(requesters.map((one) => one.who)) : defaultRequesters[entry.source],
       ...(peer === "" ? {} : { peer }),
       ...(reason === "" ? {} : { reason }),
     };
   }
 
-  #fileOf(service: string): LedgerFile | undefined {
-    const directory = this.options.directoryOf(service);
+  #getFile(service: string): HandoffHistoryFile | undefined {
+    const directory = this.options.getDirectory(service);
     if (directory === undefined) return undefined;
     const known = this.#files.get(directory);
     if (known !== undefined) return known;
-    const file = new LedgerFile({ directory, problem: this.options.problem });
+    const file = new HandoffHistoryFile({ directory, onError: this.options.onError });
     this.#files.set(directory, file);
     return file;
   }
 
-  #track(work: Promise<void>): void {
+  #trackWrite(work: Promise<void>): void {
     this.#writing.add(work);
     void work.finally(() => this.#writing.delete(work));
   }

@@ -5,8 +5,8 @@
  */
 
 import type { Fact } from "../../core/model/fact.ts";
-import type { Rows } from "./row.ts";
-import { plural, shortDigest, showMs } from "../words.ts";
+import type { LogDefinitions } from "./row.ts";
+import { formatDuration, plural, shortDigest } from "../words.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
@@ -35,7 +35,7 @@ const withdrawnText = {
     `another program failed the health check of epoch ${epoch} through the admin interface; the service is not ready`,
 } as const;
 
-const deathText = {
+const recoveryText = {
   exit: "epochd is exiting",
   restart: "starting a new Envoy",
   revival: "restarting the same epoch while its predecessor is still draining",
@@ -50,7 +50,7 @@ const supersededText = {
   stand_by: "this slot is now on standby",
 } as const;
 
-const endingText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
+const orphanSignalText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
 
 const standInText = {
   terminated: "the successor requested its termination",
@@ -93,7 +93,7 @@ const drainEndText = { quiet: "idle", time_over: "drain_time elapsed", asked_twi
 
 const foundByText = { admin: "admin interface", beat: "heartbeat file", sockets: "hot restart sockets" } as const;
 
-export const catalogue: Rows<Fact> = {
+export const catalogue: LogDefinitions<Fact> = {
   trigger_accepted: {
     level: "info",
     fields: { source: "text", requests: "list" },
@@ -110,7 +110,7 @@ export const catalogue: Rows<Fact> = {
     level: "info",
     fields: { reason: "text", waitMs: "ms" },
     message: (fact) =>
-      `hot restart delayed${fact.waitMs === undefined ? "" : ` by ${showMs(fact.waitMs)}`}: ${
+      `hot restart delayed${fact.waitMs === undefined ? "" : ` by ${formatDuration(fact.waitMs)}`}: ${
         deferredText[fact.reason]
       }`,
   },
@@ -173,7 +173,7 @@ export const catalogue: Rows<Fact> = {
     level: "info",
     fields: { cached: "boolean", known: "text", tookMs: "ms", bootstrapDigest: "digest", binaryDigest: "digest" },
     message: (fact) =>
-      `preflight passed in ${showMs(fact.tookMs)}${
+      `preflight passed in ${formatDuration(fact.tookMs)}${
         fact.known === undefined ? "" : ` (${knownText[fact.known]})`
       }: bootstrap ${shortDigest(fact.bootstrapDigest)}, binary ${shortDigest(fact.binaryDigest)}`,
   },
@@ -187,7 +187,7 @@ export const catalogue: Rows<Fact> = {
     fields: { epoch: "number", boundMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} is disconnected from its control plane; delaying the handoff for up to ${
-        showMs(fact.boundMs)
+        formatDuration(fact.boundMs)
       }`,
   },
   epoch_spawned: {
@@ -198,20 +198,24 @@ export const catalogue: Rows<Fact> = {
   epoch_progress: {
     level: "info",
     fields: { epoch: "number", state: "text", tookMs: "ms" },
-    message: (fact) => `epoch ${fact.epoch} is ${fact.state} after ${showMs(fact.tookMs)}`,
+    message: (fact) => `epoch ${fact.epoch} is ${fact.state} after ${formatDuration(fact.tookMs)}`,
   },
   epoch_live: {
     level: "info",
     fields: { epoch: "number", pid: "number", version: "text", tookMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} is LIVE after ${showMs(fact.tookMs)} (pid ${fact.pid}, Envoy ${envoyVersion(fact.version)})`,
+      `epoch ${fact.epoch} is LIVE after ${formatDuration(fact.tookMs)} (pid ${fact.pid}, Envoy ${
+        envoyVersion(fact.version)
+      })`,
   },
   epoch_exited: {
     // Envoy exits with 0 when epochd terminates it. An unexpected exit with 0 is reported as an error by `newest_died`.
     level: ({ role, exit }) => role === "child" ? "warn" : role === "newest" && exit.code !== 0 ? "error" : "info",
     fields: { epoch: "number", attempt: "number", pid: "number", exit: "exit", role: "text", livedMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} (${roleText[fact.role]}) exited after ${showMs(fact.livedMs)}: ${formatExit(fact.exit)}`,
+      `epoch ${fact.epoch} (${roleText[fact.role]}) exited after ${formatDuration(fact.livedMs)}: ${
+        formatExit(fact.exit)
+      }`,
   },
   epoch_ending: {
     level: ({ role, signal }) => role === "newest" && signal === "SIGTERM" ? "info" : "warn",
@@ -223,7 +227,7 @@ export const catalogue: Rows<Fact> = {
     fields: { handoff: "number", epoch: "number", connections: "number", boundMs: "ms", requests: "list" },
     message: (fact) => {
       const held = fact.connections === undefined ? "connections" : plural(fact.connections, "connection");
-      const when = `for up to ${showMs(fact.boundMs)}`;
+      const when = `for up to ${formatDuration(fact.boundMs)}`;
       return `handoff ${fact.handoff} is a cold restart: epoch ${fact.epoch} drains its ${held} ${when}, ` +
         "then any still open are closed and a new Envoy starts";
     },
@@ -241,14 +245,16 @@ export const catalogue: Rows<Fact> = {
     },
     message: (fact) => {
       const what = fact.drainedFirst ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;
-      return `handoff ${fact.handoff}: epoch ${fact.to} is serving after ${showMs(fact.tookMs)}, ${what}`;
+      return `handoff ${fact.handoff}: epoch ${fact.to} is serving after ${formatDuration(fact.tookMs)}, ${what}`;
     },
   },
   handoff_done: {
     level: "info",
     fields: { handoff: "number", from: "number", to: "number", requests: "list", drainedMs: "ms" },
     message: (fact) =>
-      `handoff ${fact.handoff} completed: epoch ${fact.from} exited after draining for ${showMs(fact.drainedMs)}`,
+      `handoff ${fact.handoff} completed: epoch ${fact.from} exited after draining for ${
+        formatDuration(fact.drainedMs)
+      }`,
   },
   handoff_failed: {
     level: "error",
@@ -280,7 +286,7 @@ export const catalogue: Rows<Fact> = {
       }
       const after = backInMs === 0
         ? "immediately"
-        : `once its predecessor has drained (within ${showMs(backInMs ?? 0)})`;
+        : `once its predecessor has drained (within ${formatDuration(backInMs ?? 0)})`;
       const then = backInMs === undefined ? "there is nothing to roll back to" : `rolling back ${after}`;
       return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${then}`;
     },
@@ -347,19 +353,20 @@ export const catalogue: Rows<Fact> = {
   admin_back: {
     level: "info",
     fields: { epoch: "number", silentMs: "ms" },
-    message: (fact) => `the admin interface of epoch ${fact.epoch} is responding again after ${showMs(fact.silentMs)}`,
+    message: (fact) =>
+      `the admin interface of epoch ${fact.epoch} is responding again after ${formatDuration(fact.silentMs)}`,
   },
   epoch_hung: {
     level: "error",
     fields: { epoch: "number", silentMs: "ms", policy: "text", detail: "text" },
     message: (fact) =>
-      `epoch ${fact.epoch} has been unresponsive for ${showMs(fact.silentMs)}; ` +
+      `epoch ${fact.epoch} has been unresponsive for ${formatDuration(fact.silentMs)}; ` +
       `${fact.policy === "kill" ? "killing it" : "the service is not ready until it responds"}: ${fact.detail}`,
   },
   predecessor_overdue: {
     level: "warn",
     fields: { epoch: "number", boundMs: "ms" },
-    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${showMs(fact.boundMs)}; killing it`,
+    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${formatDuration(fact.boundMs)}; killing it`,
   },
   gate_closed: {
     level: "info",
@@ -373,7 +380,7 @@ export const catalogue: Rows<Fact> = {
     message: ({ problem, awayMs, policy }) => {
       const what = awayMs === 0
         ? "the fleet gate is unreachable"
-        : `the fleet gate has been unreachable for ${showMs(awayMs)}`;
+        : `the fleet gate has been unreachable for ${formatDuration(awayMs)}`;
       return `${what}; the hot restart ${
         policy === "wait" ? "waits for it" : "proceeds without it after gate_wait"
       }: ${problem}`;
@@ -385,9 +392,9 @@ export const catalogue: Rows<Fact> = {
     message: ({ waitedMs, isAway }) =>
       isAway
         ? `proceeding with the hot restart without approval, because the fleet gate is unreachable after ${
-          showMs(waitedMs)
+          formatDuration(waitedMs)
         }`
-        : `the fleet gate approved the hot restart after ${showMs(waitedMs)}`,
+        : `the fleet gate approved the hot restart after ${formatDuration(waitedMs)}`,
   },
   gate_kept: {
     level: "error",
@@ -398,13 +405,15 @@ export const catalogue: Rows<Fact> = {
   gate_left: {
     level: "info",
     fields: { heldMs: "ms" },
-    message: (fact) => `released the fleet lock after ${showMs(fact.heldMs)}`,
+    message: (fact) => `released the fleet lock after ${formatDuration(fact.heldMs)}`,
   },
   predecessor_empty: {
     level: "info",
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
-      `draining epoch ${fact.epoch} has no connections left after ${showMs(fact.drainedMs)}; terminating it early, ` +
+      `draining epoch ${fact.epoch} has no connections left after ${
+        formatDuration(fact.drainedMs)
+      }; terminating it early, ` +
       `with a stand-in process answering the hot restart RPCs of epoch ${fact.epoch + 1}`,
   },
   drain_finished: {
@@ -412,7 +421,7 @@ export const catalogue: Rows<Fact> = {
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
       `terminating draining epoch ${fact.epoch} on request after ${
-        showMs(fact.drainedMs)
+        formatDuration(fact.drainedMs)
       }, which closes its connections; ` + `a stand-in process answers the hot restart RPCs of epoch ${fact.epoch + 1}`,
   },
   predecessor_kept: {
@@ -433,7 +442,9 @@ export const catalogue: Rows<Fact> = {
     level: "info",
     fields: { epoch: "number", why: "text", stoodMs: "ms" },
     message: (fact) =>
-      `the stand-in process for epoch ${fact.epoch} exited after ${showMs(fact.stoodMs)}: ${standInText[fact.why]}`,
+      `the stand-in process for epoch ${fact.epoch} exited after ${formatDuration(fact.stoodMs)}: ${
+        standInText[fact.why]
+      }`,
   },
   stand_in_failed: {
     level: "error",
@@ -443,13 +454,14 @@ export const catalogue: Rows<Fact> = {
         ? `cannot start a stand-in process for exited epoch ${fact.epoch}: ${fact.problem}; ` +
           `epoch ${fact.epoch + 1} will abort in about 10 s`
         : `cannot start a stand-in process for exited epoch ${fact.epoch}, retrying in ${
-          showMs(fact.waitMs)
+          formatDuration(fact.waitMs)
         }: ${fact.problem}`,
   },
   stands_by: {
     level: "info",
     fields: { slot: "text", epoch: "number" },
-    message: (fact) => `slot ${fact.slot} is on standby while ${epochText(fact.epoch)} serves in the pod's other slot`,
+    message: (fact) =>
+      `slot ${fact.slot} is on standby while ${formatEpoch(fact.epoch)} serves in the pod's other slot`,
   },
   standby_checked: {
     level: (fact) => fact.refusal === undefined ? "info" : "error",
@@ -470,7 +482,7 @@ export const catalogue: Rows<Fact> = {
     level: "error",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
-      `${epochText(fact.epoch)} in the pod's other slot is gone; failing over by starting Envoy in slot ${fact.slot}`,
+      `${formatEpoch(fact.epoch)} in the pod's other slot is gone; failing over by starting Envoy in slot ${fact.slot}`,
   },
   third_generation: {
     level: "warn",
@@ -482,19 +494,19 @@ export const catalogue: Rows<Fact> = {
     level: "error",
     fields: { epoch: "number", exit: "exit", answer: "text" },
     message: (fact) =>
-      `serving epoch ${fact.epoch} exited unexpectedly (${formatExit(fact.exit)}); ${deathText[fact.answer]}`,
+      `serving epoch ${fact.epoch} exited unexpectedly (${formatExit(fact.exit)}); ${recoveryText[fact.answer]}`,
   },
   service_gap: {
     level: "error",
     fields: { epoch: "number", refusedMs: "ms" },
     message: (fact) =>
-      `connections were refused for ${showMs(fact.refusedMs)} until epoch ${fact.epoch} started serving`,
+      `connections were refused for ${formatDuration(fact.refusedMs)} until epoch ${fact.epoch} started serving`,
   },
   restart_paused: {
     level: "warn",
     fields: { waitMs: "ms", used: "number", budget: "number" },
     message: (fact) =>
-      `waiting ${showMs(fact.waitMs)} before restarting Envoy (restart ${fact.used} of ${fact.budget}); ` +
+      `waiting ${formatDuration(fact.waitMs)} before restarting Envoy (restart ${fact.used} of ${fact.budget}); ` +
       "new connections are refused until then",
   },
   retry_planned: {
@@ -502,9 +514,9 @@ export const catalogue: Rows<Fact> = {
     fields: { waitMs: "ms", tries: "number", limit: "number" },
     message: (fact) =>
       fact.tries === 0
-        ? `retrying the hot restart in ${showMs(fact.waitMs)}; ` +
+        ? `retrying the hot restart in ${formatDuration(fact.waitMs)}; ` +
           "an unreachable control plane or a full disk does not count against retry_limit"
-        : `retrying the hot restart in ${showMs(fact.waitMs)} (retry ${fact.tries} of ${fact.limit})`,
+        : `retrying the hot restart in ${formatDuration(fact.waitMs)} (retry ${fact.tries} of ${fact.limit})`,
   },
   stop_asked: {
     level: "info",
@@ -514,7 +526,8 @@ export const catalogue: Rows<Fact> = {
   drain_began: {
     level: "info",
     fields: { epoch: "number", boundMs: "ms", form: "text" },
-    message: (fact) => `draining epoch ${fact.epoch} for up to ${showMs(fact.boundMs)} (${drainFormText[fact.form]})`,
+    message: (fact) =>
+      `draining epoch ${fact.epoch} for up to ${formatDuration(fact.boundMs)} (${drainFormText[fact.form]})`,
   },
   drain_unanswered: {
     level: "warn",
@@ -558,14 +571,14 @@ export const catalogue: Rows<Fact> = {
     level: "warn",
     fields: { waitedMs: "ms" },
     message: (fact) =>
-      `cannot start Envoy yet: another supervisor holds handoff.lock (waited ${showMs(fact.waitedMs)})`,
+      `cannot start Envoy yet: another supervisor holds handoff.lock (waited ${formatDuration(fact.waitedMs)})`,
   },
   predecessor_sought: {
     level: "warn",
     fields: { slots: "list", boundMs: "ms", why: "text" },
     message: (fact) =>
       `an Envoy is already running on this base id (socket index ${fact.slots.join(", ")}); ` +
-      `waiting up to ${showMs(fact.boundMs)} to identify its supervisor before starting (${fact.why})`,
+      `waiting up to ${formatDuration(fact.boundMs)} to identify its supervisor before starting (${fact.why})`,
   },
   predecessor_found: {
     level: "info",
@@ -579,7 +592,7 @@ export const catalogue: Rows<Fact> = {
     fields: { concurrency: "number", parentShutdownTimeMs: "ms", pod: "text" },
     message: (fact) =>
       `using settings compatible with the Envoy of ${fact.pod}: concurrency ${fact.concurrency}, ` +
-      `parent shutdown time ${showMs(fact.parentShutdownTimeMs)}`,
+      `parent shutdown time ${formatDuration(fact.parentShutdownTimeMs)}`,
   },
   successor_attached: {
     level: "info",
@@ -591,7 +604,7 @@ export const catalogue: Rows<Fact> = {
     fields: { epoch: "number", boundMs: "ms" },
     message: (fact) =>
       `another supervisor is starting a successor to epoch ${fact.epoch}; ` +
-      `delaying shutdown for up to ${showMs(fact.boundMs)} so that it can take over`,
+      `delaying shutdown for up to ${formatDuration(fact.boundMs)} so that it can take over`,
   },
   successor_vanished: {
     level: "error",
@@ -632,20 +645,22 @@ export const catalogue: Rows<Fact> = {
     level: "info",
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor exited after draining for ${showMs(fact.drainedMs)}`,
+      `epoch ${fact.epoch} of the previous supervisor exited after draining for ${formatDuration(fact.drainedMs)}`,
   },
   peer_lost: {
     level: "error",
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor exited unexpectedly ${showMs(fact.drainedMs)} into its drain; ` +
+      `epoch ${fact.epoch} of the previous supervisor exited unexpectedly ${
+        formatDuration(fact.drainedMs)
+      } into its drain; ` +
       "its open connections were closed",
   },
   peer_overdue: {
     level: "error",
     fields: { epoch: "number", boundMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor is still running after ${showMs(fact.boundMs)}; ` +
+      `epoch ${fact.epoch} of the previous supervisor is still running after ${formatDuration(fact.boundMs)}; ` +
       "no longer waiting for it to exit",
   },
   orphan_awaited: {
@@ -653,14 +668,14 @@ export const catalogue: Rows<Fact> = {
     fields: { epoch: "number", pid: "number", boundMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} (pid ${fact.pid}) is still initialising and its supervisor has exited; ` +
-      `waiting up to ${showMs(fact.boundMs)} for it to become LIVE`,
+      `waiting up to ${formatDuration(fact.boundMs)} for it to become LIVE`,
   },
   orphan_ending: {
     level: "warn",
     fields: { epoch: "number", pid: "number", signal: "text", why: "text" },
     message: (fact) =>
       `sent ${fact.signal} to epoch ${fact.epoch} (pid ${fact.pid}), whose supervisor has exited, because ${
-        endingText[fact.why]
+        orphanSignalText[fact.why]
       }`,
   },
   logs_reopened: {
@@ -680,6 +695,6 @@ export const catalogue: Rows<Fact> = {
   },
 };
 
-function epochText(epoch: number | undefined): string {
+function formatEpoch(epoch: number | undefined): string {
   return epoch === undefined ? "the Envoy" : `epoch ${epoch}`;
 }

@@ -2,12 +2,12 @@ import type { Fact } from "../../core/model/fact.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { catalogue } from "./catalogue.ts";
-import type { FieldKind, Level, Row } from "./row.ts";
+import type { FieldKind, Level, LogDefinition } from "./row.ts";
 import { supervisorCatalogue } from "./supervisor_catalogue.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
 /** A fact as it is logged: level, message and flat JSON fields. */
-export interface Described {
+export interface LogEntry {
   readonly level: Level;
   readonly message: string;
   readonly fields: Readonly<Record<string, unknown>>;
@@ -15,20 +15,23 @@ export interface Described {
 
 /** Each row accepts only the fact of its own kind. TypeScript cannot verify that through an index, hence the cast. */
 const rows = { ...supervisorCatalogue, ...catalogue } as unknown as Readonly<
-  Record<(Fact | SupervisorFact)["kind"], Row<Fact | SupervisorFact>>
+  Record<(Fact | SupervisorFact)["kind"], LogDefinition<Fact | SupervisorFact>>
 >;
 
 /** Returns the log level, message and fields for a core or supervisor fact. */
-export function describe(fact: Fact | SupervisorFact): Described {
+export function describeFact(fact: Fact | SupervisorFact): LogEntry {
   const row = rows[fact.kind];
   return {
     level: typeof row.level === "function" ? row.level(fact) : row.level,
     message: row.message(fact),
-    fields: flatten(fact, row.fields),
+    fields: flattenFields(fact, row.fields),
   };
 }
 
-function flatten(fact: Fact | SupervisorFact, kinds: Readonly<Record<string, FieldKind>>): Record<string, unknown> {
+function flattenFields(
+  fact: Fact | SupervisorFact,
+  kinds: Readonly<Record<string, FieldKind>>,
+): Record<string, unknown> {
   const flat: Record<string, unknown> = {};
   for (const [key, value] of Object.entries(fact)) {
     if (key === "kind" || value === undefined) continue;

@@ -1,4 +1,4 @@
-import type { Described } from "./describe.ts";
+import type { LogEntry } from "./describe.ts";
 import { oneLine } from "../words.ts";
 
 export interface LineOptions {
@@ -10,7 +10,7 @@ export interface Line {
   readonly wallMs: number;
   readonly event: string;
   readonly service?: string;
-  readonly described: Described;
+  readonly entry: LogEntry;
 }
 
 const LEVEL_WIDTH = 5;
@@ -22,7 +22,7 @@ const reset = "\x1b[0m";
  * breaks.
  */
 export function formatLine(line: Line, { form, colour }: LineOptions): string {
-  const { level, message, fields } = line.described;
+  const { level, message, fields } = line.entry;
   const time = new Date(line.wallMs).toISOString();
   if (form === "json") {
     return `${

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { describe } from "./describe.ts";
+import { describeFact } from "./describe.ts";
 import { formatLine, type LineOptions } from "./line.ts";
 import type { RecordedFact } from "../record.ts";
 import type { Level } from "./row.ts";
@@ -17,11 +17,11 @@ export interface Log {
   /** Logs a fact about the supervisor itself. */
   supervisor(fact: SupervisorFact): void;
   /** Changes the level and format for subsequent lines. */
-  use(options: LineOptions & { readonly level: Level }): void;
+  configure(options: LineOptions & { readonly level: Level }): void;
   /** Returns how many lines have been dropped since startup because the output was too slow or failed. */
   droppedLines(): number;
   /** Resolves when all queued lines are written, or after `timeoutMs`. */
-  flush(boundMs: number): Promise<void>;
+  flush(timeoutMs: number): Promise<void>;
 }
 
 export interface LogOptions extends LineOptions {
@@ -36,7 +36,11 @@ const ranks = { debug: 0, info: 1, warn: 2, error: 3 } as const;
 const DEFAULT_QUEUE_BYTES = 1_048_576;
 
 /** Resolves the configured log format. `auto` means text on a terminal and JSON otherwise. */
-export function lineOptions(format: "auto" | "text" | "json", terminal: boolean, noColour: boolean): LineOptions {
+export function resolveLineOptions(
+  format: "auto" | "text" | "json",
+  terminal: boolean,
+  noColour: boolean,
+): LineOptions {
   const form = format === "auto" ? (terminal ? "text" : "json") : format;
   return { form, colour: form === "text" && terminal && !noColour };
 }
@@ -50,23 +54,23 @@ export function openLog(options: LogOptions): Log {
     options.queueBytes ?? DEFAULT_QUEUE_BYTES,
     (lines) => {
       const kind = "log_lines_dropped";
-      return formatLine({ wallMs: wallMs(), event: kind, described: describe({ kind, lines }) }, { form, colour });
+      return formatLine({ wallMs: wallMs(), event: kind, entry: describeFact({ kind, lines }) }, { form, colour });
     },
   );
 
-  function put(fact: RecordedFact["fact"] | SupervisorFact, atMs: number, service?: string): void {
-    const described = describe(fact);
-    if (ranks[described.level] < ranks[level]) return;
-    const line = { wallMs: atMs, event: fact.kind, described, service };
-    queue.put(formatLine(line, { form, colour }));
+  function enqueue(fact: RecordedFact["fact"] | SupervisorFact, atMs: number, service?: string): void {
+    const entry = describeFact(fact);
+    if (ranks[entry.level] < ranks[level]) return;
+    const line = { wallMs: atMs, event: fact.kind, entry, service };
+    queue.enqueue(formatLine(line, { form, colour }));
   }
 
   return {
-    fact: (record) => put(record.fact, record.wallMs, record.service),
-    supervisor: (fact) => put(fact, wallMs()),
-    use: (next) => void ({ level, form, colour } = next),
+    fact: (record) => enqueue(record.fact, record.wallMs, record.service),
+    supervisor: (fact) => enqueue(fact, wallMs()),
+    configure: (next) => void ({ level, form, colour } = next),
     droppedLines: () => queue.droppedLines,
-    flush: (boundMs) => queue.flush(boundMs),
+    flush: (timeoutMs) => queue.flush(timeoutMs),
   };
 }
 
@@ -79,7 +83,7 @@ const encoder = new TextEncoder();
 class WriteQueue {
   readonly #write: (bytes: Uint8Array) => Promise<number>;
   readonly #limitBytes: number;
-  readonly #tellDropped: (lines: number) => string;
+  readonly #formatDroppedLine: (lines: number) => string;
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
   #dropped = 0;
@@ -89,14 +93,14 @@ class WriteQueue {
   constructor(
     write: (bytes: Uint8Array) => Promise<number>,
     limitBytes: number,
-    tellDropped: (lines: number) => string,
+    formatDroppedLine: (lines: number) => string,
   ) {
     this.#write = write;
     this.#limitBytes = limitBytes;
-    this.#tellDropped = tellDropped;
+    this.#formatDroppedLine = formatDroppedLine;
   }
 
-  put(line: string): void {
+  enqueue(line: string): void {
     const bytes = encoder.encode(line);
     if (this.#waitingBytes + bytes.length > this.#limitBytes) {
       this.#dropped++;
@@ -108,11 +112,11 @@ class WriteQueue {
     this.#idle ??= this.#drain();
   }
 
-  async flush(boundMs: number): Promise<void> {
+  async flush(timeoutMs: number): Promise<void> {
     if (this.#idle === undefined) return;
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const bound = new Promise<void>((resolve) => timer = setTimeout(resolve, boundMs));
-    await Promise.race([this.#idle, bound]);
+    const timeout = new Promise<void>((resolve) => timer = setTimeout(resolve, timeoutMs));
+    await Promise.race([this.#idle, timeout]);
     clearTimeout(timer);
   }
 
@@ -121,10 +125,10 @@ class WriteQueue {
     while (this.#waiting.length > 0 || (ok && this.#dropped > 0)) {
       const lines = this.#waiting;
       const dropped = this.#dropped;
-      if (dropped > 0) lines.push(encoder.encode(this.#tellDropped(dropped)));
+      if (dropped > 0) lines.push(encoder.encode(this.#formatDroppedLine(dropped)));
       this.#waiting = [];
       this.#dropped = 0;
-      ok = await this.#writeAll(joined(lines));
+      ok = await this.#writeAll(concatBytes(lines));
       // A failed output may recover, for example when a log shipper restarts. Count the lost lines to report them then.
       if (!ok) {
         const own = lines.length - (dropped > 0 ? 1 : 0);
@@ -152,21 +156,21 @@ class WriteQueue {
   }
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const result = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {
-    whole.set(part, at);
+    result.set(part, at);
     at += part.length;
   }
-  return whole;
+  return result;
 }
 
 /**
  * Wraps a file log so that fatal errors and bugs are also written to stderr, where operators, systemd and kubelet look
  * first.
  */
-export function withLastWords(log: Log, stderr: Log): Log {
+export function mirrorFailuresToStderr(log: Log, stderr: Log): Log {
   return {
     ...log,
     fact(record) {
@@ -177,8 +181,8 @@ export function withLastWords(log: Log, stderr: Log): Log {
       log.supervisor(fact);
       if (fact.kind === "start_refused" || fact.kind === "bug") stderr.supervisor(fact);
     },
-    async flush(boundMs) {
-      await Promise.all([log.flush(boundMs), stderr.flush(boundMs)]);
+    async flush(timeoutMs) {
+      await Promise.all([log.flush(timeoutMs), stderr.flush(timeoutMs)]);
     },
   };
 }

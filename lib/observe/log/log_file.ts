@@ -5,7 +5,7 @@ import { reason } from "../../base/errors.ts";
 export class LogFile {
   #file: Deno.FsFile | undefined;
   /** The previous file, kept open until the write in flight completes. */
-  #before: Deno.FsFile | undefined;
+  #previous: Deno.FsFile | undefined;
   #isWriting = false;
   #isStale = false;
 
@@ -13,12 +13,12 @@ export class LogFile {
    * @param checkPath Returns an error message if another user could control which file the path refers to. The file is
    *   then not opened.
    */
-  constructor(readonly path: string, readonly distrust: (path: string) => string | undefined = () => undefined) {}
+  constructor(readonly path: string, readonly checkPath: (path: string) => string | undefined = () => undefined) {}
 
   /** Opens the file at startup. Returns an error message on failure. */
   open(): string | undefined {
     try {
-      this.#file = this.#openNow();
+      this.#file = this.#openFile();
       return undefined;
     } catch (error) {
       return error instanceof Deno.errors.NotFound ? `${dirname(this.path)} does not exist` : reason(error);
@@ -28,38 +28,38 @@ export class LogFile {
   /** Reopens the path after log rotation. If that fails, lines still go to the old file and every write retries. */
   reopen(): void {
     this.#isStale = true;
-    this.#renew();
+    this.#tryReopen();
   }
 
   readonly write = async (bytes: Uint8Array): Promise<number> => {
-    if (this.#isStale) this.#renew();
+    if (this.#isStale) this.#tryReopen();
     if (this.#file === undefined) return 0;
     this.#isWriting = true;
     try {
       return await this.#file.write(bytes);
     } finally {
       this.#isWriting = false;
-      this.#before?.close();
-      this.#before = undefined;
+      this.#previous?.close();
+      this.#previous = undefined;
     }
   };
 
-  #renew(): void {
+  #tryReopen(): void {
     let fresh: Deno.FsFile;
     try {
-      fresh = this.#openNow();
+      fresh = this.#openFile();
     } catch {
       return;
     }
-    if (this.#isWriting && this.#before === undefined) this.#before = this.#file;
+    if (this.#isWriting && this.#previous === undefined) this.#previous = this.#file;
     else this.#file?.close();
     this.#file = fresh;
     this.#isStale = false;
   }
 
-  #openNow(): Deno.FsFile {
-    const wrong = this.distrust(this.path);
-    if (wrong !== undefined) throw new Error(wrong);
+  #openFile(): Deno.FsFile {
+    const problem = this.checkPath(this.path);
+    if (problem !== undefined) throw new Error(problem);
     return Deno.openSync(this.path, { append: true, create: true, mode: 0o640 });
   }
 }

@@ -13,7 +13,7 @@ export type Level = "debug" | "info" | "warn" | "error";
 export type FieldKind = "text" | "number" | "ms" | "boolean" | "digest" | "path" | "list" | "pair" | "exit" | "refusal";
 
 /** Defines how one kind of fact is logged. */
-export interface Row<F extends { readonly kind: string }> {
+export interface LogDefinition<F extends { readonly kind: string }> {
   readonly level: Level | ((fact: F) => Level);
   /** The type of every field of the fact. A missing or extra field is a compile error. */
   readonly fields: { readonly [K in Exclude<keyof F, "kind">]-?: FieldKind };
@@ -25,6 +25,6 @@ export interface Row<F extends { readonly kind: string }> {
 }
 
 /** One log definition for each kind of fact. A missing kind is a compile error. */
-export type Rows<F extends { readonly kind: string }> = {
-  readonly [K in F["kind"]]: Row<Extract<F, { readonly kind: K }>>;
+export type LogDefinitions<F extends { readonly kind: string }> = {
+  readonly [K in F["kind"]]: LogDefinition<Extract<F, { readonly kind: K }>>;
 };

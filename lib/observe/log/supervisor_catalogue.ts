@@ -5,10 +5,10 @@
  */
 
 import { shortDigest } from "../words.ts";
-import type { Rows } from "./row.ts";
+import type { LogDefinitions } from "./row.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
-export const supervisorCatalogue: Rows<SupervisorFact> = {
+export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
   supervisor_started: {
     level: "info",
     fields: { version: "text", runtime: "text", pid: "number", services: "list" },
@@ -39,13 +39,16 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
         ...fact.removed.map((name) => `service ${name} removed`),
       ];
       const text = what.length === 0 ? "no fields changed" : what.join(", ");
-      return `configuration applied (${fact.verdict}, requested by ${askedBy(fact)}): ${text}${because(fact.reason)}`;
+      return `configuration applied (${fact.verdict}, requested by ${formatRequester(fact)}): ${text}${
+        formatReason(fact.reason)
+      }`;
     },
   },
   config_refused: {
     level: "warn",
     fields: { source: "text", who: "text", refusal: "text", detail: "text" },
-    message: (fact) => `configuration change refused (${fact.refusal}, requested by ${askedBy(fact)}): ${fact.detail}`,
+    message: (fact) =>
+      `configuration change refused (${fact.refusal}, requested by ${formatRequester(fact)}): ${fact.detail}`,
   },
   config_history_failed: {
     level: "warn",
@@ -78,7 +81,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     message: ({ who, peer, action, status, outcome, dryRun, reason }) =>
       `API: ${who}${peer === undefined ? "" : ` [${peer}]`} requested ${
         dryRun ? "a dry run of " : ""
-      }${action}: ${status} ${outcome}${because(reason)}`,
+      }${action}: ${status} ${outcome}${formatReason(reason)}`,
   },
   api_denials: {
     level: "warn",
@@ -87,7 +90,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
       `API: denied ${fact.count} more requests from ${fact.who} in the last minute; ` +
       `the last was ${fact.action}: ${fact.status} ${fact.outcome}`,
   },
-  api_waits: {
+  api_listen_retrying: {
     level: "warn",
     fields: { address: "text", problem: "text" },
     message: (fact) => `the API cannot listen on ${fact.address}, retrying: ${fact.problem}`,
@@ -97,7 +100,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     fields: { address: "text" },
     message: (fact) => `serving metrics at http://${fact.address}/metrics`,
   },
-  metrics_waits: {
+  metrics_listen_retrying: {
     level: "warn",
     fields: { address: "text", problem: "text" },
     message: (fact) => `the metrics endpoint cannot listen on ${fact.address}, retrying: ${fact.problem}`,
@@ -151,7 +154,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     message: (fact) =>
       `${fact.service}: Envoy binary ${fact.digest} ran for binary_trial without crashing and stays current`,
   },
-  binary_undone: {
+  binary_rolled_back: {
     level: "error",
     fields: { service: "text", from: "path", to: "path", why: "text" },
     message: (fact) => `${fact.service}: rolled the Envoy binary back from ${fact.from} to ${fact.to}: ${fact.why}`,
@@ -173,7 +176,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     message: ({ epoch, problem }) =>
       `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free disk space, then run epochd restart`,
   },
-  orphans_ended: {
+  orphans_terminated: {
     level: "warn",
     fields: { baseId: "number", pids: "list" },
     message: (fact) =>
@@ -181,27 +184,27 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
         fact.pids.join(" and ")
       } on base id ${fact.baseId}, left behind by a supervisor that was killed`,
   },
-  admitted_given_up: {
+  approved_bootstrap_abandoned: {
     level: "error",
     fields: { service: "text", bootstrap: "text" },
     message: ({ bootstrap }) =>
       `Envoy failed to start with bootstrap ${shortDigest(bootstrap)}, the last one that the fleet gate approved; ` +
       "falling back to the fleet's or the configured bootstrap",
   },
-  fleet_bootstrap_taken: {
+  fleet_bootstrap_used: {
     level: "info",
     fields: { service: "text", bootstrap: "text" },
     message: ({ bootstrap }) =>
       `starting Envoy with bootstrap ${shortDigest(bootstrap)}, the last one rolled out to the whole fleet`,
   },
-  good_bootstrap_taken: {
+  last_good_bootstrap_used: {
     level: "warn",
     fields: { service: "text", bootstrap: "text", refused: "text", why: "text" },
     message: ({ bootstrap, refused, why }) =>
       `the configured bootstrap ${shortDigest(refused)} was rolled back on this node earlier (${why}); ` +
       `starting Envoy with the last good bootstrap ${shortDigest(bootstrap)} instead`,
   },
-  started_unadmitted: {
+  started_unapproved: {
     level: "info",
     fields: { service: "text", why: "text" },
     message: ({ why }) => `starting Envoy with the configured bootstrap, which the fleet gate has not approved: ${why}`,
@@ -250,7 +253,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     fields: { lines: "number" },
     message: (fact) => `dropped ${fact.lines} log lines because the log output was too slow or failed`,
   },
-  ledger_failed: {
+  handoff_history_failed: {
     level: "warn",
     fields: { problem: "text" },
     message: (fact) => `cannot write to the handoff history, so a handoff will be missing from it: ${fact.problem}`,
@@ -303,7 +306,7 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
     fields: { pid: "number" },
     message: (fact) => `upgrade complete: all services are now run by the epochd with pid ${fact.pid}`,
   },
-  supervisor_ended: {
+  supervisor_exited: {
     level: (fact) => fact.exitCode === 0 ? "info" : "error",
     fields: { exitCode: "number" },
     message: (fact) => `epochd is exiting with code ${fact.exitCode}`,
@@ -315,11 +318,11 @@ export const supervisorCatalogue: Rows<SupervisorFact> = {
   },
 };
 
-function because(reason: string | undefined): string {
+function formatReason(reason: string | undefined): string {
   return reason === undefined ? "" : ` (reason: ${reason})`;
 }
 
 /** Names the requester of a configuration change. For SIGHUP and the watched file, `who` already implies the source. */
-function askedBy({ source, who }: { readonly source: string; readonly who: string }): string {
+function formatRequester({ source, who }: { readonly source: string; readonly who: string }): string {
   return source === "signal" || source === "file" ? who : `${who} via ${source}`;
 }

@@ -61,8 +61,8 @@ export type SupervisorFact =
     readonly status: number;
     readonly outcome: string;
   }
-  | { readonly kind: "api_waits"; readonly address: string; readonly problem: string }
-  | { readonly kind: "metrics_waits"; readonly address: string; readonly problem: string }
+  | { readonly kind: "api_listen_retrying"; readonly address: string; readonly problem: string }
+  | { readonly kind: "metrics_listen_retrying"; readonly address: string; readonly problem: string }
   | { readonly kind: "metrics_listening"; readonly address: string }
   | { readonly kind: "api_credentials_read"; readonly what: string; readonly count: number }
   | { readonly kind: "api_credentials_failed"; readonly what: string; readonly problem: string }
@@ -82,7 +82,7 @@ export type SupervisorFact =
   }
   | { readonly kind: "binary_proven"; readonly service: string; readonly digest: string }
   | {
-    readonly kind: "binary_undone";
+    readonly kind: "binary_rolled_back";
     readonly service: string;
     readonly from: string;
     readonly to: string;
@@ -92,20 +92,20 @@ export type SupervisorFact =
   | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
   | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoys that a killed supervisor left running on this base id were terminated. */
-  | { readonly kind: "orphans_ended"; readonly baseId: number; readonly pids: readonly string[] }
+  | { readonly kind: "orphans_terminated"; readonly baseId: number; readonly pids: readonly string[] }
   /** Envoy failed to start with the last bootstrap that the fleet gate approved, so another bootstrap is used. */
-  | { readonly kind: "admitted_given_up"; readonly service: string; readonly bootstrap: string }
+  | { readonly kind: "approved_bootstrap_abandoned"; readonly service: string; readonly bootstrap: string }
   /** This node has no approved bootstrap of its own, so the first epoch uses the fleet's. */
-  | { readonly kind: "fleet_bootstrap_taken"; readonly service: string; readonly bootstrap: string }
+  | { readonly kind: "fleet_bootstrap_used"; readonly service: string; readonly bootstrap: string }
   /** The configured bootstrap (`refused`) was rolled back on this node earlier, so the first epoch uses `bootstrap`. */
   | {
-    readonly kind: "good_bootstrap_taken";
+    readonly kind: "last_good_bootstrap_used";
     readonly service: string;
     readonly bootstrap: string;
     readonly refused: string;
     readonly why: string;
   }
-  | { readonly kind: "started_unadmitted"; readonly service: string; readonly why: string }
+  | { readonly kind: "started_unapproved"; readonly service: string; readonly why: string }
   | { readonly kind: "slot_file_unusable"; readonly service: string; readonly problem: string }
   | { readonly kind: "stale_marker_removed"; readonly path: string }
   | { readonly kind: "signal_received"; readonly signal: string }
@@ -124,7 +124,7 @@ export type SupervisorFact =
   | { readonly kind: "api_failed"; readonly path: string; readonly problem: string }
   | { readonly kind: "stale_socket_removed"; readonly path: string }
   | { readonly kind: "log_lines_dropped"; readonly lines: number }
-  | { readonly kind: "ledger_failed"; readonly problem: string }
+  | { readonly kind: "handoff_history_failed"; readonly problem: string }
   | { readonly kind: "traces_failed"; readonly problem: string }
   | { readonly kind: "envoy_counters_failed"; readonly baseId: number; readonly problem: string }
   /** Sending to the service manager (NOTIFY_SOCKET) failed. */
@@ -148,7 +148,7 @@ export type SupervisorFact =
   | { readonly kind: "upgrade_failed"; readonly pid: number; readonly version: string; readonly problem: string }
   /** This supervisor has no Envoys left, and the new supervisor is now the main process. */
   | { readonly kind: "upgrade_handed_over"; readonly pid: number }
-  | { readonly kind: "supervisor_ended"; readonly exitCode: number }
+  | { readonly kind: "supervisor_exited"; readonly exitCode: number }
   | { readonly kind: "bug"; readonly problem: string };
 
 /**
@@ -161,7 +161,7 @@ export const streamedKinds = [
   "service_not_added",
   "binary_switched",
   "binary_proven",
-  "binary_undone",
+  "binary_rolled_back",
   "executable_hashed",
   "upgrade_began",
   "upgrade_refused",

@@ -5,40 +5,40 @@
  * @module
  */
 
-import { Exposition, type Line } from "./exposition.ts";
-import { duplicateKey, type SeriesKey, seriesKey, type Sums } from "./sums.ts";
+import { ExpositionParser, type SampleLine } from "./exposition.ts";
+import { type CounterOffsets, duplicateKey, type SeriesKey, seriesKey } from "./sums.ts";
 
 /** Rewrites the text of one scrape, chunk by chunk, adding each series' offset to its value. */
 export class ContinuedScrape {
-  readonly #exposition: Exposition;
-  readonly #written = new Written();
+  readonly #parser: ExpositionParser;
+  readonly #output = new OutputBuffer();
   /** Position in the current chunk up to which the text has been copied to the output. */
-  #passed = 0;
+  #copiedUpTo = 0;
 
   /** @param isPartial Whether Envoy omitted series, as it does with `usedonly` or `filter`. */
-  constructor(sums: Sums, { isPartial = false } = {}) {
-    const findPlace = placeFinder(sums, isPartial);
-    this.#exposition = new Exposition((bytes, lines) => {
-      const added = sumsOf(sums, lines.map((line) => findPlace(bytes, line)), lines);
+  constructor(offsets: CounterOffsets, { isPartial = false } = {}) {
+    const findIndex = createIndexFinder(offsets, isPartial);
+    this.#parser = new ExpositionParser((bytes, lines) => {
+      const added = resolveOffsets(offsets, lines.map((line) => findIndex(bytes, line)), lines);
       for (const [at, { valueAt, end, value }] of lines.entries()) {
         const sum = added[at]!;
         if (sum === 0 || !Number.isFinite(value)) continue;
-        this.#written.add(bytes.subarray(this.#passed, valueAt));
-        this.#written.addNumber(value + sum);
-        this.#passed = end;
+        this.#output.add(bytes.subarray(this.#copiedUpTo, valueAt));
+        this.#output.addNumber(value + sum);
+        this.#copiedUpTo = end;
       }
     });
   }
 
-  take(piece: Uint8Array): Uint8Array<ArrayBuffer> {
-    this.#passed = 0;
-    const whole = this.#exposition.take(piece);
-    this.#written.add(whole.subarray(this.#passed));
-    return this.#written.take();
+  push(chunk: Uint8Array): Uint8Array<ArrayBuffer> {
+    this.#copiedUpTo = 0;
+    const complete = this.#parser.push(chunk);
+    this.#output.add(complete.subarray(this.#copiedUpTo));
+    return this.#output.flush();
   }
 
-  get isWhole(): boolean {
-    return this.#exposition.isWhole;
+  get isComplete(): boolean {
+    return this.#parser.isComplete;
   }
 }
 
@@ -46,19 +46,19 @@ export class ContinuedScrape {
  * Returns a parser for an epoch's final scrape, which stores each series' total in `offsets` for the next epoch.
  * Updates the table in place, because a second table for 50,000 series would take 3 MB.
  */
-export function lastScrape(sums: Sums): Exposition {
-  const numberDuplicate = duplicateCounter();
-  return new Exposition((bytes, lines) => {
+export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionParser {
+  const numberDuplicate = createDuplicateCounter();
+  return new ExpositionParser((bytes, lines) => {
     const keys = lines.map(({ start, valueAt }) => seriesKey(bytes, start, valueAt));
     const occurrences = keys.map(numberDuplicate);
     const ownKeys = keys.map((key, at) => duplicateKey(key, occurrences[at]!));
-    const places = ownKeys.map((key) => sums.find(key));
-    const added = sumsOf(sums, places, lines);
+    const indexes = ownKeys.map((key) => offsets.find(key));
+    const added = resolveOffsets(offsets, indexes, lines);
     for (const [at, { value }] of lines.entries()) {
       const sum = value + added[at]!;
       // Most series are 0 and need no entry. A duplicate always gets one, which marks its name as ambiguous.
-      const needsEntry = sum !== 0 || places[at]! >= 0 || occurrences[at]! > 0;
-      if (Number.isFinite(value) && needsEntry) sums.end(ownKeys[at]!, sum);
+      const needsEntry = sum !== 0 || indexes[at]! >= 0 || occurrences[at]! > 0;
+      if (Number.isFinite(value) && needsEntry) offsets.setFinalTotal(ownKeys[at]!, sum);
     }
   });
 }
@@ -67,7 +67,7 @@ export function lastScrape(sums: Sums): Exposition {
  * Returns a function that counts how often it has seen a key before. Envoy can print different statistics with the same
  * name and labels, such as those of the clusters `x.v-1` and `x.v_1`, and always does so in the same order (1.40.0).
  */
-function duplicateCounter(): (key: SeriesKey) => number {
+function createDuplicateCounter(): (key: SeriesKey) => number {
   const counts = new Map<number, number>();
   return ({ high, low }) => {
     const id = (high >>> 11) * 2 ** 32 + low;
@@ -78,15 +78,18 @@ function duplicateCounter(): (key: SeriesKey) => number {
 }
 
 /** Returns a function that maps each line of one scrape to its index in `offsets`, or to -1 if it has no entry. */
-function placeFinder(sums: Sums, isPartial: boolean): (bytes: Uint8Array, line: Line) => number {
-  const numberDuplicate = duplicateCounter();
+function createIndexFinder(
+  offsets: CounterOffsets,
+  isPartial: boolean,
+): (bytes: Uint8Array, line: SampleLine) => number {
+  const numberDuplicate = createDuplicateCounter();
   return (bytes, { start, valueAt }) => {
-    if (sums.size === 0) return -1;
+    if (offsets.size === 0) return -1;
     const key = seriesKey(bytes, start, valueAt);
-    const isAmbiguous = sums.find(duplicateKey(key, 1)) >= 0;
+    const isAmbiguous = offsets.find(duplicateKey(key, 1)) >= 0;
     // In a partial scrape, duplicates cannot be told apart by their order, so they keep Envoy's own values.
-    if (isAmbiguous ? isPartial : sums.find(key) < 0) return -1;
-    return sums.find(duplicateKey(key, numberDuplicate(key)));
+    if (isAmbiguous ? isPartial : offsets.find(key) < 0) return -1;
+    return offsets.find(duplicateKey(key, numberDuplicate(key)));
   };
 }
 
@@ -95,14 +98,14 @@ function placeFinder(sums: Sums, isPartial: boolean): (bytes: Uint8Array, line: 
  * passes the successor what the predecessor counted since its last stats flush, and the final scrape already included
  * that. Envoy does not pass on histograms.
  */
-export function firstScrape(sums: Sums): Exposition {
-  const findPlace = placeFinder(sums, false);
-  return new Exposition((bytes, lines, type) => {
+export function createFirstScrapeParser(offsets: CounterOffsets): ExpositionParser {
+  const findIndex = createIndexFinder(offsets, false);
+  return new ExpositionParser((bytes, lines, type) => {
     if (type !== "counter") return;
     for (const line of lines) {
       const { value } = line;
-      const place = findPlace(bytes, line);
-      if (place >= 0 && Number.isFinite(value)) sums.putAt(place, sums.sumAt(place) - value, value);
+      const index = findIndex(bytes, line);
+      if (index >= 0 && Number.isFinite(value)) offsets.setAt(index, offsets.offsetAt(index) - value, value);
     }
   });
 }
@@ -113,13 +116,17 @@ export function firstScrape(sums: Sums): Exposition {
  * A value lower than the last one seen means that the metric was reset, as when a cluster is removed and added again.
  * Its offset is then dropped, because Prometheus treats the whole value after a decrease as new increments.
  */
-function sumsOf(sums: Sums, places: readonly number[], lines: readonly Line[]): readonly number[] {
-  const fell = lines.some(({ value }, at) => places[at]! >= 0 && value < sums.seenAt(places[at]!));
+function resolveOffsets(
+  offsets: CounterOffsets,
+  indexes: readonly number[],
+  lines: readonly SampleLine[],
+): readonly number[] {
+  const wasReset = lines.some(({ value }, at) => indexes[at]! >= 0 && value < offsets.lastValueAt(indexes[at]!));
   let below = 0;
   return lines.map(({ value }, at) => {
-    const place = places[at]!;
-    const sum = place < 0 || fell ? 0 : sums.sumAt(place);
-    if (place >= 0 && Number.isFinite(value)) sums.putAt(place, sum, value);
+    const index = indexes[at]!;
+    const sum = index < 0 || wasReset ? 0 : offsets.offsetAt(index);
+    if (index >= 0 && Number.isFinite(value)) offsets.setAt(index, sum, value);
     // Buckets are cumulative, so a bucket with a new boundary (`histogram_bucket_settings`) needs at least the offset
     // of the bucket below it.
     return at < lines.length - 2 ? below = Math.max(below, sum) : sum;
@@ -127,13 +134,13 @@ function sumsOf(sums: Sums, places: readonly number[], lines: readonly Line[]): 
 }
 
 /** A growable output buffer. The output can be longer than the input because values gain digits. */
-class Written {
+class OutputBuffer {
   /** Reused for every chunk. */
   #bytes = new Uint8Array(0);
   #length = 0;
 
   add(more: Uint8Array): void {
-    this.#makeRoom(more.length);
+    this.#reserve(more.length);
     this.#bytes.set(more, this.#length);
     this.#length += more.length;
   }
@@ -143,17 +150,17 @@ class Written {
    */
   addNumber(value: number): void {
     const text = String(value);
-    this.#makeRoom(text.length);
+    this.#reserve(text.length);
     for (let at = 0; at < text.length; at++) this.#bytes[this.#length++] = text.charCodeAt(at);
   }
 
-  take(): Uint8Array<ArrayBuffer> {
+  flush(): Uint8Array<ArrayBuffer> {
     const bytes = this.#bytes.slice(0, this.#length);
     this.#length = 0;
     return bytes;
   }
 
-  #makeRoom(count: number): void {
+  #reserve(count: number): void {
     if (this.#length + count <= this.#bytes.length) return;
     const larger = new Uint8Array(2 * (this.#length + count));
     larger.set(this.#bytes.subarray(0, this.#length));

@@ -144,13 +144,13 @@ export class Metrics {
     "Duration of outages in which no Envoy accepted connections",
     START_BUCKETS,
   );
-  readonly #sources = new Map<string, TriggerSource>();
-  readonly #known = new Set<string>();
+  readonly #handoffSources = new Map<string, TriggerSource>();
+  readonly #knownServices = new Set<string>();
 
-  constructor(private readonly asked: MetricsSources) {
-    this.#info();
-    addStatusGauges(this.registry, asked);
-    const { droppedLogLines, connectionsCut, status } = asked;
+  constructor(private readonly sources: MetricsSources) {
+    this.#registerBuildInfo();
+    addStatusGauges(this.registry, sources);
+    const { droppedLogLines, connectionsCut, status } = sources;
     new client.Counter({
       name: "epochd_connections_cut_total",
       help: "Downstream connections still open on a draining Envoy when its parent shutdown time expired",
@@ -179,7 +179,7 @@ export class Metrics {
 
   /** Renders all metrics in the Prometheus text format and returns the text with its content type. */
   async text(): Promise<{ readonly text: string; readonly type: string }> {
-    for (const service of Object.keys(this.asked.status())) this.#begin(service);
+    for (const service of Object.keys(this.sources.status())) this.#initServiceSeries(service);
     return { text: await this.registry.metrics(), type: this.registry.contentType };
   }
 
@@ -190,7 +190,7 @@ export class Metrics {
   readonly observe = ({ service, fact }: RecordedFact): void => {
     // Supervisor facts have an empty service name and must not create per-service series.
     if (service === "") return;
-    this.#begin(service);
+    this.#initServiceSeries(service);
     switch (fact.kind) {
       case "trigger_accepted":
         return this.#triggers.inc({ service, source: fact.source, answer: "accepted" });
@@ -209,7 +209,7 @@ export class Metrics {
       case "epoch_live":
         return this.#live.observe({ service }, fact.tookMs / 1000);
       case "epoch_exited":
-        return this.#exits.inc({ service, role: fact.role, how: howOf(fact) });
+        return this.#exits.inc({ service, role: fact.role, how: exitCauseLabel(fact) });
       case "newest_died":
         return this.#deaths.inc({ service, answer: fact.answer });
       case "epoch_hung":
@@ -242,28 +242,28 @@ export class Metrics {
 
   #countHandoff(service: string, fact: Extract<Fact, { kind: `handoff_${"began" | "live" | "done" | "failed"}` }>) {
     const key = `${service} ${fact.handoff}`;
-    const source = this.#sources.get(key) ?? "unknown";
+    const source = this.#handoffSources.get(key) ?? "unknown";
     switch (fact.kind) {
       case "handoff_began":
-        this.#sources.set(key, fact.source);
+        this.#handoffSources.set(key, fact.source);
         return;
       case "handoff_live":
         this.#handoffs.inc({ service, source, result: "live" });
         return this.#handoff.observe({ service }, fact.tookMs / 1000);
       case "handoff_done":
-        this.#sources.delete(key);
+        this.#handoffSources.delete(key);
         return this.#drain.observe({ service }, fact.drainedMs / 1000);
       case "handoff_failed":
-        this.#sources.delete(key);
+        this.#handoffSources.delete(key);
         this.#refusals.inc({ service, reason: fact.refusal.name });
         return this.#handoffs.inc({ service, source, result: "failed" });
     }
   }
 
   /** Creates a service's series with value 0. `increase()` only sees the step from 0 to 1 if the 0 was scraped. */
-  #begin(service: string): void {
-    if (this.#known.has(service)) return;
-    this.#known.add(service);
+  #initServiceSeries(service: string): void {
+    if (this.#knownServices.has(service)) return;
+    this.#knownServices.add(service);
     for (const source of SOURCES) {
       for (const result of ["live", "failed"]) this.#handoffs.inc({ service, source, result }, 0);
       for (const answer of ["accepted", "coalesced", "dropped"]) this.#triggers.inc({ service, source, answer }, 0);
@@ -278,7 +278,7 @@ export class Metrics {
     for (const each of [this.#live, this.#preflight, this.#handoff, this.#drain, this.#gap]) each.zero({ service });
   }
 
-  #info(): void {
+  #registerBuildInfo(): void {
     new client.Gauge({
       name: "epochd_build_info",
       help: "Always 1; the labels give the versions of epochd and its runtime",
@@ -297,7 +297,7 @@ export class Metrics {
 }
 
 /** Returns the `how` label for an exit. `clean` is exit code 0, which follows both a hot restart and SIGTERM. */
-function howOf({ exit }: Extract<Fact, { kind: "epoch_exited" }>): string {
+function exitCauseLabel({ exit }: Extract<Fact, { kind: "epoch_exited" }>): string {
   if (exit.signal !== undefined) return exit.signal;
   if (exit.code === "unknown") return "unknown";
   return exit.code === 0 ? "clean" : "failed";

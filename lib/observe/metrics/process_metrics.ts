@@ -15,7 +15,7 @@ export function addProcessMetrics(registry: client.Registry): void {
     registers,
     collect() {
       this.reset();
-      this.inc(cpuSeconds());
+      this.inc(readCpuSeconds());
     },
   });
   new client.Gauge({
@@ -42,7 +42,7 @@ export function addProcessMetrics(registry: client.Registry): void {
  * Returns user plus system CPU time from fields 14 and 15 of /proc/self/stat. Fields are counted from the end of the
  * process name, which may contain spaces.
  */
-function cpuSeconds(): number {
+function readCpuSeconds(): number {
   const stat = Deno.readTextFileSync("/proc/self/stat");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;

@@ -43,27 +43,29 @@ export function addStatusGauges(registry: client.Registry, { status, connections
       },
     });
   };
-  const each = (set: (service: string, of: ServiceStatus) => void) => {
+  const forEachService = (set: (service: string, of: ServiceStatus) => void) => {
     for (const [service, of] of Object.entries(status())) set(service, of);
   };
   gauge("epochd_ready", "1 if the service is ready, otherwise 0", [], (metric) => {
-    each((service, { ready }) => metric.set({ service }, ready ? 1 : 0));
+    forEachService((service, { ready }) => metric.set({ service }, ready ? 1 : 0));
   });
   gauge("epochd_phase", "1 for the service's current phase, 0 for the other phases", ["phase"], (metric) => {
-    each((service, { phase }) => PHASES.forEach((one) => metric.set({ service, phase: one }, one === phase ? 1 : 0)));
+    forEachService((service, { phase }) =>
+      PHASES.forEach((one) => metric.set({ service, phase: one }, one === phase ? 1 : 0))
+    );
   });
   gauge(
     "epochd_standby_able",
     "1 if this standby slot passed preflight and can take over, otherwise 0",
     [],
     (metric) => {
-      each((service, { phase, step }) => {
+      forEachService((service, { phase, step }) => {
         if (phase === "standing_by") metric.set({ service }, step === "able" ? 1 : 0);
       });
     },
   );
   gauge("epochd_epoch", "Restart epoch of the serving Envoy", ["envoy_version"], (metric) => {
-    each((service, { epochs }) => {
+    forEachService((service, { epochs }) => {
       const newest = epochs.find(({ role }) => role === "newest");
       if (newest !== undefined) metric.set({ service, envoy_version: newest.version ?? "" }, newest.epoch);
     });
@@ -75,7 +77,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
       "role",
     ],
     (metric) => {
-      each((service, { epochs }) =>
+      forEachService((service, { epochs }) =>
         ROLES.forEach((role) => metric.set({ service, role }, epochs.filter((epoch) => epoch.role === role).length))
       );
     },
@@ -85,7 +87,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     "Always 1; the labels give the sha256 of the serving Envoy's bootstrap and binary (empty until computed)",
     ["bootstrap_digest", "executable_digest"],
     (metric) => {
-      each((service, { epochs }) => {
+      forEachService((service, { epochs }) => {
         const newest = epochs.find(({ role }) => role === "newest");
         if (newest === undefined) return;
         const { bootstrapDigest, binaryDigest } = newest;
@@ -99,7 +101,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     "1 for the state of this node's fleet lock: held (during a change) or kept (after a failure)",
     ["state"],
     (metric) => {
-      each((service, { gate }) => {
+      forEachService((service, { gate }) => {
         if (gate === undefined) return;
         for (const state of ["held", "kept"]) metric.set({ service, state }, gate.place === state ? 1 : 0);
       });
@@ -108,20 +110,20 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   gauge("epochd_trigger_waiting_seconds", "How long the queued hot restart has been waiting, by reason", [
     "reason",
   ], (metric) => {
-    each((service, { waiting }) => {
+    forEachService((service, { waiting }) => {
       if (waiting?.reason !== undefined) metric.set({ service, reason: waiting.reason }, waiting.forMs / 1000);
     });
   });
   gauge("epochd_listeners", "Active listeners of the serving Envoy", [], (metric) => {
-    each((service, { loaded }) => loaded && metric.set({ service }, loaded.listeners));
+    forEachService((service, { loaded }) => loaded && metric.set({ service }, loaded.listeners));
   });
   gauge("epochd_clusters", "Active clusters of the serving Envoy", [], (metric) => {
-    each((service, { loaded }) => loaded && metric.set({ service }, loaded.clusters));
+    forEachService((service, { loaded }) => loaded && metric.set({ service }, loaded.clusters));
   });
   gauge("epochd_control_plane_connected", "1 if the serving Envoy is connected to its control plane, otherwise 0", [], (
     metric,
   ) => {
-    each((service, { loaded }) => {
+    forEachService((service, { loaded }) => {
       if (loaded?.controlPlane !== undefined) metric.set({ service }, loaded.controlPlane.connected ? 1 : 0);
     });
   });
@@ -130,7 +132,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     "xDS subscriptions whose last update the serving Envoy rejected; hot restarts are refused while this is above 0",
     [],
     (metric) => {
-      each((service, { loaded }) => loaded && metric.set({ service }, loaded.rejected.length));
+      forEachService((service, { loaded }) => loaded && metric.set({ service }, loaded.rejected.length));
     },
   );
   gauge(
@@ -148,7 +150,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     "Refused bootstraps and binaries that epochd will not retry automatically",
     [],
     (metric) => {
-      each((service, { refused }) => metric.set({ service }, refused.length));
+      forEachService((service, { refused }) => metric.set({ service }, refused.length));
     },
   );
 }

@@ -5,10 +5,10 @@
  * probability of a collision among 50,000 series is 1 in 10^10. @module
  */
 
-const LEAST_PLACES = 1_024;
+const MIN_CAPACITY = 1_024;
 const ENTRY_BYTES = 24;
 /** Stored as the last seen value to mark a series whose offset already includes the current epoch's count. */
-const ENDED = Number.NaN;
+const FINALISED = Number.NaN;
 
 /** A 64-bit hash of a series. */
 export interface SeriesKey {
@@ -27,11 +27,11 @@ export function duplicateKey({ high, low }: SeriesKey, occurrence: number): Seri
 }
 
 /** An open-addressing hash table from series key to the series' offset and its last seen value. */
-export class Sums {
+export class CounterOffsets {
   /** Two words per entry, high then low. A low word of 0 marks an empty entry. */
-  #keys = new Uint32Array(2 * LEAST_PLACES);
-  #sums = new Float64Array(LEAST_PLACES);
-  #seen = new Float64Array(LEAST_PLACES);
+  #keys = new Uint32Array(2 * MIN_CAPACITY);
+  #offsets = new Float64Array(MIN_CAPACITY);
+  #lastValues = new Float64Array(MIN_CAPACITY);
   #size = 0;
 
   get size(): number {
@@ -40,29 +40,29 @@ export class Sums {
 
   /** Returns the table index of a series, or -1 if it has no entry. */
   find({ high, low }: SeriesKey): number {
-    const place = this.#placeOf(high, low);
-    return this.#isEmpty(place) ? -1 : place;
+    const index = this.#probe(high, low);
+    return this.#isEmpty(index) ? -1 : index;
   }
 
-  sumAt(place: number): number {
-    return this.#sums[place]!;
+  offsetAt(index: number): number {
+    return this.#offsets[index]!;
   }
 
   /** Returns the series' value in the most recent scrape of the current epoch. */
-  seenAt(place: number): number {
-    return this.#seen[place]!;
+  lastValueAt(index: number): number {
+    return this.#lastValues[index]!;
   }
 
-  putAt(place: number, sum: number, seen: number): void {
-    this.#sums[place] = sum;
-    this.#seen[place] = seen;
+  setAt(index: number, offset: number, lastValue: number): void {
+    this.#offsets[index] = offset;
+    this.#lastValues[index] = lastValue;
   }
 
   /** Records a series' total over all epochs, including the current one, which is being replaced. */
-  end(key: SeriesKey, sum: number): void {
-    const place = this.find(key);
-    if (place >= 0) this.putAt(place, sum, ENDED);
-    else this.#add(key.high, key.low, sum, ENDED);
+  setFinalTotal(key: SeriesKey, offset: number): void {
+    const index = this.find(key);
+    if (index >= 0) this.setAt(index, offset, FINALISED);
+    else this.#add(key.high, key.low, offset, FINALISED);
   }
 
   /**
@@ -71,76 +71,76 @@ export class Sums {
    * Series missing from that scrape are kept, because Envoy creates some lazily (the 503 counter, for example) and they
    * may reappear. To limit growth, they are dropped once they outnumber both the other series and `MIN_CAPACITY`.
    */
-  beginNext(): void {
+  startNextEpoch(): void {
     let ended = 0;
-    for (const seen of this.#seen) if (Number.isNaN(seen)) ended++;
-    if (this.#size - ended > Math.max(ended, LEAST_PLACES)) this.#rebuild(this.#sums.length, Number.isNaN);
-    for (let place = 0; place < this.#sums.length; place++) {
-      const seen = this.#seen[place]!;
-      this.putAt(place, this.#sums[place]! + (Number.isNaN(seen) ? 0 : seen), 0);
+    for (const lastValue of this.#lastValues) if (Number.isNaN(lastValue)) ended++;
+    if (this.#size - ended > Math.max(ended, MIN_CAPACITY)) this.#rebuild(this.#offsets.length, Number.isNaN);
+    for (let index = 0; index < this.#offsets.length; index++) {
+      const lastValue = this.#lastValues[index]!;
+      this.setAt(index, this.#offsets[index]! + (Number.isNaN(lastValue) ? 0 : lastValue), 0);
     }
   }
 
   encode(): Uint8Array<ArrayBuffer> {
     const view = new DataView(new ArrayBuffer(this.#size * ENTRY_BYTES));
     let at = 0;
-    for (let place = 0; place < this.#sums.length; place++) {
-      if (this.#isEmpty(place)) continue;
-      view.setUint32(at, this.#keys[2 * place]!);
-      view.setUint32(at + 4, this.#keys[2 * place + 1]!);
-      view.setFloat64(at + 8, this.#sums[place]!);
-      view.setFloat64(at + 16, this.#seen[place]!);
+    for (let index = 0; index < this.#offsets.length; index++) {
+      if (this.#isEmpty(index)) continue;
+      view.setUint32(at, this.#keys[2 * index]!);
+      view.setUint32(at + 4, this.#keys[2 * index + 1]!);
+      view.setFloat64(at + 8, this.#offsets[index]!);
+      view.setFloat64(at + 16, this.#lastValues[index]!);
       at += ENTRY_BYTES;
     }
     return new Uint8Array(view.buffer);
   }
 
   /** Parses the output of `encode`. Returns undefined if the bytes are malformed. */
-  static decode(bytes: Uint8Array): Sums | undefined {
+  static decode(bytes: Uint8Array): CounterOffsets | undefined {
     if (bytes.length % ENTRY_BYTES !== 0) return undefined;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-    const sums = new Sums();
+    const offsets = new CounterOffsets();
     for (let at = 0; at < bytes.length; at += ENTRY_BYTES) {
-      const [sum, seen] = [view.getFloat64(at + 8), view.getFloat64(at + 16)];
+      const [offset, lastValue] = [view.getFloat64(at + 8), view.getFloat64(at + 16)];
       const low = view.getUint32(at + 4);
-      if (low === 0 || !Number.isFinite(sum) || !Number.isFinite(seen)) return undefined;
-      sums.#add(view.getUint32(at), low, sum, seen);
+      if (low === 0 || !Number.isFinite(offset) || !Number.isFinite(lastValue)) return undefined;
+      offsets.#add(view.getUint32(at), low, offset, lastValue);
     }
-    return sums;
+    return offsets;
   }
 
-  #add(high: number, low: number, sum: number, seen: number): void {
-    if (2 * (this.#size + 1) > this.#sums.length) this.#rebuild(2 * this.#sums.length);
-    const place = this.#placeOf(high, low);
-    if (this.#isEmpty(place)) this.#size++;
-    this.#keys[2 * place] = high;
-    this.#keys[2 * place + 1] = low;
-    this.putAt(place, sum, seen);
+  #add(high: number, low: number, offset: number, lastValue: number): void {
+    if (2 * (this.#size + 1) > this.#offsets.length) this.#rebuild(2 * this.#offsets.length);
+    const index = this.#probe(high, low);
+    if (this.#isEmpty(index)) this.#size++;
+    this.#keys[2 * index] = high;
+    this.#keys[2 * index + 1] = low;
+    this.setAt(index, offset, lastValue);
   }
 
   /** Returns the index of the key's entry, or of the empty entry where it would be inserted. */
-  #placeOf(high: number, low: number): number {
-    const mask = this.#sums.length - 1;
-    let place = low & mask;
-    while (!this.#isEmpty(place) && (this.#keys[2 * place] !== high || this.#keys[2 * place + 1] !== low)) {
-      place = (place + 1) & mask;
+  #probe(high: number, low: number): number {
+    const mask = this.#offsets.length - 1;
+    let index = low & mask;
+    while (!this.#isEmpty(index) && (this.#keys[2 * index] !== high || this.#keys[2 * index + 1] !== low)) {
+      index = (index + 1) & mask;
     }
-    return place;
+    return index;
   }
 
-  #isEmpty(place: number): boolean {
-    return this.#keys[2 * place + 1] === 0;
+  #isEmpty(index: number): boolean {
+    return this.#keys[2 * index + 1] === 0;
   }
 
-  #rebuild(places: number, isKept: (seen: number) => boolean = () => true): void {
-    const [keys, sums, seen] = [this.#keys, this.#sums, this.#seen];
-    this.#keys = new Uint32Array(2 * places);
-    this.#sums = new Float64Array(places);
-    this.#seen = new Float64Array(places);
+  #rebuild(capacity: number, isKept: (lastValue: number) => boolean = () => true): void {
+    const [keys, offsets, lastValue] = [this.#keys, this.#offsets, this.#lastValues];
+    this.#keys = new Uint32Array(2 * capacity);
+    this.#offsets = new Float64Array(capacity);
+    this.#lastValues = new Float64Array(capacity);
     this.#size = 0;
-    for (let place = 0; place < sums.length; place++) {
-      const low = keys[2 * place + 1]!;
-      if (low !== 0 && isKept(seen[place]!)) this.#add(keys[2 * place]!, low, sums[place]!, seen[place]!);
+    for (let index = 0; index < offsets.length; index++) {
+      const low = keys[2 * index + 1]!;
+      if (low !== 0 && isKept(lastValue[index]!)) this.#add(keys[2 * index]!, low, offsets[index]!, lastValue[index]!);
     }
   }
 }

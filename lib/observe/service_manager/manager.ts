@@ -4,18 +4,18 @@
  * @module
  */
 
-import { type ManagedStatus, statusLine } from "./status_line.ts";
+import { formatStatusLine, type ManagedStatus } from "./status_line.ts";
 import type { RecordedFact } from "../record.ts";
 import type { SupervisorFact } from "../log/supervisor_fact.ts";
 
-export interface ManagerOptions {
+export interface SystemdNotifierOptions {
   /** Sends one notification. Returns an error message on failure. */
   readonly send: (text: string) => string | undefined;
   readonly monotonicUsec: () => string;
   readonly status: () => ManagedStatus;
   /** Calls back once every service has processed the events that are currently queued. */
-  readonly pulse: (seen: () => void) => void;
-  readonly problem: (problem: string) => void;
+  readonly checkEventQueues: (onProcessed: () => void) => void;
+  readonly onError: (onError: string) => void;
   readonly pid: number;
   /** Returns false while the supervisor that started this one is still the unit's main process. */
   readonly isMain: () => boolean;
@@ -27,14 +27,14 @@ export interface ManagerOptions {
 const EXTEND_EVERY_MS = 5_000;
 const EXTEND_BY_USEC = 20_000_000;
 /** Poll interval for detecting that this supervisor has become the main process. Well below any watchdog timeout. */
-const LOOK_MS = 200;
+const MAIN_PROCESS_POLL_MS = 200;
 
 /**
  * Translates facts into sd_notify messages (READY, RELOADING, STOPPING, STATUS, WATCHDOG). A failed send is reported
  * through `onError` and never throws.
  */
-export class Manager {
-  readonly #awaited: Set<string>;
+export class SystemdNotifier {
+  readonly #startingServices: Set<string>;
   readonly #timers: ReturnType<typeof setInterval>[] = [];
   #isReady = false;
   #isReloading = false;
@@ -43,31 +43,31 @@ export class Manager {
   #isStopping = false;
   #isHandedOver = false;
   /** Whether the service manager treats this process as the unit's main process. */
-  #isKnown = true;
+  #isMainProcess = true;
   #lastRefusal: string | undefined;
-  #toldStatus = "";
-  #toldProblem = "";
-  #isPlanned = false;
+  #lastSentStatus = "";
+  #lastSendError = "";
+  #isUpdateScheduled = false;
 
-  constructor(readonly options: ManagerOptions) {
-    this.#awaited = new Set(Object.keys(options.status().services));
-    this.#isKnown = options.isMain();
+  constructor(readonly options: SystemdNotifierOptions) {
+    this.#startingServices = new Set(Object.keys(options.status().services));
+    this.#isMainProcess = options.isMain();
     const { watchdogMs } = options;
-    this.#every(EXTEND_EVERY_MS, () => this.#extend());
-    if (!this.#isKnown) this.#every(LOOK_MS, () => this.#lookWhoIsMain());
+    this.#repeat(EXTEND_EVERY_MS, () => this.#extendTimeout());
+    if (!this.#isMainProcess) this.#repeat(MAIN_PROCESS_POLL_MS, () => this.#checkMainProcess());
     if (watchdogMs !== undefined) {
-      this.#pet();
-      this.#every(Math.max(1, watchdogMs / 2), () => this.#pet());
+      this.#pingWatchdog();
+      this.#repeat(Math.max(1, watchdogMs / 2), () => this.#pingWatchdog());
     }
-    this.#extend();
-    this.#plan();
+    this.#extendTimeout();
+    this.#scheduleUpdate();
   }
 
   readonly observe = ({ service, fact }: RecordedFact): void => {
-    this.#noteRefusal(fact);
+    this.#trackRefusal(fact);
     switch (fact.kind) {
       case "epoch_live":
-        this.#awaited.delete(service);
+        this.#startingServices.delete(service);
         break;
       case "handoff_began":
         this.#beginReload();
@@ -81,7 +81,7 @@ export class Manager {
         this.#beginStop();
         break;
     }
-    this.#plan();
+    this.#scheduleUpdate();
   };
 
   supervisor(fact: SupervisorFact): void {
@@ -97,60 +97,63 @@ export class Manager {
       // Send nothing after this. systemd would take this process's STOPPING=1 to mean that the whole unit is stopping.
       this.#send(`MAINPID=${fact.pid}`);
       this.#isHandedOver = true;
-    } else if (fact.kind === "supervisor_ended") {
+    } else if (fact.kind === "supervisor_exited") {
       this.#beginStop();
     }
-    this.#plan();
+    this.#scheduleUpdate();
   }
 
   close(): void {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
   }
 
-  #every(ms: number, act: () => void): void {
+  #repeat(ms: number, act: () => void): void {
     const timer = setInterval(act, ms);
     Deno.unrefTimer(timer as unknown as number);
     this.#timers.push(timer);
   }
 
   /** Schedules an update in a microtask, so that all facts of one transition produce a single notification. */
-  #plan(): void {
-    if (this.#isPlanned) return;
-    this.#isPlanned = true;
+  #scheduleUpdate(): void {
+    if (this.#isUpdateScheduled) return;
+    this.#isUpdateScheduled = true;
     queueMicrotask(() => {
-      this.#isPlanned = false;
-      this.#tell();
+      this.#isUpdateScheduled = false;
+      this.#sendUpdate();
     });
   }
 
-  #tell(): void {
-    if (!this.#isKnown || this.#isHandedOver) return;
+  #sendUpdate(): void {
+    if (!this.#isMainProcess || this.#isHandedOver) return;
     const status = this.options.status();
     const lines: string[] = [];
-    if (!this.#isReady && !this.#isStopping && this.#hasBegun(status)) {
+    if (!this.#isReady && !this.#isStopping && this.#haveAllStarted(status)) {
       this.#isReady = true;
       lines.push("READY=1");
     } else if (this.#isReloading && !this.#reloadPending && isSettled(status)) {
       this.#isReloading = false;
       lines.push("READY=1");
     }
-    const text = statusLine(status, this.#lastRefusal);
+    const text = formatStatusLine(status, this.#lastRefusal);
     // Once all services have stopped, leave STATUS alone. The new supervisor's status or the exit code is more useful.
     const isOver = Object.values(status.services).every(({ phase }) => phase === "ended");
-    if (!isOver && text !== this.#toldStatus) lines.push(`STATUS=${text}`);
+    if (!isOver && text !== this.#lastSentStatus) lines.push(`STATUS=${text}`);
     if (lines.length === 0) return;
-    if (this.#send(lines.join("\n"))) this.#toldStatus = text;
+    if (this.#send(lines.join("\n"))) this.#lastSentStatus = text;
   }
 
   /** Returns whether every initial service has become LIVE or has been removed from the configuration. */
-  #hasBegun({ services }: ManagedStatus): boolean {
-    return [...this.#awaited].every((name) => !Object.hasOwn(services, name));
+  #haveAllStarted({ services }: ManagedStatus): boolean {
+    return [...this.#startingServices].every((name) => !Object.hasOwn(services, name));
   }
 
-  #noteRefusal(fact: RecordedFact["fact"]): void {
+  #trackRefusal(fact: RecordedFact["fact"]): void {
     if (fact.kind === "handoff_live") this.#lastRefusal = undefined;
-    const told = fact.kind === "handoff_failed" || fact.kind === "trigger_dropped" || fact.kind === "preflight_refused";
-    if (told && fact.refusal.name !== "unchanged") this.#lastRefusal = `${fact.refusal.name}: ${fact.refusal.detail}`;
+    const isRefusal = fact.kind === "handoff_failed" || fact.kind === "trigger_dropped" ||
+      fact.kind === "preflight_refused";
+    if (isRefusal && fact.refusal.name !== "unchanged") {
+      this.#lastRefusal = `${fact.refusal.name}: ${fact.refusal.detail}`;
+    }
   }
 
   #beginReload(): void {
@@ -164,18 +167,18 @@ export class Manager {
     this.#isStopping = true;
     this.#isReloading = false;
     this.#send("STOPPING=1");
-    this.#extend();
+    this.#extendTimeout();
   }
 
-  #pet(): void {
-    this.options.pulse(() => this.#send("WATCHDOG=1"));
+  #pingWatchdog(): void {
+    this.options.checkEventQueues(() => this.#send("WATCHDOG=1"));
   }
 
   /**
    * Extends systemd's start or stop timeout. Startup waits for predecessors and control planes, and shutdown for open
    * streams. epochd applies its own timeouts to both.
    */
-  #extend(): void {
+  #extendTimeout(): void {
     if (!this.#isReady || this.#isStopping) this.#send(`EXTEND_TIMEOUT_USEC=${EXTEND_BY_USEC}`);
   }
 
@@ -183,22 +186,22 @@ export class Manager {
    * Announces this process as the main process once the previous supervisor is gone, in case it was killed before it
    * could send MAINPID. A service manager that only accepts notifications from the main process ignores this.
    */
-  #lookWhoIsMain(): void {
-    if (this.#isKnown || !this.options.isMain()) return;
-    this.#isKnown = true;
+  #checkMainProcess(): void {
+    if (this.#isMainProcess || !this.options.isMain()) return;
+    this.#isMainProcess = true;
     this.#send(`MAINPID=${this.options.pid}`);
-    this.#toldStatus = "";
+    this.#lastSentStatus = "";
     if (this.#isReady) this.#send("READY=1");
-    if (this.options.watchdogMs !== undefined) this.#pet();
-    this.#plan();
+    if (this.options.watchdogMs !== undefined) this.#pingWatchdog();
+    this.#scheduleUpdate();
   }
 
   #send(text: string): boolean {
-    if (!this.#isKnown || this.#isHandedOver) return false;
+    if (!this.#isMainProcess || this.#isHandedOver) return false;
     const problem = this.options.send(text);
-    const isNew = problem !== undefined && problem !== this.#toldProblem;
-    this.#toldProblem = problem ?? "";
-    if (isNew) this.options.problem(problem);
+    const isNew = problem !== undefined && problem !== this.#lastSendError;
+    this.#lastSendError = problem ?? "";
+    if (isNew) this.options.onError(problem);
     return problem === undefined;
   }
 }
@@ -209,9 +212,9 @@ function isSettled({ services }: ManagedStatus): boolean {
 }
 
 /** Returns WATCHDOG_USEC in milliseconds, or undefined if it is unset, invalid or meant for another PID. */
-export function watchdogMsOf(env: (name: string) => string | undefined, pid: number): number | undefined {
-  const meant = env("WATCHDOG_PID");
-  if (meant !== undefined && meant !== "" && meant !== String(pid)) return undefined;
+export function readWatchdogMs(env: (name: string) => string | undefined, pid: number): number | undefined {
+  const watchdogPid = env("WATCHDOG_PID");
+  if (watchdogPid !== undefined && watchdogPid !== "" && watchdogPid !== String(pid)) return undefined;
   const usec = env("WATCHDOG_USEC") ?? "";
   return /^[1-9]\d{0,15}$/.test(usec) ? Number(usec) / 1_000 : undefined;
 }

@@ -13,25 +13,25 @@ export interface ManagedStatus {
 }
 
 /** Maximum length in characters, since `systemctl status` shows a single line. */
-const LONGEST = 400;
+const MAX_LENGTH = 400;
 
 /**
  * Formats the sd_notify STATUS= text: the serving epoch, any handoff or upgrade in progress, and the last refusal. It
  * contains no elapsed times, so it changes only when the state does.
  */
-export function statusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
+export function formatStatusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
   const services = Object.entries(status.services);
-  const texts = services.map(([name, service]) => `${services.length > 1 ? `${name}: ` : ""}${serviceText(service)}`);
+  const texts = services.map(([name, service]) => `${services.length > 1 ? `${name}: ` : ""}${formatService(service)}`);
   const { upgrade } = status;
   const upgrading = upgrade === undefined || upgrade.phase === "failed"
     ? []
     : [`upgrade to epochd ${upgrade.version} (pid ${upgrade.pid}) ${upgrade.phase.replace("_", " ")}`];
   const failed = upgrade?.phase === "failed" ? [`upgrade failed: ${upgrade.detail ?? "unknown reason"}`] : [];
   const refused = lastRefusal === undefined ? [] : [`last refused: ${lastRefusal}`];
-  return oneLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, LONGEST);
+  return oneLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, MAX_LENGTH);
 }
 
-function serviceText({ phase, step, ready, note, epochs }: ServiceStatus): string {
+function formatService({ phase, step, ready, note, epochs }: ServiceStatus): string {
   const newest = epochs.find(({ role }) => role === "newest");
   const child = epochs.find(({ role }) => role === "child");
   const drains = epochs.filter(({ role }) => role === "predecessor").map(({ epoch }) => `epoch ${epoch} draining`);
@@ -40,13 +40,13 @@ function serviceText({ phase, step, ready, note, epochs }: ServiceStatus): strin
     : phase === "stopping"
     ? `epoch ${newest.epoch} stopping`
     : `epoch ${newest.epoch}${newest.version === undefined ? "" : ` (Envoy ${newest.version})`} serving`;
-  const under = phase === "replacing"
+  const handoff = phase === "replacing"
     ? [
       child === undefined
         ? `handoff in progress (${step ?? "started"})`
         : `handoff to epoch ${child.epoch} in progress`,
     ]
     : [];
-  const why = !ready && newest !== undefined && phase !== "stopping" ? ["not ready"] : [];
-  return [serves, ...under, ...drains, ...why, ...(note === undefined ? [] : [note])].join(", ");
+  const readiness = !ready && newest !== undefined && phase !== "stopping" ? ["not ready"] : [];
+  return [serves, ...handoff, ...drains, ...readiness, ...(note === undefined ? [] : [note])].join(", ");
 }

@@ -12,7 +12,7 @@ const DEFAULT_TIMEOUT_MS = 10_000;
  * Reads trace export settings from the standard `OTEL_*` environment variables. Returns undefined if tracing is off, or
  * an error message if the settings are invalid.
  */
-export function otelSettings(env: (name: string) => string | undefined): OtelSettings | string | undefined {
+export function readOtelSettings(env: (name: string) => string | undefined): OtelSettings | string | undefined {
   const read = (name: string) => env(name)?.trim() || undefined;
   if (read("OTEL_SDK_DISABLED")?.toLowerCase() === "true" || read("OTEL_TRACES_EXPORTER") === "none") return undefined;
   const base = read("OTEL_EXPORTER_OTLP_ENDPOINT");
@@ -28,27 +28,30 @@ export function otelSettings(env: (name: string) => string | undefined): OtelSet
       "use the collector's HTTP endpoint, usually port 4318";
   }
   const timeout = Number(read("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT") ?? read("OTEL_EXPORTER_OTLP_TIMEOUT") ?? NaN);
-  const resource = { "service.name": "epochd", ...pairs(read("OTEL_RESOURCE_ATTRIBUTES")) };
+  const resource = { "service.name": "epochd", ...parseKeyValueList(read("OTEL_RESOURCE_ATTRIBUTES")) };
   const name = read("OTEL_SERVICE_NAME");
   return {
     endpoint: given,
-    headers: { ...pairs(read("OTEL_EXPORTER_OTLP_HEADERS")), ...pairs(read("OTEL_EXPORTER_OTLP_TRACES_HEADERS")) },
+    headers: {
+      ...parseKeyValueList(read("OTEL_EXPORTER_OTLP_HEADERS")),
+      ...parseKeyValueList(read("OTEL_EXPORTER_OTLP_TRACES_HEADERS")),
+    },
     timeoutMs: timeout > 0 ? timeout : DEFAULT_TIMEOUT_MS,
     resource: name === undefined ? resource : { ...resource, "service.name": name },
   };
 }
 
 /** Parses a list such as `key=value,other=va%2Clue`, with percent-encoded values. */
-function pairs(text: string | undefined): Readonly<Record<string, string>> {
+function parseKeyValueList(text: string | undefined): Readonly<Record<string, string>> {
   const found: Record<string, string> = {};
   for (const pair of text?.split(",") ?? []) {
     const equals = pair.indexOf("=");
-    if (equals > 0) found[pair.slice(0, equals).trim()] = decoded(pair.slice(equals + 1).trim());
+    if (equals > 0) found[pair.slice(0, equals).trim()] = percentDecode(pair.slice(equals + 1).trim());
   }
   return found;
 }
 
-function decoded(text: string): string {
+function percentDecode(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {

@@ -1,17 +1,17 @@
 import http from "node:http";
-import type { LedgerEntry } from "../ledger/ledger.ts";
+import type { HandoffRecord } from "../ledger/ledger.ts";
 import type { OtelSettings } from "./otel_settings.ts";
-import { attribute, type Span, spansOf } from "./trace.ts";
+import { buildHandoffSpans, encodeAttribute, type Span } from "./trace.ts";
 import { version } from "../../base/version.ts";
 import { messageOf } from "../../base/errors.ts";
 
 export interface OtlpOptions extends OtelSettings {
-  readonly problem: (problem: string) => void;
+  readonly onError: (onError: string) => void;
   readonly retryMs?: number;
 }
 
 /** Maximum number of traces queued while the collector is unreachable. The oldest is dropped first. */
-const MOST_WAITING = 64;
+const MAX_QUEUED_TRACES = 64;
 const DEFAULT_RETRY_MS = 30_000;
 
 /**
@@ -22,13 +22,13 @@ export class OtlpExporter {
   #waiting: (readonly Span[])[] = [];
   #sending: Promise<void> | undefined;
   #retry: ReturnType<typeof setTimeout> | undefined;
-  #told = false;
+  #hasReportedError = false;
 
   constructor(private readonly options: OtlpOptions) {}
 
-  send(entry: LedgerEntry): void {
-    this.#waiting.push(spansOf(entry));
-    if (this.#waiting.length > MOST_WAITING) this.#waiting.shift();
+  send(entry: HandoffRecord): void {
+    this.#waiting.push(buildHandoffSpans(entry));
+    if (this.#waiting.length > MAX_QUEUED_TRACES) this.#waiting.shift();
     clearTimeout(this.#retry);
     this.#sending ??= this.#drain();
   }
@@ -47,13 +47,13 @@ export class OtlpExporter {
       this.#waiting = [];
       const failed = await this.#post(traces.flat());
       if (failed === undefined) {
-        this.#told = false;
+        this.#hasReportedError = false;
         continue;
       }
-      if (failed.again) this.#waiting = [...traces, ...this.#waiting].slice(-MOST_WAITING);
-      if (!this.#told) this.options.problem(`send traces to ${this.options.endpoint}: ${failed.why}`);
-      this.#told = true;
-      if (failed.again) {
+      if (failed.isRetryable) this.#waiting = [...traces, ...this.#waiting].slice(-MAX_QUEUED_TRACES);
+      if (!this.#hasReportedError) this.options.onError(`send traces to ${this.options.endpoint}: ${failed.reason}`);
+      this.#hasReportedError = true;
+      if (failed.isRetryable) {
         this.#retry = setTimeout(() => this.#sending ??= this.#drain(), this.options.retryMs ?? DEFAULT_RETRY_MS);
       }
       break;
@@ -61,33 +61,33 @@ export class OtlpExporter {
     this.#sending = undefined;
   }
 
-  async #post(spans: readonly Span[]): Promise<{ readonly why: string; readonly again: boolean } | undefined> {
+  async #post(spans: readonly Span[]): Promise<{ readonly reason: string; readonly isRetryable: boolean } | undefined> {
     const { endpoint, headers, timeoutMs, resource } = this.options;
     const body = JSON.stringify({
       resourceSpans: [{
-        resource: { attributes: Object.entries(resource).map(([key, value]) => attribute(key, value)) },
+        resource: { attributes: Object.entries(resource).map(([key, value]) => encodeAttribute(key, value)) },
         scopeSpans: [{ scope: { name: "epochd", version }, spans }],
       }],
     });
     const all = { ...headers, "content-type": "application/json" };
     try {
       const status = isLoopback(endpoint)
-        ? await postDirectly(endpoint, all, body, timeoutMs)
-        : await postByFetch(endpoint, all, body, timeoutMs);
+        ? await postWithoutProxy(endpoint, all, body, timeoutMs)
+        : await postWithFetch(endpoint, all, body, timeoutMs);
       if (status < 300) return undefined;
       // Retry only 429 and 5xx. Other errors, such as a wrong key or path, would recur.
-      return { why: `status ${status}`, again: status === 429 || status >= 500 };
+      return { reason: `status ${status}`, isRetryable: status === 429 || status >= 500 };
     } catch (error) {
-      const why = error instanceof Error && error.name === "TimeoutError"
+      const reason = error instanceof Error && error.name === "TimeoutError"
         ? `no response within ${timeoutMs} ms`
         : messageOf(error);
-      return { why, again: true };
+      return { reason, isRetryable: true };
     }
   }
 }
 
 /** Posts to a remote collector with `fetch`, which honours HTTP_PROXY and NO_PROXY. Returns the status code. */
-async function postByFetch(
+async function postWithFetch(
   url: string,
   headers: Record<string, string>,
   body: string,
@@ -108,7 +108,12 @@ async function postByFetch(
  * Posts to a loopback collector with node:http, because Deno's `fetch` uses HTTP_PROXY even for 127.0.0.1. Returns the
  * status code.
  */
-function postDirectly(url: string, headers: Record<string, string>, body: string, timeoutMs: number): Promise<number> {
+function postWithoutProxy(
+  url: string,
+  headers: Record<string, string>,
+  body: string,
+  timeoutMs: number,
+): Promise<number> {
   return new Promise((resolve, reject) => {
     const length = String(new TextEncoder().encode(body).length);
     const request = http.request(url, {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { LedgerEntry } from "../ledger/ledger.ts";
+import type { HandoffRecord } from "../ledger/ledger.ts";
 
 export interface Span {
   readonly traceId: string;
@@ -29,7 +29,7 @@ export interface Attribute {
  * Returns a root span for the handoff, and child spans for the phases that it reached: preflight, start of the
  * successor, and drain of the predecessor.
  */
-export function spansOf(entry: LedgerEntry): readonly Span[] {
+export function buildHandoffSpans(entry: HandoffRecord): readonly Span[] {
   const { preflightMs, startMs, liveMs, drainMs, refusal, outcome } = entry;
   const beganMs = Date.parse(entry.beganAt);
   const traceId = randomHex(16);
@@ -37,13 +37,13 @@ export function spansOf(entry: LedgerEntry): readonly Span[] {
   const liveAtMs = liveMs === undefined ? undefined : beganMs + liveMs;
   const endedMs = (liveAtMs ?? beganMs + (preflightMs ?? 0)) + (drainMs ?? 0);
   const failure = outcome === "failed" ? { code: 2, message: refusal?.detail ?? outcome } as const : undefined;
-  const part = (name: string, fromMs: number, toMs: number, status: Span["status"] = { code: 1 }): Span => ({
+  const childSpan = (name: string, fromMs: number, toMs: number, status: Span["status"] = { code: 1 }): Span => ({
     traceId,
     spanId: randomHex(8),
     parentSpanId: rootId,
     name,
     kind: 1,
-    ...times(fromMs, toMs),
+    ...encodeSpanTimes(fromMs, toMs),
     attributes: [],
     status,
   });
@@ -55,19 +55,19 @@ export function spansOf(entry: LedgerEntry): readonly Span[] {
       spanId: rootId,
       name: "handoff",
       kind: 1,
-      ...times(beganMs, endedMs),
-      attributes: attributesOf(entry),
+      ...encodeSpanTimes(beganMs, endedMs),
+      attributes: buildHandoffAttributes(entry),
       status: failure ?? { code: 1 },
     },
     ...(preflightMs === undefined
       ? []
-      : [part("preflight", beganMs, beganMs + preflightMs, passed ? undefined : failure)]),
-    ...(liveAtMs === undefined || startMs === undefined ? [] : [part("start", liveAtMs - startMs, liveAtMs)]),
-    ...(liveAtMs === undefined || drainMs === undefined ? [] : [part("drain", liveAtMs, liveAtMs + drainMs)]),
+      : [childSpan("preflight", beganMs, beganMs + preflightMs, passed ? undefined : failure)]),
+    ...(liveAtMs === undefined || startMs === undefined ? [] : [childSpan("start", liveAtMs - startMs, liveAtMs)]),
+    ...(liveAtMs === undefined || drainMs === undefined ? [] : [childSpan("drain", liveAtMs, liveAtMs + drainMs)]),
   ];
 }
 
-function attributesOf(entry: LedgerEntry): readonly Attribute[] {
+function buildHandoffAttributes(entry: HandoffRecord): readonly Attribute[] {
   const values: Readonly<Record<string, string | number | undefined>> = {
     "epochd.service": entry.service,
     "epochd.handoff": entry.handoff,
@@ -84,20 +84,20 @@ function attributesOf(entry: LedgerEntry): readonly Attribute[] {
     "epochd.connections.at_drain": entry.connectionsAtDrain,
     "epochd.connections.at_end": entry.connectionsAtEnd,
   };
-  return Object.entries(values).flatMap(([key, value]) => value === undefined ? [] : [attribute(key, value)]);
+  return Object.entries(values).flatMap(([key, value]) => value === undefined ? [] : [encodeAttribute(key, value)]);
 }
 
 /** Encodes a string or integer as an OTLP attribute. */
-export function attribute(key: string, value: string | number): Attribute {
+export function encodeAttribute(key: string, value: string | number): Attribute {
   return { key, value: typeof value === "number" ? { intValue: String(value) } : { stringValue: value } };
 }
 
-function times(fromMs: number, toMs: number): Pick<Span, "startTimeUnixNano" | "endTimeUnixNano"> {
-  return { startTimeUnixNano: nanos(fromMs), endTimeUnixNano: nanos(Math.max(fromMs, toMs)) };
+function encodeSpanTimes(fromMs: number, toMs: number): Pick<Span, "startTimeUnixNano" | "endTimeUnixNano"> {
+  return { startTimeUnixNano: toUnixNanos(fromMs), endTimeUnixNano: toUnixNanos(Math.max(fromMs, toMs)) };
 }
 
 /** Converts Unix milliseconds to nanoseconds. Uses BigInt because the result exceeds the safe integer range. */
-function nanos(ms: number): string {
+function toUnixNanos(ms: number): string {
   return String(BigInt(Math.round(ms * 1000)) * 1000n);
 }
 

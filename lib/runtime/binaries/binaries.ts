@@ -8,7 +8,7 @@ import type { Refusal } from "../../core/model/refusal.ts";
 
 export interface Upload {
   /** The file's content. Iteration rejects if the stream breaks. */
-  readonly pieces: AsyncIterable<Uint8Array>;
+  readonly chunks: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
   readonly sha256?: string;
   /** The content of a minisign signature file. */
@@ -16,14 +16,14 @@ export interface Upload {
 }
 
 /** Result of a push or rollback. `digest` is absent for the installed binary (`envoy_path`). */
-export type Switched =
+export type SwitchResult =
   /** The `current` link was updated and a hot restart was requested. */
   | { readonly kind: "switched"; readonly digest?: string; readonly version?: string; readonly request: string }
   /** This binary is already running. */
   | { readonly kind: "unchanged"; readonly digest?: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-export interface SlotInfo {
+export interface StoredBinary {
   readonly digest: string;
   readonly version?: string;
   readonly sizeBytes: number;
@@ -43,10 +43,10 @@ export interface BinaryList {
   /** The switch that is still on probation. `to` is absent for the installed binary. */
   readonly trial?: { readonly to?: string; readonly live: boolean };
   /** The stored binaries, newest first. */
-  readonly slots: readonly SlotInfo[];
+  readonly slots: readonly StoredBinary[];
 }
 
-export type Listed = { readonly kind: "listed"; readonly list: BinaryList } | {
+export type ListResult = { readonly kind: "listed"; readonly list: BinaryList } | {
   readonly kind: "refused";
   readonly refusal: Refusal;
 };
@@ -61,11 +61,11 @@ export interface SwitchOptions {
 
 /** Operations on a service's binary store. Each resolves to undefined if the service does not exist. */
 export interface Binaries {
-  push(service: string, upload: Upload, options: SwitchOptions): Promise<Switched | undefined>;
+  push(service: string, upload: Upload, options: SwitchOptions): Promise<SwitchResult | undefined>;
   /**
    * Switches to an earlier binary. `to` is a digest, a digest prefix or `installed`, and defaults to the previous
    * binary.
    */
-  rollBack(service: string, to: string | undefined, options: SwitchOptions): Promise<Switched | undefined>;
-  list(service: string): Promise<Listed | undefined>;
+  rollBack(service: string, to: string | undefined, options: SwitchOptions): Promise<SwitchResult | undefined>;
+  list(service: string): Promise<ListResult | undefined>;
 }

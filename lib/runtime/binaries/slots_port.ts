@@ -5,7 +5,7 @@
  */
 
 import type { Refusal } from "../../core/model/refusal.ts";
-import type { SlotInfo, Upload } from "./binaries.ts";
+import type { StoredBinary, Upload } from "./binaries.ts";
 
 export type Executable = { readonly kind: "found"; readonly path: string } | {
   readonly kind: "refused";
@@ -23,41 +23,41 @@ export type ReceivedBinary =
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
 /** The digests that the `current` and `previous` links point to. An absent digest means the installed binary. */
-export interface SlotLinkTargets {
+export interface LinkTargets {
   readonly current?: string;
   readonly previous?: string;
 }
 
-export interface SlotTrial {
+export interface PendingSwitch {
   readonly digest?: string;
-  readonly before: SlotLinkTargets;
+  readonly before: LinkTargets;
   /** The last links that passed probation, if `before` was itself still on probation. */
-  readonly proven?: SlotLinkTargets;
+  readonly proven?: LinkTargets;
 }
 
 /** The binary store of one service. Methods resolve to an error message or a refusal on failure, and never reject. */
-export interface Slots {
+export interface BinaryStore {
   readonly directory: string;
   pathOf(digest: string | undefined): string;
   digestOf(path: string): string | undefined;
   verify(digest: string): Promise<Refusal | undefined>;
   receive(upload: Upload): Promise<ReceivedBinary>;
   /** Moves an upload into the store. Resolves to a refusal on failure. */
-  adopt(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined>;
+  add(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined>;
   /** Locks the links against other supervisors. Resolves to an error message on failure. */
-  take(): Promise<string | undefined>;
-  release(): void;
-  links(): Promise<SlotLinkTargets>;
-  switchTo(digest: string | undefined): Promise<SlotTrial | Refusal>;
+  lock(): Promise<string | undefined>;
+  unlock(): void;
+  links(): Promise<LinkTargets>;
+  switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal>;
   /**
    * Restores the links from before the switch. Resolves to false, changing nothing, if another tool has moved `current`
    * since, and to an error message on failure.
    */
-  goBack(trial: SlotTrial): Promise<boolean | string>;
+  revertSwitch(trial: PendingSwitch): Promise<boolean | string>;
   /** Ends the probation and keeps the links as they are. */
-  accept(): Promise<string | undefined>;
+  commitSwitch(): Promise<string | undefined>;
   /** Points `current` at the binary that is running from `path`. */
-  follow(path: string): Promise<string | undefined>;
-  list(runningPath: string | undefined): Promise<readonly SlotInfo[]>;
+  pointCurrentAt(path: string): Promise<string | undefined>;
+  list(runningPath: string | undefined): Promise<readonly StoredBinary[]>;
   prune(running: readonly string[]): Promise<void>;
 }

@@ -1,7 +1,7 @@
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { BinaryLinks } from "../service/ports.ts";
-import type { Slots, SlotTrial } from "./slots_port.ts";
+import type { BinaryStore, PendingSwitch } from "./slots_port.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
@@ -9,20 +9,20 @@ import { TaskQueue } from "../../base/task_queue.ts";
  * Writes are serialised.
  */
 export class SwitchedLinks implements BinaryLinks {
-  #trial: SlotTrial | undefined;
+  #trial: PendingSwitch | undefined;
   readonly #queue = new TaskQueue();
   #writes = 0;
   #isReserved = false;
-  #wentBack: string | undefined;
+  #revertReason: string | undefined;
 
   constructor(
     private readonly service: string,
-    private readonly slots: Slots,
-    private readonly tell: (fact: SupervisorFact) => void,
+    private readonly store: BinaryStore,
+    private readonly log: (fact: SupervisorFact) => void,
   ) {}
 
   /** The switch that has been neither kept nor reverted yet. */
-  get trial(): SlotTrial | undefined {
+  get trial(): PendingSwitch | undefined {
     return this.#trial;
   }
 
@@ -30,8 +30,8 @@ export class SwitchedLinks implements BinaryLinks {
    * The reason, if the links were reverted after `reserve()`. The caller's view of the serving binary is then out of
    * date.
    */
-  get wentBack(): string | undefined {
-    return this.#wentBack;
+  get revertReason(): string | undefined {
+    return this.#revertReason;
   }
 
   /**
@@ -40,86 +40,86 @@ export class SwitchedLinks implements BinaryLinks {
    */
   async reserve(): Promise<string | undefined> {
     this.#isReserved = true;
-    this.#wentBack = undefined;
+    this.#revertReason = undefined;
     await this.#queue.flush();
-    return this.#trial === undefined ? await this.slots.take() : undefined;
+    return this.#trial === undefined ? await this.store.lock() : undefined;
   }
 
-  letGo(): void {
+  release(): void {
     this.#isReserved = false;
-    this.#rest();
+    this.#unlockIfIdle();
   }
 
   /** Points the links at a binary, then calls `requestRestart`. Restores the links if that returns a refusal. */
-  switchTo(digest: string | undefined, ask: () => string | Refusal): Promise<string | Refusal> {
+  switchTo(digest: string | undefined, requestRestart: () => string | Refusal): Promise<string | Refusal> {
     return this.#write(async () => {
-      const trial = await this.slots.switchTo(digest);
+      const trial = await this.store.switchTo(digest);
       if ("detail" in trial) return trial;
       const before = this.#trial;
       // Set this first, because the core may keep or revert the switch before `requestRestart` returns.
       this.#trial = trial;
-      const request = ask();
+      const request = requestRestart();
       if (typeof request === "string") return request;
       this.#trial = before;
-      await this.slots.goBack(trial);
+      await this.store.revertSwitch(trial);
       return request;
     });
   }
 
   keep(running: readonly string[]): Promise<void> {
     const trial = this.#trial;
-    return this.#settle(async () => {
+    return this.#writeAndLogError(async () => {
       // A later push has already moved the links.
       if (trial === undefined || trial !== this.#trial) return undefined;
       this.#trial = undefined;
-      const problem = await this.slots.accept();
+      const problem = await this.store.commitSwitch();
       if (problem === undefined) {
-        this.tell({ kind: "binary_proven", service: this.service, digest: this.#nameOf(trial.digest) });
+        this.log({ kind: "binary_proven", service: this.service, digest: this.#displayName(trial.digest) });
       }
       // Do not prune during a push, whose binary is stored but not linked yet.
-      if (!this.#isReserved) await this.slots.prune(running);
+      if (!this.#isReserved) await this.store.prune(running);
       return problem;
     });
   }
 
   undo(why: string, path: string | undefined, died?: string): Promise<void> {
     const trial = this.#trial;
-    this.#wentBack = why;
-    return this.#settle(async () => {
+    this.#revertReason = why;
+    return this.#writeAndLogError(async () => {
       const isOpen = trial !== undefined && trial === this.#trial;
       if (isOpen) {
         this.#trial = undefined;
         // Another handoff has already started this binary.
-        if (path === this.slots.pathOf(trial.digest)) return await this.slots.accept();
-        const undone = await this.slots.goBack(trial);
+        if (path === this.store.pathOf(trial.digest)) return await this.store.commitSwitch();
+        const undone = await this.store.revertSwitch(trial);
         if (typeof undone === "string") return undone;
         // Another tool has moved the links since the switch.
         if (!undone) return undefined;
-        const back = path === undefined ? trial.before.current : this.slots.digestOf(path);
-        const [from, to] = [this.#nameOf(trial.digest), this.#nameOf(back)];
-        this.tell({ kind: "binary_undone", service: this.service, from, to, why });
+        const back = path === undefined ? trial.before.current : this.store.digestOf(path);
+        const [from, to] = [this.#displayName(trial.digest), this.#displayName(back)];
+        this.log({ kind: "binary_rolled_back", service: this.service, from, to, why });
       }
       // Another tool may have linked a newer binary since.
       const isNewer = !isOpen && died !== undefined &&
-        (await this.slots.links()).current !== this.slots.digestOf(died);
+        (await this.store.links()).current !== this.store.digestOf(died);
       if (isNewer) return undefined;
-      return path === undefined ? undefined : await this.slots.take() ?? await this.slots.follow(path);
+      return path === undefined ? undefined : await this.store.lock() ?? await this.store.pointCurrentAt(path);
     });
   }
 
   /** Waits for pending writes, then releases the lock unless a switch is in progress. */
   async close(): Promise<void> {
     await this.#queue.flush();
-    if (!this.#isReserved) this.slots.release();
+    if (!this.#isReserved) this.store.unlock();
   }
 
-  #nameOf(digest: string | undefined): string {
-    return digest ?? this.slots.pathOf(undefined);
+  #displayName(digest: string | undefined): string {
+    return digest ?? this.store.pathOf(undefined);
   }
 
-  async #settle(act: () => Promise<string | undefined>): Promise<void> {
+  async #writeAndLogError(act: () => Promise<string | undefined>): Promise<void> {
     const problem = await this.#write(act).catch(String);
-    if (problem !== undefined) this.tell({ kind: "binary_store_failed", service: this.service, problem });
+    if (problem !== undefined) this.log({ kind: "binary_store_failed", service: this.service, problem });
   }
 
   #write<T>(act: () => Promise<T>): Promise<T> {
@@ -129,12 +129,12 @@ export class SwitchedLinks implements BinaryLinks {
         return await act();
       } finally {
         this.#writes--;
-        this.#rest();
+        this.#unlockIfIdle();
       }
     });
   }
 
-  #rest(): void {
-    if (!this.#isReserved && this.#writes === 0 && this.#trial === undefined) this.slots.release();
+  #unlockIfIdle(): void {
+    if (!this.#isReserved && this.#writes === 0 && this.#trial === undefined) this.store.unlock();
   }
 }

@@ -50,7 +50,7 @@ export function checkChange(
   sections: Sections,
   origin: ConfigOrigin,
   where: string | undefined,
-  byPerson: boolean,
+  isApiEdit: boolean,
 ): CheckedChange {
   const checked = checkSections(sections, origin, where);
   if (checked.kind === "refused") {
@@ -60,9 +60,9 @@ export function checkChange(
     });
   }
   const written = serializeConfig(checked.fields);
-  const pinned = byPerson ? pinnedChanges(running, sections, checked.pinned) : [];
+  const pinned = isApiEdit ? findOverriddenChanges(running, sections, checked.pinned) : [];
   const diff = diffConfigs(running.written, written);
-  const guarded = byPerson ? findSignatureBypasses(running.written, diff) : [];
+  const guarded = isApiEdit ? findSignatureBypasses(running.written, diff) : [];
   const fields = [...pinned, ...findStaticChanges(diff).map(explainStaticChange), ...guarded];
   if (fields.length > 0) return refuseChange("static_parameter", formatStaticRefusal(fields), { fields });
   return { kind: "may", asked: { config: checked.config, document: sections, written }, diff };
@@ -71,7 +71,7 @@ export function checkChange(
 /**
  * Returns the changed fields that a command-line flag overrides. Such a change would have no effect, so it is refused.
  */
-function pinnedChanges(
+function findOverriddenChanges(
   { written, document }: RunningConfig,
   sections: Sections,
   pinned: ReadonlyMap<string, string>,
@@ -97,8 +97,8 @@ export async function preflightChange(
     ["hot_restart", "add"].includes(getServiceAction(diff, name))
   );
   const refusals = await Promise.all(concerned.map(async ([name, service]) => {
-    const no = await runningServices.preflight(name, service);
-    return no === undefined ? undefined : { name, no };
+    const refusal = await runningServices.preflight(name, service);
+    return refusal === undefined ? undefined : { name, no: refusal };
   }));
   const first = refusals.find((found) => found !== undefined);
   if (first === undefined) return undefined;

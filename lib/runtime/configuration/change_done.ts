@@ -14,10 +14,10 @@ import {
 } from "../../config/rules/lifecycle.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { RunConfig } from "../../config/run_config.ts";
-import { digestOf } from "./config_summary.ts";
+import { digestJson } from "./config_summary.ts";
 import type { RunningConfig } from "./change_check.ts";
 
-export interface DoneOptions {
+export interface ChangeResultOptions {
   /** Hot restart every service, whether or not its settings changed. */
   readonly restartAll: boolean;
   /** The id of each service's hot restart request. */
@@ -28,7 +28,11 @@ export interface DoneOptions {
 }
 
 /** Summarises an accepted change. The second argument is the configuration after the change. */
-export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig, options: DoneOptions): ChangeDone {
+export function buildChangeResult(
+  diff: ConfigDiff,
+  { config, written }: RunningConfig,
+  options: ChangeResultOptions,
+): ChangeDone {
   const { restartAll, requests, dryRun, file } = options;
   const services = [...Object.keys(config.services), ...diff.removed].map((name): [string, ServiceOutcome] => {
     const own = getServiceAction(diff, name);
@@ -43,13 +47,17 @@ export function changeDone(diff: ConfigDiff, { config, written }: RunningConfig,
     verdict: restartAll || verdict === "refused" ? "hot_restart" : verdict,
     changes: diff.changes,
     services: Object.fromEntries(services),
-    digest: digestOf(written),
+    digest: digestJson(written),
     persisted: file !== undefined && isUnchanged(diffConfigs(written, file)),
   };
 }
 
 /** Returns the services that the change hot restarts or removes. */
-export function endingServices(diff: ConfigDiff, { services }: RunConfig, restartAll: boolean): readonly string[] {
+export function listInterruptedServices(
+  diff: ConfigDiff,
+  { services }: RunConfig,
+  restartAll: boolean,
+): readonly string[] {
   return [...Object.keys(services), ...diff.removed].filter((name) => {
     const action = getServiceAction(diff, name);
     return action === "hot_restart" || action === "remove" || (restartAll && action !== "add");

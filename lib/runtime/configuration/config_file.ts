@@ -45,14 +45,14 @@ export async function readSections(
 export async function writeBack(
   path: string,
   known: KnownFile,
-  asked: RunningConfig,
+  requested: RunningConfig,
   origin: ConfigOrigin,
 ): Promise<
   | { readonly kind: "written"; readonly file: KnownFile; readonly document: Sections }
   | { readonly kind: "same" }
   | Refused
 > {
-  const diff = diffConfigs(known.written, asked.written);
+  const diff = diffConfigs(known.written, requested.written);
   if (isUnchanged(diff)) return { kind: "same" };
   const now = await readConfigFile(path);
   if (now.digest !== undefined && now.digest !== known.digest) {
@@ -64,26 +64,26 @@ export async function writeBack(
   if (now.kind === "refused") {
     return refuseChange("config_read_only", `cannot read ${path}: ${now.problems[0]?.expected}`);
   }
-  const edited = editYaml(now.text, computeEdits(diff, asked.document));
-  if ("why" in edited) return cantSay(path, edited.why);
+  const edited = editYaml(now.text, computeEdits(diff, requested.document));
+  if ("why" in edited) return refuseEdit(path, edited.why);
   // Parse the result again, because YAML anchors and merge keys can make an edit affect other fields.
   const parsed = parseConfig(edited.text, path);
   const checked = parsed.kind === "parsed" ? checkSections(parsed.sections, origin) : undefined;
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
-    return cantSay(path, "the result would not be a valid configuration");
+    return refuseEdit(path, "the result would not be a valid configuration");
   }
   const written = serializeConfig(checked.fields);
-  if (!isUnchanged(diffConfigs(written, asked.written))) {
-    return cantSay(path, "its YAML anchors or merge keys would change the result");
+  if (!isUnchanged(diffConfigs(written, requested.written))) {
+    return refuseEdit(path, "its YAML anchors or merge keys would change the result");
   }
   const done = await replaceConfigFile(path, edited.text, now.digest);
   if (done.kind === "refused") return refuseChange(done.name, done.detail);
   return { kind: "written", file: { digest: done.digest, written }, document: parsed.sections };
 }
 
-function cantSay(path: string, why: string): Refused {
+function refuseEdit(path: string, reason: string): Refused {
   return refuseChange(
     "config_read_only",
-    `cannot edit ${path} (${why}): edit it by hand and reload, or use --no-persist (API: persist=false)`,
+    `cannot edit ${path} (${reason}): edit it by hand and reload, or use --no-persist (API: persist=false)`,
   );
 }

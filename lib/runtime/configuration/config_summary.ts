@@ -23,12 +23,12 @@ export interface ConfigSummary {
 }
 
 /** Returns the first 32 hex digits of the SHA-256 of a value's JSON. Used as the configuration's ETag. */
-export function digestOf(value: unknown): string {
+export function digestJson(value: unknown): string {
   return sha256(JSON.stringify(value)).slice(0, 32);
 }
 
 /** Lists the fields that differ between the running configuration and the file. */
-export function differences(running: SerializedConfig, file: SerializedConfig): Pick<ConfigSummary, "differences"> {
+export function diffAgainstFile(running: SerializedConfig, file: SerializedConfig): Pick<ConfigSummary, "differences"> {
   const { changes, added, removed } = diffConfigs(running, file);
   const found = [
     ...changes.map(({ field, running, asked }) => ({
@@ -43,17 +43,17 @@ export function differences(running: SerializedConfig, file: SerializedConfig): 
 }
 
 /** Describes up to eight changes for the history, for example `services.edge.drain_time 30s to 20s`. */
-export function summaryOf({ changes, added, removed }: ConfigDiff): readonly string[] {
-  const most = 8;
+export function summariseDiff({ changes, added, removed }: ConfigDiff): readonly string[] {
+  const maxEntries = 8;
   const texts = [
     ...added.map((name) => `service ${name} added`),
     ...removed.map((name) => `service ${name} removed`),
-    ...changes.map(changeText),
+    ...changes.map(formatFieldChange),
   ];
-  return texts.length <= most ? texts : [...texts.slice(0, most), `${texts.length - most} more`];
+  return texts.length <= maxEntries ? texts : [...texts.slice(0, maxEntries), `${texts.length - maxEntries} more`];
 }
 
 /** Formats one changed field as `FIELD OLD to NEW`. */
-export function changeText({ field, running, asked }: FieldChange): string {
+export function formatFieldChange({ field, running, asked }: FieldChange): string {
   return `${field} ${formatSettingValue(running)} to ${formatSettingValue(asked)}`;
 }

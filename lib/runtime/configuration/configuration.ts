@@ -5,10 +5,10 @@ import { type ConfigOrigin, type LoadedConfig, type Sections } from "../../confi
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { changeDone, endingServices, withConnections } from "./change_done.ts";
+import { buildChangeResult, listInterruptedServices, withConnections } from "./change_done.ts";
 import { checkChange, preflightChange, type RunningConfig } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
-import { type ConfigSummary, differences, digestOf, summaryOf } from "./config_summary.ts";
+import { type ConfigSummary, diffAgainstFile, digestJson, summariseDiff } from "./config_summary.ts";
 import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
 import type { RunningServices } from "./running_services.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
@@ -33,17 +33,17 @@ export interface ConfigurationOptions {
   readonly loaded: Extract<LoadedConfig, { kind: "loaded" }>;
   readonly runningServices: RunningServices;
   readonly history: ConfigHistory;
-  readonly tell: (fact: SupervisorFact) => void;
+  readonly log: (fact: SupervisorFact) => void;
   /** Applies a new log level and format immediately. */
-  readonly useLog: (log: LogConfig) => void;
-  readonly useApi: (config: RunConfig) => void;
+  readonly applyLogConfig: (log: LogConfig) => void;
+  readonly applyApiConfig: (config: RunConfig) => void;
   readonly isStopping: () => boolean;
   readonly wallMs?: () => number;
 }
 
 /** Computes the requested configuration from the running one. */
-type Ask = (running: RunningConfig) => Promise<Asked> | Asked;
-type Asked =
+type ConfigRequest = (running: RunningConfig) => Promise<RequestedConfig> | RequestedConfig;
+type RequestedConfig =
   | { readonly kind: "asked"; readonly sections: Sections; readonly fileDigest?: string; readonly why?: string }
   | Extract<ChangeOutcome, { kind: "refused" }> & { readonly fileDigest?: string };
 
@@ -71,12 +71,12 @@ export class Configuration {
   }
 
   get digest(): string {
-    return digestOf(this.#running.written);
+    return digestJson(this.#running.written);
   }
 
   /** Records the startup configuration as the first history entry. */
-  async begin(): Promise<void> {
-    await this.#remember({ source: "start", who: "epochd run" }, "start");
+  async recordInitialConfig(): Promise<void> {
+    await this.#addToHistory({ source: "start", who: "epochd run" }, "start");
   }
 
   summary(): ConfigSummary {
@@ -85,7 +85,7 @@ export class Configuration {
     return {
       digest: this.digest,
       path: configPath,
-      ...(this.#file === undefined ? {} : differences(this.#running.written, this.#file.written)),
+      ...(this.#file === undefined ? {} : diffAgainstFile(this.#running.written, this.#file.written)),
       ...("name" in refused ? { refused } : {}),
     };
   }
@@ -103,7 +103,7 @@ export class Configuration {
    * Applies a change of the watched file, restarting only the affected services. Returns undefined if this content has
    * already been applied or refused.
    */
-  async fileChanged(digest: string, { isRetry = false } = {}): Promise<ChangeOutcome | undefined> {
+  async onFileChanged(digest: string, { isRetry = false } = {}): Promise<ChangeOutcome | undefined> {
     if (digest === this.#refusedFile?.digest && !isRetry) return undefined;
     if (digest === this.#file?.digest) {
       // The file was edited back to the content that is already applied.
@@ -114,14 +114,17 @@ export class Configuration {
   }
 
   /** Reports that the watched file cannot be read. The running configuration stays in effect. */
-  fileUnusable(problem: string): void {
+  onFileUnusable(problem: string): void {
     const refused = refuseChange("config_invalid", `${problem}; keeping the running configuration`);
     const options = { who: "watched file", source: "file" } as const;
-    this.#tellRefused(this.#refusedFrom("", refused, options), options);
+    this.#logRefusal(this.#rememberRefusedFile("", refused, options), options);
   }
 
   /** Applies the document that `next` computes from the running one. */
-  edit(next: (document: Sections, written: SerializedConfig) => Asked, options: ChangeOptions): Promise<ChangeOutcome> {
+  edit(
+    next: (document: Sections, written: SerializedConfig) => RequestedConfig,
+    options: ChangeOptions,
+  ): Promise<ChangeOutcome> {
     return this.#change(({ document, written }) => next(document, written), options, false);
   }
 
@@ -147,33 +150,33 @@ export class Configuration {
     );
   }
 
-  async #readFile({ document }: RunningConfig): Promise<Asked> {
+  async #readFile({ document }: RunningConfig): Promise<RequestedConfig> {
     const { configPath } = this.#origin;
     if (configPath === undefined) return { kind: "asked", sections: document };
     const read = await (await import("./config_file.ts")).readSections(configPath);
     return read.kind === "refused" ? read : { kind: "asked", sections: read.sections, fileDigest: read.digest };
   }
 
-  #change(ask: Ask, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
-    const result = this.#queue.run(() => this.#changeNow(ask, options, restartAll));
+  #change(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
+    const result = this.#queue.run(() => this.#changeNow(request, options, restartAll));
     return result.then((outcome) => {
-      if (options.dryRun !== true && outcome.kind === "refused") this.#tellRefused(outcome, options);
+      if (options.dryRun !== true && outcome.kind === "refused") this.#logRefusal(outcome, options);
       return outcome;
     });
   }
 
-  async #changeNow(ask: Ask, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
+  async #changeNow(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
     const { runningServices, isStopping } = this.options;
     if (isStopping()) return refuseChange("stopping", "epochd is stopping and no longer accepts configuration changes");
     if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
       return refuseChange("etag_differs", `the running configuration has changed (now ${this.digest}): read it again`);
     }
-    const given = await ask(this.#running);
-    if (given.kind === "refused") return this.#refusedFrom(given.fileDigest, given, options);
-    const byPerson = ["put", "patch", "rollback"].includes(options.source);
-    const where = byPerson ? undefined : this.#origin.configPath;
-    const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", byPerson);
-    if (checked.kind === "refused") return this.#refusedFrom(given.fileDigest, checked, options);
+    const given = await request(this.#running);
+    if (given.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, given, options);
+    const isApiEdit = ["put", "patch", "rollback"].includes(options.source);
+    const where = isApiEdit ? undefined : this.#origin.configPath;
+    const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", isApiEdit);
+    if (checked.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, checked, options);
     const { diff, asked } = checked;
     const leaving = diff.added.find((name) => runningServices.stateOf(name) === "leaving");
     if (leaving !== undefined) {
@@ -186,28 +189,30 @@ export class Configuration {
       );
     }
     const refusal = await preflightChange(runningServices, asked, diff);
-    if (refusal !== undefined) return this.#refusedFrom(given.fileDigest, { kind: "refused", refusal }, options);
-    if (options.dryRun === true) return await this.#outlook(diff, asked, restartAll);
-    const file = byPerson ? await this.#persist(asked, options.persist ?? asked.config.persist) : undefined;
+    if (refusal !== undefined) {
+      return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
+    }
+    if (options.dryRun === true) return await this.#previewChange(diff, asked, restartAll);
+    const file = isApiEdit ? await this.#persist(asked, options.persist ?? asked.config.persist) : undefined;
     if (file?.kind === "refused") return file;
     if (given.fileDigest !== undefined) {
       this.#file = { digest: given.fileDigest, written: asked.written };
       this.#refusedFile = undefined;
     }
-    this.#tellTaken(this.#done(diff, restartAll, {}, false, asked), options);
+    this.#logApplied(this.#buildResult(diff, restartAll, {}, false, asked), options);
     const requests = await this.#apply(asked, file?.document, diff, restartAll, options);
-    const why = [...(given.why === undefined ? [] : [given.why]), ...summaryOf(diff)].join(", ");
-    if (!isUnchanged(diff)) await this.#remember(options, why);
-    return this.#done(diff, restartAll, requests, false);
+    const why = [...(given.why === undefined ? [] : [given.why]), ...summariseDiff(diff)].join(", ");
+    if (!isUnchanged(diff)) await this.#addToHistory(options, why);
+    return this.#buildResult(diff, restartAll, requests, false);
   }
 
   /** Returns the digest of each service's settings, for If-Match on a single service. */
   serviceDigests(): Readonly<Record<string, string>> {
     const { services } = this.#running.written;
-    return Object.fromEntries(Object.entries(services).map(([name, fields]) => [name, digestOf(fields)]));
+    return Object.fromEntries(Object.entries(services).map(([name, fields]) => [name, digestJson(fields)]));
   }
 
-  #refusedFrom(
+  #rememberRefusedFile(
     digest: string | undefined,
     outcome: Extract<ChangeOutcome, { kind: "refused" }>,
     { dryRun = false }: ChangeOptions,
@@ -248,11 +253,11 @@ export class Configuration {
     restartAll: boolean,
     options: ChangeOptions,
   ): Promise<Readonly<Record<string, string>>> {
-    const { runningServices, tell, useLog, useApi } = this.options;
+    const { runningServices, log, applyLogConfig, applyApiConfig } = this.options;
     this.#running = document === undefined ? asked : { ...asked, document };
     const { config } = this.#running;
-    useLog(config.log);
-    useApi(config);
+    applyLogConfig(config.log);
+    applyApiConfig(config);
     for (const name of diff.removed) runningServices.remove(name);
     const requests: Record<string, string> = {};
     for (const [name, service] of Object.entries(config.services)) {
@@ -260,37 +265,37 @@ export class Configuration {
       const isDown = runningServices.stateOf(name) === "ended" && (restartAll || action !== "none");
       if (action === "add" || isDown) {
         const problem = await runningServices.add(name, service);
-        if (problem !== undefined) tell({ kind: "service_not_added", name, problem });
+        if (problem !== undefined) log({ kind: "service_not_added", name, problem });
         continue;
       }
-      if (action !== "none") runningServices.use(name, service);
+      if (action !== "none") runningServices.updateSettings(name, service);
       if (!restartAll && action !== "hot_restart") continue;
       const { force = false, source } = options;
-      const triggered = runningServices.trigger(name, triggerOf(source), { force, gated: isGated(source) });
+      const triggered = runningServices.trigger(name, toTriggerSource(source), { force, gated: isGated(source) });
       if (triggered !== undefined) requests[name] = triggered.request;
     }
     return requests;
   }
 
-  async #outlook(diff: ConfigDiff, asked: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
+  async #previewChange(diff: ConfigDiff, asked: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
     const counts = new Map<string, number>();
     await Promise.all(
-      endingServices(diff, asked.config, restartAll).map(async (name) => {
+      listInterruptedServices(diff, asked.config, restartAll).map(async (name) => {
         const count = await this.options.runningServices.connections(name);
         if (count !== undefined) counts.set(name, count);
       }),
     );
-    return withConnections(this.#done(diff, restartAll, {}, true, asked), counts);
+    return withConnections(this.#buildResult(diff, restartAll, {}, true, asked), counts);
   }
 
-  #done(
+  #buildResult(
     diff: ConfigDiff,
     restartAll: boolean,
     requests: Readonly<Record<string, string>>,
     dryRun: boolean,
     then = this.#running,
   ): ChangeDone {
-    return changeDone(diff, then, { restartAll, requests, dryRun, file: this.#file?.written });
+    return buildChangeResult(diff, then, { restartAll, requests, dryRun, file: this.#file?.written });
   }
 
   /** The most recent refused changes since startup, newest first. */
@@ -298,7 +303,7 @@ export class Configuration {
     return this.#refusals.newestFirst;
   }
 
-  #tellRefused({ refusal }: Extract<ChangeOutcome, { kind: "refused" }>, options: ChangeOptions): void {
+  #logRefusal({ refusal }: Extract<ChangeOutcome, { kind: "refused" }>, options: ChangeOptions): void {
     const { who, source, reason } = options;
     const { name, detail } = refusal;
     this.#refusals.add(this.#wallMs(), {
@@ -307,15 +312,15 @@ export class Configuration {
       source,
       refusal: { name, detail },
     });
-    this.options.tell({ kind: "config_refused", source, who, refusal: refusal.name, detail: refusal.detail });
+    this.options.log({ kind: "config_refused", source, who, refusal: refusal.name, detail: refusal.detail });
   }
 
-  #tellTaken({ verdict, changes, services, digest }: ChangeDone, { who, source, reason }: ChangeOptions): void {
+  #logApplied({ verdict, changes, services, digest }: ChangeDone, { who, source, reason }: ChangeOptions): void {
     if (verdict === "unchanged") return;
     const fields = changes.map(({ field }) => field);
     const by = (action: string) => Object.keys(services).filter((name) => services[name]!.action === action);
     const [added, removed] = [by("add"), by("remove")];
-    this.options.tell({
+    this.options.log({
       kind: "config_applied",
       source,
       who,
@@ -328,8 +333,8 @@ export class Configuration {
     });
   }
 
-  async #remember({ source, who, reason }: ChangeOptions, why: string): Promise<void> {
-    const { history, tell } = this.options;
+  async #addToHistory({ source, who, reason }: ChangeOptions, why: string): Promise<void> {
+    const { history, log } = this.options;
     const { document } = this.#running;
     const problem = await history.add({
       digest: this.digest,
@@ -340,7 +345,7 @@ export class Configuration {
       document,
       reason,
     });
-    if (problem !== undefined) tell({ kind: "config_history_failed", problem });
+    if (problem !== undefined) log({ kind: "config_history_failed", problem });
   }
 
   #wallMs(): number {
@@ -356,6 +361,6 @@ function isGated(source: ConfigSource): boolean {
   return source === "file" || source === "put" || source === "patch";
 }
 
-function triggerOf(source: ConfigSource): TriggerSource {
+function toTriggerSource(source: ConfigSource): TriggerSource {
   return source === "signal" ? "signal" : source === "file" ? "config" : "api";
 }

@@ -9,7 +9,7 @@ export interface RefusedChange {
   readonly refusal: { readonly name: string; readonly detail: string };
 }
 
-const KEPT = 20;
+const MAX_ENTRIES = 20;
 
 /** Keeps the most recent refused configuration changes in memory. */
 export class RefusedChanges {
@@ -21,6 +21,6 @@ export class RefusedChanges {
 
   /** Records a refusal that happened at `wallMs` (Unix milliseconds). */
   add(wallMs: number, change: Omit<RefusedChange, "at">): void {
-    this.#newestFirst = [{ at: new Date(wallMs).toISOString(), ...change }, ...this.#newestFirst].slice(0, KEPT);
+    this.#newestFirst = [{ at: new Date(wallMs).toISOString(), ...change }, ...this.#newestFirst].slice(0, MAX_ENTRIES);
   }
 }

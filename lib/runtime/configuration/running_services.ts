@@ -14,7 +14,7 @@ export interface RunningServices {
   /** Returns the serving epoch's open connections, or undefined if Envoy does not respond. */
   connections(name: string): Promise<number | undefined>;
   /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */
-  use(name: string, config: ServiceConfig): void;
+  updateSettings(name: string, config: ServiceConfig): void;
   /** Starts a new service. Resolves to an error message if one of its directories is unusable. */
   add(name: string, config: ServiceConfig): Promise<string | undefined>;
   /** Drains and removes a service. */

@@ -2,7 +2,7 @@ import type { Content } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { Preflight, PreflightOutcome } from "./ports.ts";
 
-type Looked = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }>["looked"]>;
+type CheckedDigests = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }>["looked"]>;
 
 /**
  * Validates a changed file during its debounce delay, so that the result is cached by the time the handoff starts. The
@@ -10,7 +10,7 @@ type Looked = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }
  */
 export class EarlyPreflight {
   #current: AbortController | undefined;
-  #seenBefore = false;
+  #hasSeenContent = false;
 
   /**
    * @param provenKey Returns the serving plan's cache key, or undefined if nothing is serving, in which case no early
@@ -20,22 +20,22 @@ export class EarlyPreflight {
   constructor(
     private readonly preflight: Preflight,
     private readonly provenKey: () => string | undefined,
-    private readonly refused: (refusal: Refusal, looked: Looked) => void = () => {},
+    private readonly onRefused: (refusal: Refusal, looked: CheckedDigests) => void = () => {},
   ) {}
 
   /**
    * Cancels any check of older content, and checks the new content unless it is unusable or the watch's first report.
    */
-  seen(content: Content): void {
-    const isFirst = !this.#seenBefore;
-    this.#seenBefore = true;
-    if (isFirst || content.kind === "unusable") this.end();
+  onContent(content: Content): void {
+    const isFirst = !this.#hasSeenContent;
+    this.#hasSeenContent = true;
+    if (isFirst || content.kind === "unusable") this.cancel();
     else this.check();
   }
 
   /** Starts a preflight of the files as they are now. */
   check(): void {
-    this.end();
+    this.cancel();
     const provenKey = this.provenKey();
     if (provenKey === undefined) return;
     const abort = new AbortController();
@@ -43,11 +43,11 @@ export class EarlyPreflight {
     const request = { depth: "full", provenKeys: [provenKey], joining: false } as const;
     this.preflight.run(request, abort.signal).then((outcome) => {
       if (abort.signal.aborted || outcome.kind !== "refused" || outcome.looked === undefined) return;
-      this.refused(outcome.refusal, outcome.looked);
+      this.onRefused(outcome.refusal, outcome.looked);
     }).catch(() => {});
   }
 
-  end(): void {
+  cancel(): void {
     this.#current?.abort();
     this.#current = undefined;
   }

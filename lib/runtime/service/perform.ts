@@ -7,7 +7,7 @@ import type {
   ChildProcess,
   Clock,
   FleetGate,
-  HeldBy,
+  InspectPredecessor,
   PodState,
   Preflight,
   PreflightOutcome,
@@ -18,7 +18,7 @@ import type {
   StandIn,
   StandIns,
 } from "./ports.ts";
-import { performLasting } from "./lasting_effects.ts";
+import { performPersistentEffect } from "./lasting_effects.ts";
 import type { Timers } from "./timers.ts";
 import { reason } from "../../base/errors.ts";
 
@@ -28,7 +28,7 @@ export interface ServicePorts {
   readonly preflight: Preflight;
   readonly segment: Segment;
   readonly standIns: StandIns;
-  readonly heldBy: HeldBy;
+  readonly heldBy: InspectPredecessor;
   /** Absent if no ready marker is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Absent without `binary_dir`. */
@@ -43,14 +43,14 @@ export interface ServicePorts {
 }
 
 /** Performs the core's effects through the ports without blocking, and submits each result as an event. */
-export class Performer {
+export class EffectRunner {
   readonly #children = new Map<number, ChildProcess>();
   readonly #preflights = new Map<number, AbortController>();
   readonly #standIns = new Map<number, StandIn>();
   /**
    * Queries in flight, keyed by kind and attempt. The value is the next query to run, if one arrived in the meantime.
    */
-  readonly #asking = new Map<string, (() => Promise<void>) | undefined>();
+  readonly #queriesInFlight = new Map<string, (() => Promise<void>) | undefined>();
 
   constructor(
     readonly ports: ServicePorts,
@@ -58,13 +58,13 @@ export class Performer {
     readonly timers: Timers,
     readonly submit: (happening: EventData) => void,
     /** Reports an unexpected exception. Ports return expected failures as values, so a rejection is a bug. */
-    readonly bug: (where: string, error: unknown) => void,
+    readonly onBug: (where: string, error: unknown) => void,
   ) {}
 
   perform(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
-        return this.#preflight(effect);
+        return this.#runPreflight(effect);
       case "cancel_preflight":
         this.#preflights.get(effect.attempt)?.abort();
         return;
@@ -75,7 +75,7 @@ export class Performer {
         return;
       case "ask_identity": {
         const { attempt } = effect;
-        return this.#oneAtATime(`identity ${attempt}`, () => {
+        return this.#runCoalesced(`identity ${attempt}`, () => {
           const askedAtMs = this.clock.nowMs();
           return this.ports.admin.identity(effect.admin, this.#pidOf(attempt)).then((answer) => {
             this.submit({ kind: "identity", attempt, askedAtMs, answer });
@@ -85,7 +85,7 @@ export class Performer {
       case "ask_inventory": {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
         // With thousands of listeners, the response is large and slow.
-        return this.#oneAtATime(`inventory ${attempt}`, async () => {
+        return this.#runCoalesced(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.inventory(admin, controlPlaneClusters, this.#pidOf(attempt), ageMs);
           this.submit({ kind: "inventory", attempt, askedAtMs, inventory });
@@ -93,7 +93,7 @@ export class Performer {
       }
       case "ask_held": {
         const { attempt, admin, successor, successorAdmin, isDeaf } = effect;
-        return this.#oneAtATime(`held ${attempt}`, async () => {
+        return this.#runCoalesced(`held ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
           const by = successor === undefined ? undefined : this.#pidOf(successor);
           if (pid === undefined || (successor !== undefined && by === undefined)) return;
@@ -106,7 +106,7 @@ export class Performer {
       }
       case "ask_traffic": {
         const { attempt, admin } = effect;
-        return this.#oneAtATime(`traffic ${attempt}`, async () => {
+        return this.#runCoalesced(`traffic ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
           const traffic = await this.ports.admin.traffic(admin, this.#pidOf(attempt), effect);
           this.submit({ kind: "traffic", attempt, askedAtMs, traffic });
@@ -114,7 +114,7 @@ export class Performer {
       }
       case "ask_connections": {
         const { attempt } = effect;
-        return this.#answer(
+        return this.#submitResult(
           effect.kind,
           this.ports.admin.connections(effect.admin, this.#pidOf(attempt)),
           (connections) => ({ kind: "connections", attempt, connections }),
@@ -122,7 +122,7 @@ export class Performer {
       }
       case "ask_vitals": {
         const { attempt, epoch, admin } = effect;
-        return this.#oneAtATime(`vitals ${attempt}`, async () => {
+        return this.#runCoalesced(`vitals ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
           if (pid === undefined) return;
           this.submit({ kind: "vitals", attempt, ...await this.ports.segment.vitals(pid, epoch, admin) });
@@ -130,7 +130,7 @@ export class Performer {
       }
       case "drain": {
         const { attempt } = effect;
-        return this.#answer(
+        return this.#submitResult(
           effect.kind,
           this.ports.admin.drain(effect.admin, effect.form, this.#pidOf(attempt)),
           ({ ok, detail }) => ({ kind: "drain_answered", attempt, ok, detail }),
@@ -138,14 +138,14 @@ export class Performer {
       }
       case "repair_segment": {
         const { attempt } = effect;
-        return this.#answer(
+        return this.#submitResult(
           effect.kind,
           this.ports.segment.repair(),
           (outcome) => ({ kind: "segment_repaired", attempt, outcome }),
         );
       }
       case "stand_in":
-        return this.#standIn(effect);
+        return this.#startStandIn(effect);
       case "end_stand_in":
         return this.#standIns.get(effect.attempt)?.stop();
       case "adopt":
@@ -156,32 +156,32 @@ export class Performer {
       case "observe_peers":
       case "publish":
       case "signal_orphan":
-        return this.#amongPods(effect);
+        return this.#performPeerEffect(effect);
       case "write_marker":
         if (this.ports.marker === undefined) return;
-        return this.#answer(
+        return this.#submitResult(
           effect.kind,
           this.ports.marker.write(effect.epoch),
           (problem) => ({ kind: "marker", problem }),
         );
       case "remove_marker":
         if (this.ports.marker === undefined) return;
-        return this.#answer(effect.kind, this.ports.marker.remove(), (problem) => ({ kind: "marker", problem }));
+        return this.#submitResult(effect.kind, this.ports.marker.remove(), (problem) => ({ kind: "marker", problem }));
       case "prune_snapshots":
-        this.ports.preflight.prune(effect.keepDigests).catch((error) => this.bug(effect.kind, error));
+        this.ports.preflight.prune(effect.keepDigests).catch((error) => this.onBug(effect.kind, error));
         return;
       case "keep_binary":
         return this.#keepBinary(effect);
       case "keep_links":
       case "undo_links":
-        return this.#settleLinks(effect);
+        return this.#updateLinks(effect);
       case "ask_gate":
       case "leave_gate":
       case "keep_place":
       case "keep_admitted":
       case "keep_refused":
       case "ask_refused":
-        return performLasting(effect, this.ports, this.submit, this.bug);
+        return performPersistentEffect(effect, this.ports, this.submit, this.onBug);
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
       case "clear_timer":
@@ -189,7 +189,7 @@ export class Performer {
     }
   }
 
-  #amongPods(
+  #performPeerEffect(
     effect: Extract<
       Effect,
       {
@@ -209,14 +209,14 @@ export class Performer {
       case "release_handoff_lock":
         return pods.releaseHandoffLock();
       case "ask_for_end":
-        pods.askForEnd(effect.isAsked).catch((error) => this.bug(effect.kind, error));
+        pods.requestColdTakeover(effect.isAsked).catch((error) => this.onBug(effect.kind, error));
         return;
       case "signal_orphan":
-        pods.signalOrphan(effect).catch((error) => this.bug(effect.kind, error));
+        pods.signalOrphan(effect).catch((error) => this.onBug(effect.kind, error));
         return;
       case "take_handoff_lock": {
         const { attempt, waitMs } = effect;
-        return this.#answer(effect.kind, pods.takeHandoffLock(waitMs), ({ taken, problem }) => ({
+        return this.#submitResult(effect.kind, pods.takeHandoffLock(waitMs), ({ taken, problem }) => ({
           kind: "handoff_lock",
           attempt,
           taken,
@@ -225,14 +225,14 @@ export class Performer {
       }
       case "publish": {
         const { kind, ...told } = effect;
-        return this.#answer(kind, pods.publish(told), (problem) => ({ kind: "published", problem }));
+        return this.#submitResult(kind, pods.publish(told), (problem) => ({ kind: "published", problem }));
       }
       case "observe_peers": {
         const askedAtMs = this.clock.nowMs();
         const { kind, ...question } = effect;
-        return this.#answer(
+        return this.#submitResult(
           kind,
-          pods.look(question),
+          pods.observePeers(question),
           (observation) => ({ kind: "peers_observed", askedAtMs, observation }),
         );
       }
@@ -242,7 +242,7 @@ export class Performer {
   /**
    * The child processes that are still running, so that the supervisor can kill them as a last resort when it exits.
    */
-  get living(): readonly ChildProcess[] {
+  get runningChildren(): readonly ChildProcess[] {
     return [...this.#children.values()];
   }
 
@@ -255,18 +255,18 @@ export class Performer {
    * Runs at most one query per key at a time, so that polling does not pile up requests on a slow Envoy. Of the queries
    * that arrive in the meantime, only the last one runs.
    */
-  #oneAtATime(question: string, ask: () => Promise<void>): void {
-    if (this.#asking.has(question)) return void this.#asking.set(question, ask);
-    this.#asking.set(question, undefined);
-    ask().catch((error) => this.bug(question, error)).finally(() => {
-      const next = this.#asking.get(question);
-      this.#asking.delete(question);
-      if (next !== undefined) this.#oneAtATime(question, next);
+  #runCoalesced(query: string, ask: () => Promise<void>): void {
+    if (this.#queriesInFlight.has(query)) return void this.#queriesInFlight.set(query, ask);
+    this.#queriesInFlight.set(query, undefined);
+    ask().catch((error) => this.onBug(query, error)).finally(() => {
+      const next = this.#queriesInFlight.get(query);
+      this.#queriesInFlight.delete(query);
+      if (next !== undefined) this.#runCoalesced(query, next);
     });
   }
 
-  #answer<T>(where: string, promise: Promise<T>, happening: (value: T) => EventData): void {
-    promise.then((value) => this.submit(happening(value)), (error) => this.bug(where, error));
+  #submitResult<T>(where: string, promise: Promise<T>, happening: (value: T) => EventData): void {
+    promise.then((value) => this.submit(happening(value)), (error) => this.onBug(where, error));
   }
 
   #keepBinary({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
@@ -276,21 +276,21 @@ export class Performer {
     if (problem !== undefined) this.submit({ kind: "binary_not_kept", attempt, problem });
   }
 
-  #settleLinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
+  #updateLinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
     const { links } = this.ports;
     const written = effect.kind === "keep_links"
       ? links?.keep(effect.running)
       : links?.undo(effect.why, effect.path, effect.died);
-    this.#answer(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
+    this.#submitResult(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
   }
 
-  #preflight(effect: Extract<Effect, { kind: "preflight" }>): void {
+  #runPreflight(effect: Extract<Effect, { kind: "preflight" }>): void {
     const { kind: _, attempt, joining = false, ...request } = effect;
     const abort = new AbortController();
     this.#preflights.set(attempt, abort);
     this.ports.preflight.run({ ...request, joining }, abort.signal)
       .catch((error): PreflightOutcome => {
-        this.bug(effect.kind, error);
+        this.onBug(effect.kind, error);
         const detail = `preflight threw an exception, see the bug event in the log: ${reason(error)}`;
         return { kind: "refused", refusal: refusal("internal_error", detail) } satisfies PreflightOutcome;
       })
@@ -310,7 +310,7 @@ export class Performer {
       });
   }
 
-  #standIn({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
+  #startStandIn({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
     const standIn = this.ports.standIns.begin(asked, () => this.submit({ kind: "stand_in_ready", attempt }));
     this.#standIns.set(attempt, standIn);
     const told = standIn.began.then((pid) => {
@@ -320,7 +320,7 @@ export class Performer {
     Promise.all([standIn.end, told]).then(([end]) => {
       this.#standIns.delete(attempt);
       this.submit({ kind: "stand_in_ended", attempt, end });
-    }).catch((error) => this.bug("stand_in", error));
+    }).catch((error) => this.onBug("stand_in", error));
   }
 
   #spawn(effect: Extract<Effect, { kind: "spawn" }>): void {

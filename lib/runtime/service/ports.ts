@@ -43,7 +43,7 @@ export interface SpawnRequest {
 /** The kind of Envoy's hot restart sockets: files in the state directory, or names in the abstract namespace. */
 export type SocketKind = "files" | "abstract";
 
-export type Spawned =
+export type SpawnResult =
   | { readonly kind: "spawned"; readonly process: ChildProcess }
   | { readonly kind: "failed"; readonly refusal: Refusal };
 
@@ -65,9 +65,9 @@ export interface ChildProcess {
 
 /** Starts Envoy processes. `spawn` is synchronous so that the PID is known before any other event is processed. */
 export interface Processes {
-  spawn(request: SpawnRequest): Spawned;
+  spawn(request: SpawnRequest): SpawnResult;
   /** Gives an Envoy that has become LIVE the same OOM kill priority as this supervisor. */
-  serves(pid: number): void;
+  markServing(pid: number): void;
   /**
    * Retains the binary that `pid` runs for a later rollback, and drops retained binaries not in `keepDigests`. Returns
    * an error message on failure.
@@ -143,17 +143,17 @@ export interface Segment {
  */
 export interface FleetGate {
   /** Requests approval for a hot restart. `serving` is the digest of the running bootstrap. */
-  ask(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
+  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
   /** Releases the fleet lock. Resolves to an error message on failure. */
-  leave(): Promise<string | undefined>;
-  keepPlace(why: string): Promise<void>;
-  keepAdmitted(bootstrap: string): Promise<void>;
+  releaseLock(): Promise<string | undefined>;
+  recordFailure(why: string): Promise<void>;
+  recordApproved(bootstrap: string): Promise<void>;
 }
 
 /** Records the bootstraps that were rolled back on this node, for all supervisors that use its state directory. */
 export interface RefusedBootstraps {
   /** Saves the list. `good` is the snapshot that is serving instead. */
-  keep(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
+  save(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
   all(): Promise<readonly RefusedBootstrap[]>;
 }
 
@@ -182,7 +182,7 @@ export interface StandIns {
 }
 
 /** An Envoy process and its current or former admin address. */
-export interface AskedEnvoy {
+export interface EnvoyEndpoint {
   /** Absent if another supervisor started the process. */
   readonly pid?: number;
   readonly admin: AdminAddress;
@@ -192,10 +192,10 @@ export interface AskedEnvoy {
  * Returns the connections and listening sockets that a predecessor still holds, or undefined if that cannot be
  * determined. The last argument is true if it is already known to have stopped listening.
  */
-export type HeldBy = (
-  predecessor: AskedEnvoy & { readonly pid: number },
-  successor: AskedEnvoy,
-  isDeaf: boolean,
+export type InspectPredecessor = (
+  predecessor: EnvoyEndpoint & { readonly pid: number },
+  successor: EnvoyEndpoint,
+  hasStoppedListening: boolean,
 ) => Promise<RemainingConnections | undefined>;
 
 /**
@@ -229,9 +229,9 @@ export interface WatchedContent {
 
 /** Coordinates supervisors that share a base id, through files in their common state directory. */
 export interface PodState {
-  look(question: PeerQuery): Promise<PeerObservation>;
+  observePeers(question: PeerQuery): Promise<PeerObservation>;
   /** Writes the heartbeat file and owner.json. Resolves to an error message on failure. */
-  publish(told: Published): Promise<string | undefined>;
+  publish(state: Published): Promise<string | undefined>;
   /**
    * Acquires handoff.lock. It is held from before a spawn until the Envoy is LIVE, or until it has been reaped and
    * shared memory repaired.
@@ -239,7 +239,7 @@ export interface PodState {
   takeHandoffLock(waitMs: number): Promise<{ readonly taken: boolean; readonly problem?: string }>;
   releaseHandoffLock(): void;
   /** Acquires or releases takeover.lock, which a slot holds while it waits for the other slot's Envoy to exit. */
-  askForEnd(isAsked: boolean): Promise<void>;
+  requestColdTakeover(isAsked: boolean): Promise<void>;
   /** Signals an Envoy whose supervisor has exited. The outcome shows up in the next observation of peers. */
   signalOrphan(
     orphan: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },

@@ -5,19 +5,19 @@ import type { Settings } from "../../core/model/settings.ts";
 import { type BinarySwitch, initialState, type State } from "../../core/model/state.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { transition } from "../../core/transition.ts";
-import { factWithDigests, withDigests } from "./shown_digests.ts";
+import { mapFactDigests, mapStatusDigests } from "./shown_digests.ts";
 import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { drainingEpoch, finishDrainRefusal } from "../../core/drain/emptying.ts";
 import { newestEpoch } from "../../core/envoys/running.ts";
-import { Performer, type ServicePorts } from "./perform.ts";
+import { EffectRunner, type ServicePorts } from "./perform.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
 
 /** An entry in a service's event queue. An entry without an event only calls `onProcessed`. */
-interface Letter {
-  readonly happening?: EventData;
-  readonly seen?: () => void;
+interface QueueItem {
+  readonly event?: EventData;
+  readonly onProcessed?: () => void;
   /** Set for timer events only. See `Timers.consumeTicket`. */
   readonly ticket?: number;
   /** New settings that apply from this event on. */
@@ -32,7 +32,7 @@ export interface ServiceOptions {
   /** Maps a binary's internal digest to the one shown in status and facts. */
   readonly shownDigest?: (digest: string) => string;
   readonly record: (fact: Fact) => void;
-  readonly bug: (where: string, error: unknown) => void;
+  readonly onBug: (where: string, error: unknown) => void;
 }
 
 /**
@@ -44,10 +44,10 @@ export class Service {
   readonly ended: Promise<ExitCode>;
   #state: State = initialState;
   #settings: Settings;
-  #mailbox: Letter[] = [];
+  #queue: QueueItem[] = [];
   #stepping = false;
   readonly #timers: Timers;
-  readonly #performer: Performer;
+  readonly #effects: EffectRunner;
   readonly #options: ServiceOptions;
   #resolveEnded!: (code: ExitCode) => void;
 
@@ -58,14 +58,14 @@ export class Service {
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#timers = new Timers(
       options.clock,
-      (name, ticket) => this.#post({ happening: { kind: "timer", name }, ticket }),
+      (name, ticket) => this.#enqueue({ event: { kind: "timer", name }, ticket }),
     );
     const submit = (happening: EventData) => this.submit(happening);
-    this.#performer = new Performer(options.ports, options.clock, this.#timers, submit, options.bug);
+    this.#effects = new EffectRunner(options.ports, options.clock, this.#timers, submit, options.onBug);
   }
 
   submit(happening: EventData): void {
-    this.#post({ happening });
+    this.#enqueue({ event: happening });
   }
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
@@ -78,13 +78,13 @@ export class Service {
   }
 
   /** Queues new settings. Events that are already queued are still processed with the old settings. */
-  apply(settings: Settings): void {
-    this.#post({ happening: { kind: "settings" }, settings });
+  applySettings(settings: Settings): void {
+    this.#enqueue({ event: { kind: "settings" }, settings });
   }
 
   /** Calls back once all events queued so far have been processed, which shows that the queue is not stuck. */
-  pulse(seen: () => void): void {
-    this.#post({ seen });
+  whenQueueProcessed(onProcessed: () => void): void {
+    this.#enqueue({ onProcessed });
   }
 
   get newest(): Epoch | undefined {
@@ -105,8 +105,8 @@ export class Service {
   }
 
   status(): ServiceStatus {
-    const status = withDigests(deriveStatus(this.#state, this.#options.clock.nowMs()), this.#options.shownDigest);
-    const keptSockets = this.living.at(-1)?.keptSockets;
+    const status = mapStatusDigests(deriveStatus(this.#state, this.#options.clock.nowMs()), this.#options.shownDigest);
+    const keptSockets = this.runningChildren.at(-1)?.keptSockets;
     return {
       ...status,
       ...(this.#settings.onSupervisorDeath === "serve" ? { outlivesSupervisor: true } : {}),
@@ -114,46 +114,47 @@ export class Service {
     };
   }
 
-  get living(): readonly ChildProcess[] {
-    return this.#performer.living;
+  get runningChildren(): readonly ChildProcess[] {
+    return this.#effects.runningChildren;
   }
 
-  #post(letter: Letter): void {
-    this.#mailbox.push(letter);
+  #enqueue(item: QueueItem): void {
+    this.#queue.push(item);
     // An effect that completes synchronously, such as spawn, only queues its event. Transitions never nest.
     if (this.#stepping) return;
     this.#stepping = true;
     try {
-      for (let next = this.#mailbox.shift(); next !== undefined; next = this.#mailbox.shift()) this.#step(next);
+      for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) this.#step(next);
     } finally {
       this.#stepping = false;
     }
   }
 
-  #step({ happening, ticket, settings, seen }: Letter): void {
-    if (happening === undefined) return seen?.();
+  #step({ event: happening, ticket, settings, onProcessed }: QueueItem): void {
+    if (happening === undefined) return onProcessed?.();
     if (settings !== undefined) this.#settings = settings;
-    const stale = happening.kind === "timer" && ticket !== undefined && !this.#timers.redeem(happening.name, ticket);
+    const stale = happening.kind === "timer" && ticket !== undefined &&
+      !this.#timers.consumeTicket(happening.name, ticket);
     if (stale || this.#state.phase.kind === "ended") return;
-    const { clock, record, bug } = this.#options;
+    const { clock, record, onBug } = this.#options;
     const event = { ...happening, atMs: clock.nowMs() };
     let step;
     try {
       step = transition(this.#state, event, this.#settings);
     } catch (error) {
       // The previous state is still valid. Keep serving rather than stop Envoy over a bug in handling one event.
-      return bug(`transition of ${happening.kind} in ${this.#state.phase.kind}`, error);
+      return onBug(`transition of ${happening.kind} in ${this.#state.phase.kind}`, error);
     }
     const before = this.newest?.pid;
     this.#state = step.state;
     const serving = this.newest?.pid;
-    if (serving !== undefined && serving !== before) this.#options.ports.processes.serves(serving);
-    for (const fact of step.facts) record(factWithDigests(fact, this.#options.shownDigest));
+    if (serving !== undefined && serving !== before) this.#options.ports.processes.markServing(serving);
+    for (const fact of step.facts) record(mapFactDigests(fact, this.#options.shownDigest));
     for (const effect of step.effects) {
       try {
-        this.#performer.perform(effect);
+        this.#effects.perform(effect);
       } catch (error) {
-        bug(`effect ${effect.kind}`, error);
+        onBug(`effect ${effect.kind}`, error);
       }
     }
     if (step.state.phase.kind !== "ended") return;

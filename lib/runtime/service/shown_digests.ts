@@ -8,10 +8,10 @@
 import type { Fact } from "../../core/model/fact.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 
-type Show = ((digest: string) => string) | undefined;
+type DigestMapper = ((digest: string) => string) | undefined;
 
 /** Returns the status with every binary digest mapped through `show`. */
-export function withDigests(status: ServiceStatus, show: Show): ServiceStatus {
+export function mapStatusDigests(status: ServiceStatus, show: DigestMapper): ServiceStatus {
   if (show === undefined) return status;
   return {
     ...status,
@@ -24,7 +24,7 @@ export function withDigests(status: ServiceStatus, show: Show): ServiceStatus {
 }
 
 /** Returns the fact with its binary digest, if it has one, mapped through `show`. */
-export function factWithDigests(fact: Fact, show: Show): Fact {
+export function mapFactDigests(fact: Fact, show: DigestMapper): Fact {
   if (show === undefined) return fact;
   if ("binaryDigest" in fact && fact.binaryDigest !== undefined) {
     return { ...fact, binaryDigest: show(fact.binaryDigest) } as Fact;

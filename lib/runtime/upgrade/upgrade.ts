@@ -10,7 +10,7 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Clock } from "../service/ports.ts";
 import type { SupervisorStatus } from "../control.ts";
-import { type Surroundings, upgradeObstacle } from "./upgrade_obstacle.ts";
+import { findUpgradeBlocker, type ProcessEnvironment } from "./upgrade_obstacle.ts";
 import {
   refuseUpgrade,
   type UpgradeControl,
@@ -24,20 +24,20 @@ export interface Successor {
   readonly exit: Promise<{ readonly code: number; readonly signal?: string }>;
   signal(signal: "SIGTERM" | "SIGKILL"): void;
   /** Sends SIGKILL to any processes that the new supervisor started and that outlived it. */
-  endOrphans(): void;
+  killOrphans(): void;
   /** Detaches the process, so that the service manager becomes its parent. `exit` is meaningless afterwards. */
   release(): Promise<void>;
 }
 
 export interface UpgradePorts {
   readonly clock: Clock;
-  readonly tell: (fact: SupervisorFact) => void;
+  readonly log: (fact: SupervisorFact) => void;
   readonly status: () => SupervisorStatus;
   readonly services: () => Readonly<Record<string, ServiceConfig>>;
-  readonly surroundings: () => Promise<Surroundings>;
+  readonly readEnvironment: () => Promise<ProcessEnvironment>;
   /** Checks that the configuration on disk, which the new supervisor will read, is acceptable. */
-  readonly checkAhead: () => Promise<UpgradeRefusal | undefined>;
-  readonly check: (executable: string) => Promise<
+  readonly checkConfiguration: () => Promise<UpgradeRefusal | undefined>;
+  readonly checkExecutable: (executable: string) => Promise<
     { readonly kind: "usable"; readonly version: string } | {
       readonly kind: "refused";
       readonly refusal: UpgradeRefusal;
@@ -46,20 +46,20 @@ export interface UpgradePorts {
   readonly runningExecutable: () => string;
   readonly start: (executable: string) => Promise<Successor | { readonly problem: string }>;
   /** Fetches the status of the new supervisor's services. Resolves to undefined if it does not respond. */
-  readonly ask: (pid: number) => Promise<Readonly<Record<string, ServiceStatus>> | undefined>;
+  readonly fetchSuccessorStatus: (pid: number) => Promise<Readonly<Record<string, ServiceStatus>> | undefined>;
 }
 
-const LOOK_MS = 200;
+const POLL_MS = 200;
 /** Added to the services' own timeouts to get the takeover deadline. */
 const MARGIN_MS = 30_000;
 /** Grace period between SIGTERM and SIGKILL. */
-const END_MS = 15_000;
+const KILL_AFTER_MS = 15_000;
 
 export class Upgrade implements UpgradeControl {
   #status: UpgradeStatus | undefined;
   #successor: Successor | undefined;
   /** A new supervisor that took over only some services and now runs alongside this one, until the next upgrade. */
-  #beside: Successor | undefined;
+  #partialSuccessor: Successor | undefined;
   #isBusy = false;
   #isStopping = false;
 
@@ -74,7 +74,7 @@ export class Upgrade implements UpgradeControl {
   }
 
   async begin(executable: string, who: string, dryRun: boolean): Promise<UpgradeOutcome> {
-    const { tell } = this.ports;
+    const { log } = this.ports;
     if (this.#isBusy || this.#successor !== undefined) {
       const what = this.#status === undefined || this.#status.phase === "failed"
         ? "is being checked"
@@ -85,7 +85,7 @@ export class Upgrade implements UpgradeControl {
     try {
       const outcome = await this.#begin(executable, dryRun);
       if (outcome.kind === "refused") {
-        tell({
+        log({
           kind: "upgrade_refused",
           executable,
           who,
@@ -93,7 +93,7 @@ export class Upgrade implements UpgradeControl {
           detail: outcome.refusal.detail,
         });
       } else if (outcome.kind === "started") {
-        tell({ kind: "upgrade_began", executable, who, version: outcome.version, pid: outcome.pid });
+        log({ kind: "upgrade_began", executable, who, version: outcome.version, pid: outcome.pid });
       }
       return outcome;
     } finally {
@@ -105,95 +105,95 @@ export class Upgrade implements UpgradeControl {
   stop(): void {
     this.#isStopping = true;
     this.#successor?.signal("SIGTERM");
-    this.#beside?.signal("SIGTERM");
+    this.#partialSuccessor?.signal("SIGTERM");
   }
 
   /**
    * Called just before this supervisor exits. Hands over to the new supervisor if it has taken over, and terminates it
    * otherwise. After a stop request, waits for it to exit.
    */
-  async conclude(isSucceeded: boolean): Promise<void> {
+  async finish(isFullyTakenOver: boolean): Promise<void> {
     const successor = this.#successor;
-    if (this.#isStopping) return void await Promise.all([successor?.exit, this.#beside?.exit]);
+    if (this.#isStopping) return void await Promise.all([successor?.exit, this.#partialSuccessor?.exit]);
     if (successor === undefined) return;
-    if (!isSucceeded) return successor.signal("SIGTERM");
+    if (!isFullyTakenOver) return successor.signal("SIGTERM");
     this.#successor = undefined;
     await successor.release();
-    this.ports.tell({ kind: "upgrade_handed_over", pid: successor.pid });
+    this.ports.log({ kind: "upgrade_handed_over", pid: successor.pid });
   }
 
   async #begin(executable: string, dryRun: boolean): Promise<UpgradeOutcome> {
-    const { check, checkAhead, start } = this.ports;
-    const before = await this.#obstacle() ?? await checkAhead();
+    const { checkExecutable, checkConfiguration, start } = this.ports;
+    const before = await this.#findBlocker() ?? await checkConfiguration();
     if (before !== undefined) return { kind: "refused", refusal: before };
-    const checked = await check(executable);
+    const checked = await checkExecutable(executable);
     if (checked.kind === "refused") return checked;
     const { version } = checked;
     if (dryRun) return { kind: "possible", executable, version };
     // Check again, because the state may have changed during the checks above.
-    const obstacle = await this.#obstacle();
-    if (obstacle !== undefined) return { kind: "refused", refusal: obstacle };
+    const blocker = await this.#findBlocker();
+    if (blocker !== undefined) return { kind: "refused", refusal: blocker };
     const started = await start(executable);
     if ("problem" in started) return refuseUpgrade("spawn_failed", `cannot run ${executable}: ${started.problem}`);
     const { pid } = started;
     this.#successor = started;
     this.#status = { phase: "starting", executable, version, pid };
-    void this.#follow(started);
+    void this.#monitorSuccessor(started);
     return { kind: "started", executable, version, pid };
   }
 
-  async #obstacle(): Promise<UpgradeRefusal | undefined> {
-    const { status, services, surroundings } = this.ports;
-    const around = await surroundings();
+  async #findBlocker(): Promise<UpgradeRefusal | undefined> {
+    const { status, services, readEnvironment } = this.ports;
+    const environment = await readEnvironment();
     const now = status();
     if (now.stopping || this.#isStopping) return { name: "stopping", detail: "epochd is stopping" };
-    return upgradeObstacle(services(), now.services, around);
+    return findUpgradeBlocker(services(), now.services, environment);
   }
 
-  async #follow(successor: Successor): Promise<void> {
-    const { clock, ask, tell } = this.ports;
-    const boundMs = this.#boundMs();
+  async #monitorSuccessor(successor: Successor): Promise<void> {
+    const { clock, fetchSuccessorStatus, log } = this.ports;
+    const timeoutMs = this.#takeoverTimeoutMs();
     const beganAtMs = clock.nowMs();
     let exit: { readonly code: number; readonly signal?: string } | undefined;
     const ended = successor.exit.then((how) => {
       exit = how;
       // An Envoy that had not yet set its parent-death signal would survive, take over and run unsupervised.
       const isBefore = this.#successor === successor && this.#status?.phase === "starting";
-      if (isBefore && !this.#outlives()) successor.endOrphans();
+      if (isBefore && !this.#canEnvoysOutliveSupervisor()) successor.killOrphans();
     });
     for (;;) {
-      await Promise.race([ended, new Promise<void>((resolve) => void clock.after(LOOK_MS, resolve))]);
+      await Promise.race([ended, new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))]);
       if (this.#successor !== successor) return;
-      if (exit !== undefined) return this.#fail(`the new supervisor exited ${howOf(exit)}`);
-      const services = await ask(successor.pid);
-      if (services !== undefined) this.#note(services);
+      if (exit !== undefined) return this.#fail(`the new supervisor exited ${describeExit(exit)}`);
+      const services = await fetchSuccessorStatus(successor.pid);
+      if (services !== undefined) this.#recordSuccessorPhases(services);
       if (services !== undefined && this.#status?.phase === "starting") {
-        const verdict = verdictOf(services);
-        if (verdict.kind === "serves") {
+        const progress = assessTakeover(services);
+        if (progress.kind === "serves") {
           this.#status = { ...this.#status, phase: "taken_over" };
-          tell({ kind: "upgrade_taken_over", pid: successor.pid, version: this.#status.version });
-        } else if (verdict.kind === "partly") {
+          log({ kind: "upgrade_taken_over", pid: successor.pid, version: this.#status.version });
+        } else if (progress.kind === "partly") {
           // Leave the new supervisor running, because terminating it would interrupt the services that it took over.
-          this.#beside = successor;
+          this.#partialSuccessor = successor;
           return this.#fail(
-            `${verdict.detail}; the new supervisor keeps running the other services: fix this and upgrade again`,
+            `${progress.detail}; the new supervisor keeps running the other services: fix this and upgrade again`,
           );
         }
       }
       if (this.#status?.phase !== "starting" || this.#isStopping) continue;
-      if (clock.nowMs() - beganAtMs < boundMs) continue;
-      await this.#end(successor, () => exit !== undefined);
+      if (clock.nowMs() - beganAtMs < timeoutMs) continue;
+      await this.#terminate(successor, () => exit !== undefined);
       return this.#fail(
         `the new supervisor was terminated because not all of its services were LIVE within ${
-          Math.round(boundMs / 1000)
+          Math.round(timeoutMs / 1000)
         } s`,
       );
     }
   }
 
-  async #end(successor: Successor, hasEnded: () => boolean): Promise<void> {
+  async #terminate(successor: Successor, hasEnded: () => boolean): Promise<void> {
     successor.signal("SIGTERM");
-    const late = new Promise<void>((resolve) => void this.ports.clock.after(END_MS, resolve));
+    const late = new Promise<void>((resolve) => void this.ports.clock.after(KILL_AFTER_MS, resolve));
     await Promise.race([successor.exit, late]);
     if (!hasEnded()) successor.signal("SIGKILL");
   }
@@ -203,10 +203,10 @@ export class Upgrade implements UpgradeControl {
     if (this.#status === undefined) return;
     const { pid, version } = this.#status;
     this.#status = { ...this.#status, phase: "failed", detail };
-    this.ports.tell({ kind: "upgrade_failed", pid, version, problem: detail });
+    this.ports.log({ kind: "upgrade_failed", pid, version, problem: detail });
   }
 
-  #note(services: Readonly<Record<string, ServiceStatus>>): void {
+  #recordSuccessorPhases(services: Readonly<Record<string, ServiceStatus>>): void {
     if (this.#status === undefined) return;
     const texts = Object.entries(services).map((
       [name, { phase, step }],
@@ -218,11 +218,11 @@ export class Upgrade implements UpgradeControl {
    * Returns whether any service's Envoy outlives its supervisor. Such an orphan may already be serving, and the core
    * handles it.
    */
-  #outlives(): boolean {
+  #canEnvoysOutliveSupervisor(): boolean {
     return Object.values(this.ports.services()).some(({ onSupervisorDeath }) => onSupervisorDeath === "serve");
   }
 
-  #boundMs(): number {
+  #takeoverTimeoutMs(): number {
     const all = Object.values(this.ports.services());
     return MARGIN_MS + Math.max(
       ...all.map(({ liveTimeoutMs, parentShutdownTimeMs, controlPlaneWaitMs }) =>
@@ -232,12 +232,12 @@ export class Upgrade implements UpgradeControl {
   }
 }
 
-type Verdict =
+type TakeoverProgress =
   | { readonly kind: "serves" }
   | { readonly kind: "comes" }
   | { readonly kind: "partly"; readonly detail: string };
 
-function verdictOf(services: Readonly<Record<string, ServiceStatus>>): Verdict {
+function assessTakeover(services: Readonly<Record<string, ServiceStatus>>): TakeoverProgress {
   const all = Object.entries(services);
   const serves = ({ epochs }: ServiceStatus) =>
     epochs.some(({ role, liveForMs }) => role === "newest" && liveForMs !== undefined);
@@ -252,7 +252,7 @@ function verdictOf(services: Readonly<Record<string, ServiceStatus>>): Verdict {
   return { kind: "partly", detail: texts.join(", ") };
 }
 
-const reasons: Readonly<Record<number, string>> = {
+const exitCodeMeanings: Readonly<Record<number, string>> = {
   1: "its serving Envoy died",
   2: "usage or configuration error",
   3: "preflight failed",
@@ -260,8 +260,8 @@ const reasons: Readonly<Record<number, string>> = {
   127: "a shared library is missing",
 };
 
-function howOf({ code, signal }: { readonly code: number; readonly signal?: string }): string {
+function describeExit({ code, signal }: { readonly code: number; readonly signal?: string }): string {
   if (signal !== undefined) return `on ${signal}`;
-  const why = reasons[code];
-  return `with code ${code}${why === undefined ? "" : ` (${why})`}; see its log`;
+  const meaning = exitCodeMeanings[code];
+  return `with code ${code}${meaning === undefined ? "" : ` (${meaning})`}; see its log`;
 }

@@ -3,13 +3,13 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 import type { UpgradeRefusal } from "./upgrade_status.ts";
 
 /** Facts about how this process was started that decide whether it can be upgraded in place. */
-export interface Surroundings {
+export interface ProcessEnvironment {
   readonly pid: number;
   readonly inPod: boolean;
   /** The name of PID 1, if that is this process's parent. */
   readonly parentInit?: string;
   /** True if systemd started this process as a unit's main process without NOTIFY_SOCKET. */
-  readonly isUnheardMain: boolean;
+  readonly isSystemdMainWithoutNotify: boolean;
   /** An upgrade started this supervisor, and the previous one has not exited yet. */
   readonly isPredecessorRunning?: boolean;
 }
@@ -18,10 +18,10 @@ export interface Surroundings {
 const containerInits: ReadonlySet<string> = new Set(["tini", "docker-init", "dumb-init", "catatonit", "podman-init"]);
 
 /** Returns the reason why this supervisor cannot hand over to a new epochd now, or undefined if it can. */
-export function upgradeObstacle(
+export function findUpgradeBlocker(
   services: Readonly<Record<string, ServiceConfig>>,
   statuses: Readonly<Record<string, ServiceStatus>>,
-  { pid, inPod, parentInit, isUnheardMain, isPredecessorRunning }: Surroundings,
+  { pid, inPod, parentInit, isSystemdMainWithoutNotify, isPredecessorRunning }: ProcessEnvironment,
 ): UpgradeRefusal | undefined {
   if (inPod || pid === 1 || (parentInit !== undefined && containerInits.has(parentInit))) {
     const where = inPod ? "in a Kubernetes pod" : pid === 1 ? "as PID 1" : `as the child of ${parentInit}`;
@@ -29,11 +29,11 @@ export function upgradeObstacle(
       "roll out an image with the new epochd instead, which hands over from pod to pod";
     return { name: "would_restart_container", detail };
   }
-  if (isUnheardMain) {
+  if (isSystemdMainWithoutNotify) {
     const detail =
       "systemd stops a unit when its main process exits, and without NOTIFY_SOCKET the new epochd cannot become " +
       "the main process: set Type=notify in the unit, as in deploy/systemd/epochd.service";
-    return { name: "outlives_no_main_process", detail };
+    return { name: "notify_socket_missing", detail };
   }
   for (const [name, { crossPod, whenSuperseded }] of Object.entries(services)) {
     if (!crossPod) {

@@ -14,7 +14,7 @@ export type UpgradeRefusalName =
   | "executable_wrong"
   | "not_cross_pod"
   | "not_serving"
-  | "outlives_no_main_process"
+  | "notify_socket_missing"
   | "preflight_refused"
   | "signature_invalid"
   | "signature_missing"

@@ -103,7 +103,7 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
   };
   const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
-  await epochd.waitForEvent("fleet_bootstrap_taken");
+  await epochd.waitForEvent("fleet_bootstrap_used");
   const why = await until(
     "the edit is waiting for approval",
     async () => (await fetchServiceStatus(epochd)).waiting?.why,
@@ -121,7 +121,7 @@ Deno.test("a node starts with its configured bootstrap and logs it if the fleet 
   const fleetBootstrap = node.directory.at("fleets.yaml");
   const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
-  const { why } = await epochd.waitForEvent("started_unadmitted");
+  const { why } = await epochd.waitForEvent("started_unapproved");
   assert.match(String(why), new RegExp(`^read ${fleetBootstrap}: no such file`, "i"));
 });
 

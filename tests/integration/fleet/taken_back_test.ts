@@ -37,7 +37,7 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
   await until("its Envoys have ended", () => first.envoyPids().length === 0);
 
   const next = await fixture.start(options);
-  await next.waitForEvent("good_bootstrap_taken");
+  await next.waitForEvent("last_good_bootstrap_used");
   assert.equal(await generation(), "first");
   assert.deepEqual((await shown(next)).refused.map(({ refusal: { name } }) => name), ["verdict_bad"]);
   const result = await next.command("restart", "--wait=live");

@@ -74,10 +74,10 @@ Deno.test("SharedPodState: a peer reads the published state, in the format share
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b", { nowMs: NOW + 700 })];
   assert.equal(await a.state.publish(buildPublication(4)), undefined);
   assert.equal(Deno.readTextFileSync(dir.at("epoch")), `4 ${NOW}\n`);
-  const seen = await b.state.look({ probeLock: false });
+  const seen = await b.state.observePeers({ probeLock: false });
   assert.deepEqual(seen.heartbeat, { kind: "beat", epoch: 4, ageMs: 700 });
   assert.deepEqual([seen.isOwnRecord, seen.sameBoot, seen.owner?.pod, seen.owner?.ready], [false, true, "pod-a", true]);
-  assert.equal((await a.state.look({ probeLock: false })).isOwnRecord, true);
+  assert.equal((await a.state.observePeers({ probeLock: false })).isOwnRecord, true);
   assert.deepEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name).sort(), [
     "epoch",
     "epoch.lock",
@@ -91,12 +91,12 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
   for (const text of ["", "4", "4 ", "4 17000x\n", "-1 17\n", "4 17\n5 18\n", "\0\0\0"]) {
     dir.write("epoch", text);
     dir.write("owner.json", text);
-    const definedFields = JSON.parse(JSON.stringify(await state.look({ probeLock: false })));
+    const definedFields = JSON.parse(JSON.stringify(await state.observePeers({ probeLock: false })));
     assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [] });
   }
   for (const text of ["{}", "[]", "null", '{"epoch": "4"}', '{"epoch": 4, "ready": true, "admin": {"kind": "tcp"}}']) {
     dir.write("owner.json", text);
-    assert.equal((await state.look({ probeLock: false })).owner, undefined);
+    assert.equal((await state.observePeers({ probeLock: false })).owner, undefined);
   }
   assert.deepEqual(parseHeartbeat("4 17"), { epoch: 4, unixMs: 17 });
 });
@@ -105,16 +105,16 @@ Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts 
   await using dir = tempDir();
   await createPodState(dir, "a").state.publish(buildPublication(4, true, ELSEWHERE));
   const there = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
-  assert.equal((await there.state.look({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
+  assert.equal((await there.state.observePeers({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
   assert.deepEqual(there.host.queriedPorts, [9902]);
   const moved = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 3], [9901, 4]]) });
-  assert.equal((await moved.state.look({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
+  assert.equal((await moved.state.observePeers({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
   assert.deepEqual(moved.host.queriedPorts, [9902, 9901]);
   const alone = createPodState(dir, "b", { slots: { 7: [] }, epochsByAdminPort: new Map([[9902, 4]]) });
-  assert.equal((await alone.state.look({ admin: ADMIN, probeLock: false })).identity, undefined);
+  assert.equal((await alone.state.observePeers({ admin: ADMIN, probeLock: false })).identity, undefined);
   assert.deepEqual(alone.host.queriedPorts, [], "no admin may be queried if no Envoy is running");
   const unasked = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
-  assert.equal((await unasked.state.look({ probeLock: false })).identity, undefined);
+  assert.equal((await unasked.state.observePeers({ probeLock: false })).identity, undefined);
   assert.deepEqual(unasked.host.queriedPorts, []);
 });
 
@@ -125,7 +125,7 @@ Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", asyn
     standIns: [1],
     epochsByAdminPort: new Map([[9901, 5]]),
   });
-  const { socketIndexes: slots, identity } = await state.look({ admin: ADMIN, probeLock: false });
+  const { socketIndexes: slots, identity } = await state.observePeers({ admin: ADMIN, probeLock: false });
   assert.deepEqual([slots, identity?.epoch], [[2], 5]);
 });
 
@@ -133,7 +133,7 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
   await using dir = tempDir();
   await createPodState(dir, "a", {}, "an older boot").state.publish(buildPublication(4, true, ELSEWHERE));
   const b = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
-  const seen = await b.state.look({ admin: ADMIN, askOwner: true, probeLock: false });
+  const seen = await b.state.observePeers({ admin: ADMIN, askOwner: true, probeLock: false });
   assert.deepEqual([seen.sameBoot, seen.identity?.epoch], [false, 1]);
   assert.deepEqual(b.host.queriedPorts, [9901]);
 });
@@ -143,7 +143,7 @@ Deno.test("SharedPodState: state of another base id is ignored, except to report
   await createPodState(dir, "a", {}, "boot", 8).state.publish(buildPublication(4));
   for (const lives of [true, false]) {
     const b = createPodState(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
-    const seen = await b.state.look({ probeLock: false });
+    const seen = await b.state.observePeers({ probeLock: false });
     assert.deepEqual([seen.heartbeat, seen.owner, seen.isOwnRecord], [{ kind: "none" }, undefined, false]);
     assert.deepEqual(seen.otherBase, lives ? { baseId: 8, pod: "pod-a" } : undefined);
   }
@@ -157,14 +157,14 @@ Deno.test("SharedPodState: a predecessor does not overwrite its successor's fres
   await b.state.publish(buildPublication(5, false));
   a.host.nowMs += 300;
   assert.equal(await a.state.publish(buildPublication(4)), undefined);
-  assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 5);
+  assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 5);
   // After 10 s the successor's heartbeat is stale, so the predecessor publishes again.
   a.host.nowMs += 10_000;
   await a.state.publish(buildPublication(4));
-  assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 4);
+  assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 4);
   // A supervisor may lower the epoch that it published itself, as after a restart in place.
   await a.state.publish(buildPublication(0));
-  assert.equal((await a.state.look({ probeLock: false })).owner?.epoch, 0);
+  assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 0);
 });
 
 Deno.test("SharedPodState: the heartbeat is skipped with a reason while another process holds epoch.lock", async () => {
@@ -183,7 +183,7 @@ Deno.test("SharedPodState: an unwritable directory is returned as a problem inst
     /^cannot write heartbeat \/proc\/self\/nowhere\/epoch: /,
   );
   assert.match((await state.takeHandoffLock(0)).problem ?? "", /^cannot lock \/proc\/self\/nowhere\/handoff\.lock: /);
-  assert.equal((await state.look({ probeLock: true })).handoffUnderWay, false);
+  assert.equal((await state.observePeers({ probeLock: true })).handoffUnderWay, false);
 });
 
 Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and released only after pending writes", async () => {
@@ -191,18 +191,18 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
   const [a, b] = [createPodState(dir, "a").state, createPodState(dir, "b").state];
   assert.deepEqual(await a.takeHandoffLock(0), { taken: true });
   assert.deepEqual(await b.takeHandoffLock(30), { taken: false });
-  const [first, second] = await Promise.all([b.look({ probeLock: true }), b.look({ probeLock: true })]);
+  const [first, second] = await Promise.all([b.observePeers({ probeLock: true }), b.observePeers({ probeLock: true })]);
   assert.deepEqual([first.handoffUnderWay, second.handoffUnderWay], [true, true]);
   assert.equal(
-    (await a.look({ probeLock: true })).handoffUnderWay,
+    (await a.observePeers({ probeLock: true })).handoffUnderWay,
     false,
     "a supervisor's own lock must not count as a peer's handoff",
   );
-  assert.equal((await b.look({ probeLock: false })).handoffUnderWay, undefined);
+  assert.equal((await b.observePeers({ probeLock: false })).handoffUnderWay, undefined);
   const published = a.publish(buildPublication(4));
   a.releaseHandoffLock();
   assert.deepEqual(await b.takeHandoffLock(5_000), { taken: true });
-  assert.equal((await b.look({ probeLock: false })).owner?.epoch, 4);
+  assert.equal((await b.observePeers({ probeLock: false })).owner?.epoch, 4);
   await published;
   b.releaseHandoffLock();
   assert.deepEqual(await a.takeHandoffLock(5_000), { taken: true });
@@ -218,11 +218,11 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
 Deno.test("SharedPodState: a request to terminate the other slot's Envoy is visible only while it is active", async () => {
   await using dir = tempDir();
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
-  const isToEnd = async () => (await a.state.look({ probeLock: true, probeTakeover: true })).isStopRequested === true;
+  const isToEnd = async () => (await a.state.observePeers({ probeLock: true, probeTakeover: true })).isStopRequested === true;
   assert.equal(await isToEnd(), false);
-  await b.state.askForEnd(true);
+  await b.state.requestColdTakeover(true);
   assert.equal(await isToEnd(), true);
-  await b.state.askForEnd(false);
+  await b.state.requestColdTakeover(false);
   assert.equal(await isToEnd(), false);
 });
 
@@ -239,7 +239,7 @@ Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request
   try {
     const { state } = createPodState(dir, "a");
     for (let look = 0; look < 3; look++) {
-      assert.equal((await state.look({ probeLock: true, probeTakeover: true })).isStopRequested, undefined);
+      assert.equal((await state.observePeers({ probeLock: true, probeTakeover: true })).isStopRequested, undefined);
     }
   } finally {
     Object.assign(file, { tryLock, lock });

@@ -269,7 +269,7 @@ Deno.test("a pushed binary that exits before LIVE is rolled back and not retried
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const dies = writeEnvoyWrapper(fixture, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
   await assertPushRefused(epochd, [dies, "--wait"], /refused.*child_died.*exit code 3/s);
-  const undone = await epochd.waitForEvent("binary_undone");
+  const undone = await epochd.waitForEvent("binary_rolled_back");
   assert.match(String(undone.why), /exit code 3/);
   assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], [undefined, undefined]);
   assert.deepEqual(findEvents(epochd, "retry_planned"), []);
@@ -296,10 +296,10 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     assert.equal(code, 0, stderr);
     assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
     assert.notEqual(readStoreLink(fixture, "current"), before[0]);
-    const undone = findEvents(epochd, "binary_undone").length;
+    const undone = findEvents(epochd, "binary_rolled_back").length;
     const lives = findEvents(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
-    await until("the push is rolled back", () => findEvents(epochd, "binary_undone").length > undone);
+    await until("the push is rolled back", () => findEvents(epochd, "binary_rolled_back").length > undone);
     await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > lives);
     assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], before, moment);
     assert.equal((await serverInfo(fixture.admin)).version, "1.39.3", moment);
@@ -327,7 +327,7 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   assert.deepEqual([info.epoch, info.version], [0, "1.40.0"]);
   assert.notEqual(readStoreLink(fixture, "current"), undefined);
   Deno.writeTextFileSync(crash, "");
-  await epochd.waitForEvent("binary_undone");
+  await epochd.waitForEvent("binary_rolled_back");
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
   assert.equal(readStoreLink(fixture, "current"), undefined);
   const alone = await epochd.command("rollback", "--drained");

@@ -11,7 +11,7 @@ import { HttpConnection } from "../../../lib/adapters/http/http_client.ts";
 import { readLimited } from "../../../lib/base/limited_read.ts";
 import { readBody } from "../../../lib/adapters/http/http_body.ts";
 import { findEndOfHeaders, normalizeTarget, parseRequestHead } from "../../../lib/http/request_head.ts";
-import { certificateNames } from "../../../lib/api/auth/certificate.ts";
+import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
 import { parseKeys } from "../../../lib/api/auth/keys.ts";
 import { parameters, property } from "../check.ts";
 
@@ -183,7 +183,7 @@ Deno.test("a request body is decoded the same however its bytes are split", asyn
 });
 
 property("parsing arbitrary bytes as a keys file or certificate never throws", anyBytes, { runs: 2_000 }, (bytes) => {
-  certificateNames(bytes);
+  readCertificateNames(bytes);
   const parsed = parseKeys(new TextDecoder().decode(bytes));
   assert.ok(parsed.kind === "parsed" || parsed.problem !== "");
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
-import { certificateNames } from "../../../lib/api/auth/certificate.ts";
+import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
@@ -19,11 +19,11 @@ Deno.test({
       subject: "/O=ops/OU=edge team/CN=älice",
       altNames: "DNS:a.example,URI:spiffe://x/ci,email:a@example.org,IP:10.0.0.1",
     });
-    assert.deepEqual(certificateNames(derOf(certPath)), {
+    assert.deepEqual(readCertificateNames(derOf(certPath)), {
       subject: ["O=ops", "OU=edge team", "CN=älice"],
       alternatives: ["DNS:a.example", "URI:spiffe://x/ci", "EMAIL:a@example.org"],
     });
-    assert.deepEqual(certificateNames(derOf(makeCertificate(dir, "bare").certPath)), {
+    assert.deepEqual(readCertificateNames(derOf(makeCertificate(dir, "bare").certPath)), {
       subject: ["CN=bare"],
       alternatives: [],
     });
@@ -37,13 +37,13 @@ Deno.test({
     await using dir = tempDir();
     makeAuthority(dir);
     const der = derOf(makeCertificate(dir, "a", { altNames: "DNS:a" }).certPath);
-    for (let length = 0; length < der.length; length++) certificateNames(der.subarray(0, length));
+    for (let length = 0; length < der.length; length++) readCertificateNames(der.subarray(0, length));
     for (let at = 0; at < der.length; at++) {
       const changed = der.slice();
       changed[at] = 255 - changed[at]!;
-      certificateNames(changed);
+      readCertificateNames(changed);
     }
-    assert.equal(certificateNames(new Uint8Array(0)), undefined);
-    assert.equal(certificateNames(der.subarray(0, der.length - 1)), undefined);
+    assert.equal(readCertificateNames(new Uint8Array(0)), undefined);
+    assert.equal(readCertificateNames(der.subarray(0, der.length - 1)), undefined);
   },
 });

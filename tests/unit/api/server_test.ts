@@ -46,7 +46,7 @@ Deno.test("a closing API server removes only its own socket, and the next server
   const secondApi = await startApi({
     path: first.path,
     control: new FakeControl(),
-    observed: new FakeObserved(),
+    telemetry: new FakeObserved(),
     binaries: new FakeBinaries(),
     configuration: first.configFixture.configuration,
     log: { supervisor: (fact) => void logged.push(fact) },
@@ -79,7 +79,8 @@ Deno.test("the API server logs why it cannot listen instead of throwing", async 
     const { configuration } = fixture;
     const observed = new FakeObserved();
     const binaries = new FakeBinaries();
-    await (await startApi({ path, control: new FakeControl(), observed, binaries, configuration, log })).close();
+    await (await startApi({ path, control: new FakeControl(), telemetry: observed, binaries, configuration, log }))
+      .close();
     assert.equal(logged.length, 1);
     assert.ok(logged[0]?.kind === "api_failed" && expected.test(logged[0].problem), JSON.stringify(logged));
   }
@@ -99,7 +100,7 @@ Deno.test("the API server removes and logs the stale socket of a killed supervis
   const api = await startApi({
     path: dir.at("api.sock"),
     control: new FakeControl(),
-    observed: new FakeObserved(),
+    telemetry: new FakeObserved(),
     binaries: new FakeBinaries(),
     configuration: fixture.configuration,
     log: { supervisor: (fact) => void logged.push(fact) },

@@ -22,12 +22,12 @@ function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>
   })();
   const logged: SupervisorFact[] = [];
   const log = (fact: SupervisorFact) => void logged.push(fact);
-  const link = new SocketLink({ place: paths, socket, tell: log, lookMs: 20, turn: takeover });
+  const link = new SocketLink({ place: paths, socket, log, pollMs: 20, takeover });
   let isStopped = false;
   return {
     logged,
     probes,
-    begin: () => link.begin(),
+    begin: () => link.start(),
     /** Simulates a killed supervisor: it stops accepting connections and leaves the symlink in place. */
     stop() {
       if (isStopped) return;

@@ -1,5 +1,10 @@
 import assert from "node:assert/strict";
-import { moveLink, prepareDirectory, removeStale, socketProblem } from "../../../lib/api/listeners/socket_path.ts";
+import {
+  checkSocketUsable,
+  moveLink,
+  prepareDirectory,
+  removeStaleSockets,
+} from "../../../lib/api/listeners/socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
@@ -114,7 +119,7 @@ Deno.test("only the stale sockets of exited supervisors are removed", async () =
   Deno.utimeSync(dir.at("api-4.sock"), 0, 0);
   try {
     const accepted = active.accept();
-    assert.deepEqual(await removeStale(paths), [dir.at("api-1.sock")]);
+    assert.deepEqual(await removeStaleSockets(paths), [dir.at("api-1.sock")]);
     (await accepted).close();
     assert.deepEqual(listFileNames(dir), ["api-2.sock", "api-3.sock", "api-4.sock", "other-1.sock"]);
   } finally {
@@ -124,22 +129,22 @@ Deno.test("only the stale sockets of exited supervisors are removed", async () =
 
 Deno.test("the socket check explains why a path is unusable and leaves no files behind", async () => {
   await using dir = tempDir();
-  assert.equal(socketProblem(dir.at("run", "api.sock")), undefined);
+  assert.equal(checkSocketUsable(dir.at("run", "api.sock")), undefined);
   assert.deepEqual([...Deno.readDirSync(dir.at("run"))], []);
   dir.write("file.sock", "precious");
-  assert.match(socketProblem(dir.at("file.sock")) ?? "", /exists and is no link of epochd/);
-  assert.match(socketProblem(dir.at("file.sock", "api.sock")) ?? "", /file\.sock can't be used: /);
+  assert.match(checkSocketUsable(dir.at("file.sock")) ?? "", /exists and is no link of epochd/);
+  assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /file\.sock can't be used: /);
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);
-  assert.match(socketProblem(dir.at("open", "api.sock")) ?? "", /others may write to it/);
-  assert.match(socketProblem(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
+  assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /others may write to it/);
+  assert.match(checkSocketUsable(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
   const expected = Deno.uid() === 0 ? /\/proc\/api-\d+\.sock can't be bound: / : /\/proc belongs to uid 0/;
-  assert.match(socketProblem("/proc/api.sock") ?? "", expected);
+  assert.match(checkSocketUsable("/proc/api.sock") ?? "", expected);
   const other = Deno.listen({
     transport: "unix",
     path: supervisorSocketPath(parseSocketLocation(dir.at("api.sock")), Deno.pid, 0),
   });
-  assert.equal(socketProblem(dir.at("api.sock")), undefined);
+  assert.equal(checkSocketUsable(dir.at("api.sock")), undefined);
   assert.deepEqual(listFileNames(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
   other.close();
 });

@@ -69,7 +69,7 @@ Deno.test("the TCP listener closes a connection whose address is over its limit"
   const listening = listenOnTcp(address, () => {}, {
     bounds: { ...computePortLimits(64), stuckOfAddress: 0 },
     isFull: () => false,
-    take: (connection) => void connection.write(byte),
+    onConnection: (connection) => void connection.write(byte),
   });
   try {
     using client = await Deno.connect({ hostname: address.host, port: address.port });

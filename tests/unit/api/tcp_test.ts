@@ -213,12 +213,12 @@ Deno.test("api.listen retries a port that is in use while the unix socket keeps 
   await using api = await startTestApi({}, new FakeControl(), {
     flags: { "api-listen": `127.0.0.1:${port}`, "api-keys-file": path },
   });
-  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "api_waits"));
+  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "api_listen_retrying"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
   await until("the API listens on the port", async () => await fetchStatus({ port, key }) === 200);
   assert.equal(
-    api.logged.filter(({ kind }) => kind === "api_waits").length,
+    api.logged.filter(({ kind }) => kind === "api_listen_retrying").length,
     1,
     "the busy port must be logged only once",
   );
@@ -320,7 +320,7 @@ Deno.test("metrics.listen retries a port that is in use while the unix socket ke
   const [port] = freePorts(1) as [number];
   const holder = Deno.listen({ hostname: "127.0.0.1", port });
   await using api = await startTestApi({}, new FakeControl(), { flags: { "metrics-listen": `127.0.0.1:${port}` } });
-  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "metrics_waits"));
+  await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "metrics_listen_retrying"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
   await until("the metrics listener has the port", async () => await fetchStatus({ port, target: "/metrics" }) === 200);

@@ -5,8 +5,12 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { ContinuedScrape, firstScrape, lastScrape } from "../../../lib/observe/metrics/continued_scrape.ts";
-import { seriesKey, Sums } from "../../../lib/observe/metrics/sums.ts";
+import {
+  ContinuedScrape,
+  createFinalScrapeParser,
+  createFirstScrapeParser,
+} from "../../../lib/observe/metrics/continued_scrape.ts";
+import { CounterOffsets, seriesKey } from "../../../lib/observe/metrics/sums.ts";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
@@ -15,11 +19,11 @@ const encode = (text: string) => new TextEncoder().encode(text);
  * scrape.
  */
 function scrapeAfterHandoff(before: string, began: string, now = began): string {
-  const offsets = new Sums();
-  lastScrape(offsets).take(encode(before));
-  offsets.beginNext();
-  firstScrape(offsets).take(encode(began));
-  return new TextDecoder().decode(new ContinuedScrape(offsets).take(encode(now)));
+  const offsets = new CounterOffsets();
+  createFinalScrapeParser(offsets).push(encode(before));
+  offsets.startNextEpoch();
+  createFirstScrapeParser(offsets).push(encode(began));
+  return new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(now)));
 }
 
 const formatHistogram = (buckets: Readonly<Record<string, number>>, sum: number, count: number) => {
@@ -56,10 +60,10 @@ Deno.test("histogram buckets stay cumulative when the bucket boundaries change a
 });
 
 Deno.test("a histogram reset drops the offsets of all its buckets", () => {
-  const offsets = new Sums();
-  lastScrape(offsets).take(encode(formatHistogram({ 1: 10, "+Inf": 30 }, 40, 30)));
-  offsets.beginNext();
-  const applyOffsets = (text: string) => new TextDecoder().decode(new ContinuedScrape(offsets).take(encode(text)));
+  const offsets = new CounterOffsets();
+  createFinalScrapeParser(offsets).push(encode(formatHistogram({ 1: 10, "+Inf": 30 }, 40, 30)));
+  offsets.startNextEpoch();
+  const applyOffsets = (text: string) => new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(text)));
   assert.equal(
     applyOffsets(formatHistogram({ 1: 0, "+Inf": 5 }, 9, 5)),
     formatHistogram({ 1: 10, "+Inf": 35 }, 49, 35),
@@ -73,19 +77,19 @@ Deno.test("50,000 series keep separate offsets that survive serialisation", () =
     const name = encode(`envoy_cluster_upstream_rq_total{envoy_cluster_name="service-${at}"} `);
     return seriesKey(name, 0, name.length);
   };
-  const offsets = new Sums();
-  for (let at = 0; at < 50_000; at++) offsets.end(makeSeriesKey(at), at + 1);
-  offsets.beginNext();
-  const read = Sums.decode(offsets.encode());
+  const offsets = new CounterOffsets();
+  for (let at = 0; at < 50_000; at++) offsets.setFinalTotal(makeSeriesKey(at), at + 1);
+  offsets.startNextEpoch();
+  const read = CounterOffsets.decode(offsets.encode());
   for (const from of [offsets, read!]) {
     assert.equal(from.size, 50_000);
     for (let at = 0; at < 50_000; at++) {
       const index = from.find(makeSeriesKey(at));
-      if (from.sumAt(index) !== at + 1) assert.fail(`series ${at} has ${from.sumAt(index)}`);
+      if (from.offsetAt(index) !== at + 1) assert.fail(`series ${at} has ${from.offsetAt(index)}`);
     }
   }
   assert.equal(offsets.find(makeSeriesKey(50_000)), -1);
-  assert.equal(Sums.decode(offsets.encode().subarray(1)), undefined);
+  assert.equal(CounterOffsets.decode(offsets.encode().subarray(1)), undefined);
 });
 
 /** Returns counters with identical names and labels, as Envoy prints them for the clusters x.v-1 and x.v_1. */
@@ -112,11 +116,11 @@ Deno.test("series with the same name and labels each continue from their own cou
 });
 
 Deno.test("a partial scrape that contains one of two duplicate series changes neither offset", () => {
-  const offsets = new Sums();
-  lastScrape(offsets).take(encode(formatDuplicateCounters(100, 7)));
-  offsets.beginNext();
+  const offsets = new CounterOffsets();
+  createFinalScrapeParser(offsets).push(encode(formatDuplicateCounters(100, 7)));
+  offsets.startNextEpoch();
   const applyOffsets = (text: string, isPartial: boolean) =>
-    new TextDecoder().decode(new ContinuedScrape(offsets, { isPartial }).take(encode(text)));
+    new TextDecoder().decode(new ContinuedScrape(offsets, { isPartial }).push(encode(text)));
   assert.equal(applyOffsets(formatDuplicateCounters(5, 1), false), formatDuplicateCounters(105, 8));
   assert.equal(applyOffsets(formatDuplicateCounters(1), true), formatDuplicateCounters(1));
   assert.equal(applyOffsets(formatDuplicateCounters(5, 1), false), formatDuplicateCounters(105, 8));

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import type { LedgerEntry } from "../../../lib/observe/ledger/ledger.ts";
-import { LedgerFile } from "../../../lib/observe/ledger/ledger_file.ts";
+import type { HandoffRecord } from "../../../lib/observe/ledger/ledger.ts";
+import { HandoffHistoryFile } from "../../../lib/observe/ledger/ledger_file.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-function makeHistoryEntry(handoff: number): LedgerEntry {
+function makeHistoryEntry(handoff: number): HandoffRecord {
   return {
     service: "edge",
     handoff,
@@ -19,7 +19,11 @@ function makeHistoryEntry(handoff: number): LedgerEntry {
 Deno.test("the handoff history file rotates by size, is read newest first and skips a truncated line", async () => {
   await using dir = tempDir();
   const problems: string[] = [];
-  const file = new LedgerFile({ directory: dir.path, maxBytes: 400, problem: (problem) => problems.push(problem) });
+  const file = new HandoffHistoryFile({
+    directory: dir.path,
+    maxBytes: 400,
+    onError: (problem) => problems.push(problem),
+  });
   await Promise.all([1, 2, 3, 4, 5].map((number) => file.append(makeHistoryEntry(number))));
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed', { append: true });
   assert.deepEqual((await file.read(3)).map(({ handoff }) => handoff), [5, 4, 3]);
@@ -30,7 +34,7 @@ Deno.test("the handoff history file rotates by size, is read newest first and sk
 Deno.test("an unwritable handoff history directory is reported once and does not throw", async () => {
   await using dir = tempDir();
   const problems: string[] = [];
-  const file = new LedgerFile({ directory: dir.at("absent"), problem: (problem) => problems.push(problem) });
+  const file = new HandoffHistoryFile({ directory: dir.at("absent"), onError: (problem) => problems.push(problem) });
   await file.append(makeHistoryEntry(1));
   await file.append(makeHistoryEntry(2));
   assert.equal(problems.length, 1);
@@ -40,7 +44,7 @@ Deno.test("an unwritable handoff history directory is reported once and does not
 
 Deno.test("an entry appended after a truncated line of the handoff history is readable", async () => {
   await using dir = tempDir();
-  const file = new LedgerFile({ directory: dir.path, problem: () => {} });
+  const file = new HandoffHistoryFile({ directory: dir.path, onError: () => {} });
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed');
   await file.append(makeHistoryEntry(7));
   assert.deepEqual((await file.read(5)).map(({ handoff }) => handoff), [7]);
@@ -48,6 +52,6 @@ Deno.test("an entry appended after a truncated line of the handoff history is re
 
 Deno.test("the handoff history file is readable only by its owner", async () => {
   await using dir = tempDir();
-  await new LedgerFile({ directory: dir.path, problem: () => {} }).append(makeHistoryEntry(1));
+  await new HandoffHistoryFile({ directory: dir.path, onError: () => {} }).append(makeHistoryEntry(1));
   assert.equal(Deno.statSync(dir.at("handoffs.jsonl")).mode! & 0o777, 0o600);
 });

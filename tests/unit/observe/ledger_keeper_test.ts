@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { LedgerKeeper } from "../../../lib/observe/ledger/ledger_keeper.ts";
+import { HandoffHistory } from "../../../lib/observe/ledger/ledger_keeper.ts";
 import type { ConnectionCount } from "../../../lib/observe/observed.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
@@ -11,11 +11,11 @@ const done: Fact = { kind: "handoff_done", handoff: 1, from: 0, to: 1, requests:
 
 function createHistoryRecorder(directory: string, connectionCount: () => Promise<ConnectionCount | undefined>) {
   const problems: string[] = [];
-  const keeper = new LedgerKeeper({
+  const keeper = new HandoffHistory({
     pid: 42,
-    directoryOf: () => directory,
+    getDirectory: () => directory,
     connectionCount,
-    problem: (problem) => problems.push(problem),
+    onError: (problem) => problems.push(problem),
     pollMs: 5,
   });
   let seq = 0;
@@ -32,7 +32,7 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
     polls++;
     return Promise.resolve({ active: 12, draining });
   });
-  keeper.credit("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
+  keeper.recordRequester("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
   emit(began, live);
   await until("the connection count is polled", () => polls >= 1);
   draining = 3;

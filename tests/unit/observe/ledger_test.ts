@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { LedgerBook, type LedgerEntry } from "../../../lib/observe/ledger/ledger.ts";
+import { type HandoffRecord, HandoffTracker } from "../../../lib/observe/ledger/ledger.ts";
 
 const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source: "signal", requests: ["r1"] };
 const first: Fact = { kind: "epoch_live", epoch: 0, pid: 8, version: "x/1.39.3/y", tookMs: 200 };
 
-function recordHandoffs(...facts: Fact[]): { readonly book: LedgerBook; readonly entries: LedgerEntry[] } {
-  const book = new LedgerBook();
-  const taken = facts.flatMap((fact, seq) => book.take({ seq, service: "edge", wallMs: 1_000, fact }));
+function recordHandoffs(...facts: Fact[]): { readonly book: HandoffTracker; readonly entries: HandoffRecord[] } {
+  const book = new HandoffTracker();
+  const taken = facts.flatMap((fact, seq) => book.apply({ seq, service: "edge", wallMs: 1_000, fact }));
   return { book, entries: taken.filter(({ kind }) => kind === "ended").map(({ entry }) => entry) };
 }
 
@@ -53,11 +53,11 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from u
   });
   assert.equal(failed.entries[0]?.outcome, "failed");
   assert.deepEqual(failed.entries[0]?.refusal, refusal);
-  assert.deepEqual(failed.book.cutShort(), []);
+  assert.deepEqual(failed.book.closeAll(), []);
   const open = recordHandoffs(began).book;
-  assert.equal(open.open()[0]?.outcome, "under_way");
-  assert.equal(open.cutShort()[0]?.outcome, "cut_short");
-  assert.deepEqual(open.open(), []);
+  assert.equal(open.inProgress()[0]?.outcome, "under_way");
+  assert.equal(open.closeAll()[0]?.outcome, "cut_short");
+  assert.deepEqual(open.inProgress(), []);
 });
 
 Deno.test("a handoff that is still draining when its service exits is recorded as cut_short", () => {
@@ -85,7 +85,7 @@ Deno.test("a first start is not recorded as a handoff, and each join attempt get
     { kind: "start_began", epoch: 5, cause: "join" },
   );
   assert.deepEqual(entries.map(({ outcome, refusal }) => [outcome, refusal?.name]), [["failed", "child_died"]]);
-  assert.equal(book.open().length, 1);
+  assert.equal(book.inProgress().length, 1);
 });
 
 Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { lineOptions, type LogOptions, openLog } from "../../../lib/observe/log/log.ts";
+import { type LogOptions, openLog, resolveLineOptions } from "../../../lib/observe/log/log.ts";
 import type { RecordedFact } from "../../../lib/observe/record.ts";
 
 const live: Fact = { kind: "epoch_live", epoch: 1, pid: 42, version: "abc/1.40.0/Clean", tookMs: 312 };
@@ -154,9 +154,9 @@ Deno.test("the log survives a broken stderr and reports the dropped lines when i
 });
 
 Deno.test("log format auto is text on a terminal and JSON elsewhere; colour needs a terminal and no NO_COLOR", () => {
-  assert.deepEqual(lineOptions("auto", true, false), { form: "text", colour: true });
-  assert.deepEqual(lineOptions("auto", true, true), { form: "text", colour: false });
-  assert.deepEqual(lineOptions("auto", false, false), { form: "json", colour: false });
-  assert.deepEqual(lineOptions("text", false, false), { form: "text", colour: false });
-  assert.deepEqual(lineOptions("json", true, false), { form: "json", colour: false });
+  assert.deepEqual(resolveLineOptions("auto", true, false), { form: "text", colour: true });
+  assert.deepEqual(resolveLineOptions("auto", true, true), { form: "text", colour: false });
+  assert.deepEqual(resolveLineOptions("auto", false, false), { form: "json", colour: false });
+  assert.deepEqual(resolveLineOptions("text", false, false), { form: "text", colour: false });
+  assert.deepEqual(resolveLineOptions("json", true, false), { form: "json", colour: false });
 });

@@ -6,8 +6,12 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
-import { Manager, type ManagerOptions, watchdogMsOf } from "../../../lib/observe/service_manager/manager.ts";
-import { statusLine } from "../../../lib/observe/service_manager/status_line.ts";
+import {
+  readWatchdogMs,
+  SystemdNotifier,
+  type SystemdNotifierOptions,
+} from "../../../lib/observe/service_manager/manager.ts";
+import { formatStatusLine } from "../../../lib/observe/service_manager/status_line.ts";
 
 const epoch = { epoch: 3, attempt: 1, bootstrapDigest: "b", binaryDigest: "x", admin: "a", ageMs: 1 };
 const serving: ServiceStatus = {
@@ -20,16 +24,16 @@ const serving: ServiceStatus = {
   watch: [],
 };
 
-function createNotifyFixture(more: Partial<ManagerOptions> = {}) {
+function createNotifyFixture(more: Partial<SystemdNotifierOptions> = {}) {
   const sent: string[] = [];
   const problems: string[] = [];
   let services: Readonly<Record<string, ServiceStatus>> = { edge: serving };
-  const manager = new Manager({
+  const manager = new SystemdNotifier({
     send: (text) => void sent.push(text),
     monotonicUsec: () => "17",
     status: () => ({ version: "1", pid: 7, startedAtMs: 0, stopping: false, services }),
-    pulse: (onAlive) => onAlive(),
-    problem: (text) => void problems.push(text),
+    checkEventQueues: (onAlive) => onAlive(),
+    onError: (text) => void problems.push(text),
     pid: 7,
     isMain: () => true,
     ...more,
@@ -110,7 +114,7 @@ Deno.test("a shutdown sends STOPPING=1 once and no RELOADING=1 or READY=1 afterw
   await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
   await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 2 });
   fixture.manager.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  fixture.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
+  fixture.manager.supervisor({ kind: "supervisor_exited", exitCode: 0 });
   await fixture.emit(live);
   assert.deepEqual(fixture.lines(), ["STOPPING=1"]);
 });
@@ -120,13 +124,13 @@ Deno.test("MAINPID is the last message after handing over to a new epochd", asyn
   await fixture.emit(live);
   fixture.lines();
   fixture.manager.supervisor({ kind: "upgrade_handed_over", pid: 42 });
-  fixture.manager.supervisor({ kind: "supervisor_ended", exitCode: 0 });
+  fixture.manager.supervisor({ kind: "supervisor_exited", exitCode: 0 });
   await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
   assert.deepEqual(fixture.lines(), ["MAINPID=42"]);
 });
 
 Deno.test("WATCHDOG=1 is not sent while an event queue is stuck", () => {
-  using stuck = createNotifyFixture({ pulse: () => {}, watchdogMs: 60_000 });
+  using stuck = createNotifyFixture({ checkEventQueues: () => {}, watchdogMs: 60_000 });
   assert.deepEqual(stuck.lines(), []);
   using healthy = createNotifyFixture({ watchdogMs: 60_000 });
   assert.deepEqual(healthy.lines(), ["WATCHDOG=1"]);
@@ -149,7 +153,7 @@ Deno.test("a repeated sd_notify failure is logged only once", async () => {
 });
 
 Deno.test("WATCHDOG_USEC is used only if it is a positive integer and meant for this process", () => {
-  const parseWatchdogMs = (env: Readonly<Record<string, string>>) => watchdogMsOf((name) => env[name], 7);
+  const parseWatchdogMs = (env: Readonly<Record<string, string>>) => readWatchdogMs((name) => env[name], 7);
   assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000" }), 30_000);
   assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "7" }), 30_000);
   assert.equal(parseWatchdogMs({ WATCHDOG_USEC: "30000000", WATCHDOG_PID: "8" }), undefined);
@@ -160,7 +164,7 @@ Deno.test("WATCHDOG_USEC is used only if it is a positive integer and meant for 
 
 Deno.test("the systemd status line shows the serving epoch, any handoff in progress and the last refusal", () => {
   const formatStatus = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
-    statusLine({ services }, refused);
+    formatStatusLine({ services }, refused);
   assert.equal(formatStatus({ edge: serving }), "epoch 3 (Envoy 1.40.0) serves");
   const draining = { ...serving, epochs: [...serving.epochs, { ...epoch, epoch: 2, role: "predecessor" as const }] };
   assert.equal(

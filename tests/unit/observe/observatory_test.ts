@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { Observatory } from "../../../lib/observe/observatory.ts";
+import { Telemetry } from "../../../lib/observe/observatory.ts";
 import type { ConnectionCount } from "../../../lib/observe/observed.ts";
 import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
@@ -15,14 +15,14 @@ function observeFakeSupervisor(
   directory: string,
   connectionCount: () => Promise<ConnectionCount | undefined> = () => Promise.resolve(undefined),
 ) {
-  return new Observatory({
+  return new Telemetry({
     control,
     pid: 1,
     droppedLogLines: () => 0,
-    stateDirOf: () => directory,
+    getStateDir: () => directory,
     connectionCount,
     envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not used by this test" }),
-    problem: (problem) => assert.fail(problem),
+    onHistoryError: (problem) => assert.fail(problem),
   });
 }
 
@@ -68,7 +68,7 @@ Deno.test("a handoff appears in the history with its caller, both while in progr
   const control = new FakeControl();
   const observatory = observeFakeSupervisor(control, dir.path);
   const facts = makeHandoffFacts("r1");
-  observatory.credit("r1", "unix socket");
+  observatory.recordRequester("r1", "unix socket");
   control.emit(facts.began);
   const [open] = await observatory.handoffs(5);
   assert.deepEqual([open?.outcome, open?.who], ["under_way", "unix socket"]);

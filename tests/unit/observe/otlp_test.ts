@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
-import type { LedgerEntry } from "../../../lib/observe/ledger/ledger.ts";
-import { otelSettings } from "../../../lib/observe/tracing/otel_settings.ts";
+import type { HandoffRecord } from "../../../lib/observe/ledger/ledger.ts";
+import { readOtelSettings } from "../../../lib/observe/tracing/otel_settings.ts";
 import { OtlpExporter } from "../../../lib/observe/tracing/otlp.ts";
 import { startCollector } from "../../support/peers/collector.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 
-const entry: LedgerEntry = {
+const entry: HandoffRecord = {
   service: "edge",
   handoff: 3,
   from: 4,
@@ -26,14 +26,14 @@ const entry: LedgerEntry = {
 };
 
 function parseOtelEnv(env: Record<string, string>) {
-  return otelSettings((name) => env[name]);
+  return readOtelSettings((name) => env[name]);
 }
 
 function createExporter(endpoint: string, more: Record<string, string> = {}, retryMs = 20) {
   const otel = parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: endpoint, ...more });
   if (typeof otel !== "object") assert.fail(String(otel));
   const problems: string[] = [];
-  return { problems, otlp: new OtlpExporter({ ...otel, retryMs, problem: (problem) => problems.push(problem) }) };
+  return { problems, otlp: new OtlpExporter({ ...otel, retryMs, onError: (problem) => problems.push(problem) }) };
 }
 
 Deno.test("a handoff is exported as one OTLP trace with preflight, start and drain spans", async () => {

@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
-import { type RecordedFact, Ring } from "../../../lib/observe/record.ts";
+import { FactBuffer, type RecordedFact } from "../../../lib/observe/record.ts";
 
 function makeRecord(seq: number): RecordedFact {
   return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_back" } };
 }
 
-function createFilledRing(capacity: number, count: number): Ring {
-  const ring = new Ring(capacity);
+function createFilledRing(capacity: number, count: number): FactBuffer {
+  const ring = new FactBuffer(capacity);
   for (let seq = 1; seq <= count; seq++) ring.push(makeRecord(seq));
   return ring;
 }
 
 Deno.test("the ring buffer keeps the newest records in order, up to its capacity", () => {
-  const listSequenceNumbers = (ring: Ring) => ring.all().map(({ seq }) => seq);
+  const listSequenceNumbers = (ring: FactBuffer) => ring.all().map(({ seq }) => seq);
   assert.deepEqual(listSequenceNumbers(createFilledRing(3, 0)), []);
   assert.deepEqual(listSequenceNumbers(createFilledRing(3, 2)), [1, 2]);
   assert.deepEqual(listSequenceNumbers(createFilledRing(3, 3)), [1, 2, 3]);
@@ -27,5 +27,5 @@ Deno.test("the ring buffer returns the records after a given sequence number", (
 });
 
 Deno.test("the ring buffer rejects a capacity of 0", () => {
-  assert.throws(() => new Ring(0), /capacity/);
+  assert.throws(() => new FactBuffer(0), /capacity/);
 });

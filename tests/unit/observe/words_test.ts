@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
-import { oneLine, plural, shortDigest, showMs } from "../../../lib/observe/words.ts";
+import { formatDuration, oneLine, plural, shortDigest } from "../../../lib/observe/words.ts";
 
 Deno.test("durations are formatted with a unit and precision that suit their size", () => {
   const cases: readonly (readonly [number, string])[] = [
@@ -13,13 +13,13 @@ Deno.test("durations are formatted with a unit and precision that suit their siz
     [7_500_000, "2h5m"],
     [180_000_000, "2d2h"],
   ];
-  for (const [ms, text] of cases) assert.equal(showMs(ms), text);
+  for (const [ms, text] of cases) assert.equal(formatDuration(ms), text);
 });
 
 Deno.test("a formatted duration never rounds to 60 seconds or 1000 milliseconds", () => {
-  assert.equal(showMs(999.7), "1 s");
-  assert.equal(showMs(59_999), "1m0s");
-  assert.equal(showMs(3_599_900), "1h0m");
+  assert.equal(formatDuration(999.7), "1 s");
+  assert.equal(formatDuration(59_999), "1m0s");
+  assert.equal(formatDuration(3_599_900), "1h0m");
 });
 
 Deno.test("versions, digests, exit statuses and counts are formatted for display", () => {

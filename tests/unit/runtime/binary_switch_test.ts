@@ -5,7 +5,7 @@ import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { BinarySwitch } from "../../../lib/runtime/binaries/binary_switch.ts";
 import { SwitchedLinks } from "../../../lib/runtime/binaries/switched_links.ts";
-import type { Switched, Upload } from "../../../lib/runtime/binaries/binaries.ts";
+import type { SwitchResult, Upload } from "../../../lib/runtime/binaries/binaries.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
@@ -13,7 +13,7 @@ const options = { force: false, drained: false, gone: new AbortController().sign
 
 function makeUpload(text: string): Upload {
   return {
-    pieces: (async function* () {
+    chunks: (async function* () {
       yield await Promise.resolve(new TextEncoder().encode(text));
     })(),
   };
@@ -44,11 +44,11 @@ async function createSwitchFixture() {
   let requests = 0;
   const change: BinarySwitch = new BinarySwitch({
     service: "envoy",
-    slots,
+    store: slots,
     links,
-    serving: () => world.binaryPath === undefined ? undefined : { binaryPath: world.binaryPath } as Plan,
-    switched: () => world.switched,
-    notNow: () => world.notNow,
+    getServingPlan: () => world.binaryPath === undefined ? undefined : { binaryPath: world.binaryPath } as Plan,
+    getSwitchState: () => world.switched,
+    findRestartBlocker: () => world.notNow,
     check: async (path) => {
       world.checks++;
       await world.checking;
@@ -59,7 +59,7 @@ async function createSwitchFixture() {
       world.onTrigger();
       return `r${++requests}`;
     },
-    tell: (fact) => void logged.push(fact),
+    log: (fact) => void logged.push(fact),
   });
   const settle = async (write: () => Promise<void>) => {
     world.switched = "settling";
@@ -96,7 +96,7 @@ async function createSwitchFixture() {
   };
 }
 
-const getOutcomeName = (switched: Switched) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
+const getOutcomeName = (switched: SwitchResult) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
 
 Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
   await using fixture = await createSwitchFixture();
@@ -115,10 +115,10 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
   const one = await fixture.pushAndGoLive("one");
   strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
   await fixture.undo(fixture.slots.pathOf(one));
-  const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_undone")!;
+  const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
   deepStrictEqual(await fixture.slots.links(), { current: one });
-  strictEqual(await fixture.slots.take(), undefined);
+  strictEqual(await fixture.slots.lock(), undefined);
 });
 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
@@ -128,7 +128,7 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
   deepStrictEqual(await fixture.slots.links(), {});
-  ok(fixture.loggedKinds().includes("binary_undone"));
+  ok(fixture.loggedKinds().includes("binary_rolled_back"));
 });
 
 Deno.test("a push is refused while another switch is in progress or the service is stopping", async () => {
@@ -215,8 +215,8 @@ Deno.test("a binary that fails its check is not stored, and the store's lock is 
   fixture.world.checkResult = refusal("hot_restart_version_differs", "other");
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("one"), options)), "hot_restart_version_differs");
   deepStrictEqual(await fixture.slots.list(undefined), []);
-  strictEqual(await fixture.slots.take(), undefined);
-  fixture.slots.release();
+  strictEqual(await fixture.slots.lock(), undefined);
+  fixture.slots.unlock();
 });
 
 Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
@@ -232,9 +232,9 @@ Deno.test("after a rollback from a binary that another tool linked, `current` po
   await fixture.keep();
   const received = await fixture.slots.receive(makeUpload("two"));
   ok(received.kind === "received");
-  await fixture.slots.adopt(received, "1");
+  await fixture.slots.add(received, "1");
   await fixture.slots.switchTo(received.digest);
-  await fixture.slots.accept();
+  await fixture.slots.commitSwitch();
   await fixture.undo(fixture.slots.pathOf(one));
   strictEqual((await fixture.slots.links()).current, one);
 });
@@ -248,7 +248,7 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
     const received = await slots.receive(makeUpload("three"));
     ok(received.kind === "received");
-    await slots.adopt(received, "1");
+    await slots.add(received, "1");
     if (isNewer) await slots.switchTo(received.digest);
     // The core requests both rollbacks in the same transition.
     await Promise.all([

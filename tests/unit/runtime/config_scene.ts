@@ -82,12 +82,12 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
     loaded,
     runningServices,
     history: new ConfigHistory(dir.at("state")),
-    tell: (fact) => void logged.push(fact),
-    useLog: (log) => void logs.push(log),
-    useApi: () => {},
+    log: (fact) => void logged.push(fact),
+    applyLogConfig: (log) => void logs.push(log),
+    applyApiConfig: () => {},
     isStopping: () => state.stopping,
   }, serializeConfig(loaded.fields));
-  await configuration.begin();
+  await configuration.recordInitialConfig();
   return Object.assign(state, {
     dir,
     path,

@@ -165,30 +165,30 @@ Deno.test("reloading an invalid file or a static change restarts nothing and sho
 Deno.test("a change to the watched epochd.yaml restarts only the affected services, and the same content is not tried twice", async () => {
   await using fixture = await createConfigFixture();
   assert.equal(
-    await fixture.configuration.fileChanged(await hashConfigFile(fixture)),
+    await fixture.configuration.onFileChanged(await hashConfigFile(fixture)),
     undefined,
     "an unchanged file must be ignored",
   );
   fixture.editYaml("drain_time: 10s", "drain_time: 11s");
-  const outcome = expectApplied(await fixture.configuration.fileChanged(await hashConfigFile(fixture)));
+  const outcome = expectApplied(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)));
   assert.equal(outcome.services.core?.action, "none");
   assert.deepEqual(fixture.runningServices.calls, ["preflight edge", "use edge", "trigger edge config"]);
   fixture.editYaml("base_id: 2", "base_id: 5");
   assert.equal(
-    expectRefused(await fixture.configuration.fileChanged(await hashConfigFile(fixture))).name,
+    expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture))).name,
     "static_parameter",
   );
-  assert.equal(await fixture.configuration.fileChanged(await hashConfigFile(fixture)), undefined);
+  assert.equal(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)), undefined);
   assert.equal(fixture.configuration.summary().refused?.name, "static_parameter");
   fixture.editYaml("base_id: 5", "base_id: 2");
-  assert.equal(await fixture.configuration.fileChanged(await hashConfigFile(fixture)), undefined);
+  assert.equal(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)), undefined);
   assert.equal(fixture.configuration.summary().refused, undefined, "reverting the edit must clear the refusal");
   Deno.writeTextFileSync(fixture.path, "services: [");
   expectRefused(await fixture.configuration.reload({ who: "uid 0", source: "reload", dryRun: true }));
   assert.equal(fixture.configuration.summary().refused, undefined, "a refused dry run must not be recorded");
-  expectRefused(await fixture.configuration.fileChanged(await hashConfigFile(fixture)));
+  expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)));
   assert.equal(fixture.configuration.summary().refused?.name, "config_invalid");
-  fixture.configuration.fileUnusable("read epochd.yaml: no such file");
+  fixture.configuration.onFileUnusable("read epochd.yaml: no such file");
   assert.match(fixture.configuration.summary().refused?.detail ?? "", /no such file; what runs goes on/);
 });
 
@@ -203,7 +203,7 @@ Deno.test("an API change is written back to epochd.yaml, preserving comments and
   assert.ok(expectApplied(await applyPatch(fixture, edgePatch({ drain_time: "20s" }))).persisted);
   assert.equal(fixture.readYaml(), before.replace("drain_time: 10s # an", "drain_time: 20s # an"));
   assert.equal(
-    await fixture.configuration.fileChanged(await hashConfigFile(fixture)),
+    await fixture.configuration.onFileChanged(await hashConfigFile(fixture)),
     undefined,
     "epochd must ignore its own write",
   );

@@ -30,7 +30,7 @@ export class FakeServices implements RunningServices {
     return Promise.resolve(this.openConnections);
   }
 
-  use(name: string, config: ServiceConfig): void {
+  updateSettings(name: string, config: ServiceConfig): void {
     this.configs.set(name, config);
     this.calls.push(`use ${name}`);
   }

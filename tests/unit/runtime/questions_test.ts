@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
-import { Performer, type ServicePorts } from "../../../lib/runtime/service/perform.ts";
+import { EffectRunner, type ServicePorts } from "../../../lib/runtime/service/perform.ts";
 import { Timers } from "../../../lib/runtime/service/timers.ts";
 import { SystemClock } from "../../../lib/adapters/system/clock.ts";
 
@@ -11,7 +11,7 @@ for (const kind of ["ask_identity", "ask_inventory"] as const) {
     const fakeAdminRequest = () => new Promise<undefined>((resolve) => responders.push(() => resolve(undefined)));
     const events: EventData[] = [];
     const clock = new SystemClock();
-    const performer = new Performer(
+    const performer = new EffectRunner(
       { admin: { identity: fakeAdminRequest, inventory: fakeAdminRequest } } as unknown as ServicePorts,
       clock,
       new Timers(clock, () => {}),

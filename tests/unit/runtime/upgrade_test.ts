@@ -8,7 +8,7 @@ import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type Successor, Upgrade, type UpgradePorts } from "../../../lib/runtime/upgrade/upgrade.ts";
-import { upgradeObstacle } from "../../../lib/runtime/upgrade/upgrade_obstacle.ts";
+import { findUpgradeBlocker } from "../../../lib/runtime/upgrade/upgrade_obstacle.ts";
 
 const serving: ServiceStatus = {
   phase: "serving",
@@ -39,7 +39,7 @@ const makeServiceConfig = (more: Partial<ServiceConfig> = {}) =>
     controlPlaneWaitMs: 0,
     ...more,
   }) as ServiceConfig;
-const surroundings = { pid: 7, inPod: false, isUnheardMain: false };
+const surroundings = { pid: 7, inPod: false, isSystemdMainWithoutNotify: false };
 
 /** Creates the upgrade manager with a fake new epochd and a fake clock, which only `tick` advances. */
 function createUpgradeFixture(more: Partial<UpgradePorts> = {}) {
@@ -54,7 +54,7 @@ function createUpgradeFixture(more: Partial<UpgradePorts> = {}) {
     pid: 42,
     exit,
     signal: (name) => void calls.push(name),
-    endOrphans: () => void calls.push("orphans"),
+    killOrphans: () => void calls.push("orphans"),
     release: () => Promise.resolve(void calls.push("released")),
   };
   const upgrade = new Upgrade({
@@ -66,15 +66,15 @@ function createUpgradeFixture(more: Partial<UpgradePorts> = {}) {
         return () => {};
       },
     },
-    tell: (fact) => void logged.push(fact),
+    log: (fact) => void logged.push(fact),
     status: () => ({ version: "1", pid: 7, startedAtMs: 0, stopping: false, services: { envoy: serving } }),
     services: () => ({ envoy: makeServiceConfig() }),
-    surroundings: () => Promise.resolve(surroundings),
-    checkAhead: () => Promise.resolve(undefined),
-    check: () => Promise.resolve({ kind: "usable", version: "2" }),
+    readEnvironment: () => Promise.resolve(surroundings),
+    checkConfiguration: () => Promise.resolve(undefined),
+    checkExecutable: () => Promise.resolve({ kind: "usable", version: "2" }),
     runningExecutable: () => "/bin/epochd",
     start: () => Promise.resolve(successor),
-    ask: () => Promise.resolve(successorStatus),
+    fetchSuccessorStatus: () => Promise.resolve(successorStatus),
     ...more,
   });
   const flushMicrotasks = async () => {
@@ -108,7 +108,7 @@ Deno.test("a successful upgrade logs each phase and finally hands over to the ne
   fixture.setSuccessorStatus({ envoy: serving });
   await fixture.tick(200);
   assert.equal(fixture.upgrade.status?.phase, "taken_over");
-  await fixture.upgrade.conclude(true);
+  await fixture.upgrade.finish(true);
   assert.deepEqual(fixture.loggedKinds(), ["upgrade_began", "upgrade_taken_over", "upgrade_handed_over"]);
   assert.deepEqual(fixture.calls, ["released"]);
 });
@@ -174,7 +174,7 @@ Deno.test("a shutdown during an upgrade terminates the new epochd and waits for 
   fixture.upgrade.stop();
   assert.deepEqual(fixture.calls, ["SIGTERM"]);
   let isConcluded = false;
-  const concluded = fixture.upgrade.conclude(true).then(() => isConcluded = true);
+  const concluded = fixture.upgrade.finish(true).then(() => isConcluded = true);
   await fixture.tick(0);
   assert.equal(isConcluded, false);
   fixture.exitSuccessor({ code: 0 });
@@ -187,7 +187,7 @@ Deno.test("a shutdown during an upgrade terminates the new epochd and waits for 
 Deno.test("a second upgrade is refused as busy while the first is being checked or in progress", async () => {
   let pass!: () => void;
   const gate = new Promise<undefined>((resolve) => pass = () => resolve(undefined));
-  const fixture = createUpgradeFixture({ checkAhead: () => gate });
+  const fixture = createUpgradeFixture({ checkConfiguration: () => gate });
   const first = fixture.begin();
   const second = await fixture.begin();
   assert.equal(second.kind === "refused" && second.refusal.name, "busy");
@@ -198,14 +198,14 @@ Deno.test("a second upgrade is refused as busy while the first is being checked 
 });
 
 Deno.test("an upgrade is refused in a container, without cross_pod, or unless the services are serving", () => {
-  const name = (...args: Parameters<typeof upgradeObstacle>) => upgradeObstacle(...args)?.name;
+  const name = (...args: Parameters<typeof findUpgradeBlocker>) => findUpgradeBlocker(...args)?.name;
   const one = { envoy: makeServiceConfig() };
   assert.equal(name(one, { envoy: serving }, surroundings), undefined);
   assert.equal(name(one, { envoy: serving }, { ...surroundings, pid: 1 }), "would_restart_container");
   assert.equal(name(one, { envoy: serving }, { ...surroundings, inPod: true }), "would_restart_container");
   assert.equal(name(one, { envoy: serving }, { ...surroundings, parentInit: "tini" }), "would_restart_container");
   assert.equal(name(one, { envoy: serving }, { ...surroundings, parentInit: "systemd" }), undefined);
-  assert.equal(name(one, { envoy: serving }, { ...surroundings, isUnheardMain: true }), "outlives_no_main_process");
+  assert.equal(name(one, { envoy: serving }, { ...surroundings, isSystemdMainWithoutNotify: true }), "notify_socket_missing");
   assert.equal(
     name({ a: makeServiceConfig(), b: makeServiceConfig({ crossPod: false }) }, {}, surroundings),
     "not_cross_pod",

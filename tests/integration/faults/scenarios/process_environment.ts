@@ -61,7 +61,7 @@ async function killEpochdAfterSpawn(
   }));
   await next.waitForEvent("epoch_live");
   assert.equal(isAlive(Number(spawned.pid)), false);
-  const ended = next.log.events.filter(({ event }) => event === "orphans_ended");
+  const ended = next.log.events.filter(({ event }) => event === "orphans_terminated");
   if (orphaned.orphaned) assert.deepEqual(ended.map(({ pids }) => pids), [[String(spawned.pid)]]);
   return orphaned;
 }

@@ -26,7 +26,7 @@ async function switchToStreamsOnly(context: ScenarioContext, fixture: ScenarioFi
 async function assertExitsWithZero(fixture: ScenarioFixture): Promise<void> {
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
   // This is epochd's last log line, so all others have been read after it.
-  await fixture.waitForEvent("supervisor_ended", undefined, 0);
+  await fixture.waitForEvent("supervisor_exited", undefined, 0);
   assert.deepEqual(fixture.epochd.envoyPids(), []);
   assert.equal(fixture.hasMarker(), false);
 }

@@ -37,7 +37,7 @@ async function assertCleanShutdown(fixture: ScenarioFixture, signals = 1): Promi
   const { code } = await within("epochd's exit", fixture.epochd.exit, EXIT_TIMEOUT_MS);
   assert.equal(code, 0);
   // This is epochd's last log line, so all others have been read after it.
-  await fixture.waitForEvent("supervisor_ended", undefined, since);
+  await fixture.waitForEvent("supervisor_exited", undefined, since);
   const { baseId } = fixture.epochd;
   await until("no Envoy is left", () => processesWithArgument("--base-id", String(baseId)).length === 0);
   assert.equal(fixture.hasMarker(), false, "the ready marker was not removed");

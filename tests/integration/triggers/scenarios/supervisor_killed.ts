@@ -108,7 +108,7 @@ export const scenarios: readonly Scenario[] = [
       Deno.kill(envoy, "SIGSTOP");
       await killEpochd(fixture);
       const next = await context.startServing({ baseId: fixture.epochd.baseId });
-      const { pids } = await next.waitForEvent("orphans_ended", undefined, 0);
+      const { pids } = await next.waitForEvent("orphans_terminated", undefined, 0);
       assert.deepEqual(pids, [String(envoy)]);
       assert.equal(isAlive(envoy), false);
       await next.assertHealthy(0);

@@ -14,7 +14,7 @@ export const sha256 = (content: Uint8Array) => createHash("sha256").update(conte
 
 export function makeUpload(content: Uint8Array, more: Partial<Upload> = {}): Upload {
   return {
-    pieces: (async function* () {
+    chunks: (async function* () {
       for (let at = 0; at < content.length; at += 3) yield content.subarray(at, at + 3);
     })(),
     ...more,
@@ -34,7 +34,7 @@ export function openStore(directory: TempDir, more: Partial<BinaryStoreSettings>
 export async function storeBinary(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
   const received = await slots.receive(makeUpload(encodeUtf8(text), more));
   if (received.kind === "refused") throw new Error(received.refusal.detail);
-  strictEqual(await slots.adopt(received, "1.0"), undefined);
+  strictEqual(await slots.add(received, "1.0"), undefined);
   return received.digest;
 }
 

@@ -13,7 +13,7 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   const slots = await prepareStore(directory);
   const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
   await slots.switchTo(one);
-  await slots.accept();
+  await slots.commitSwitch();
   await slots.switchTo(two);
   Deno.mkdirSync(directory.at("slots/envoy/.incoming-x"));
   Deno.writeTextFileSync(directory.at("slots/envoy/.incoming-x/envoy"), "half");
@@ -24,7 +24,7 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   deepStrictEqual(listStoreEntries(directory), ["current", one, two].sort());
   deepStrictEqual(await slots.links(), { current: one });
   await slots.switchTo(two);
-  await slots.accept();
+  await slots.commitSwitch();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
   ok("repairs" in await openStore(directory).prepare());
   deepStrictEqual(await slots.links(), { current: one });
@@ -44,7 +44,7 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
   ];
   for (const digest of [zero, one]) {
     await slots.switchTo(digest);
-    await slots.accept();
+    await slots.commitSwitch();
   }
   const before = { current: one, previous: zero };
   const replaceLink = (name: string, digest: string) => {
@@ -75,7 +75,7 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
     await storeBinary(slots, "two"),
   ];
   await slots.switchTo(zero);
-  await slots.accept();
+  await slots.commitSwitch();
   for (const second of [two, zero, undefined]) {
     await slots.switchTo(one);
     await slots.switchTo(second);
@@ -86,7 +86,7 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
   // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
   await slots.switchTo(one);
   const trial = await slots.switchTo(two);
-  ok("before" in trial && await slots.goBack(trial));
+  ok("before" in trial && await slots.revertSwitch(trial));
   deepStrictEqual(await slots.links(), { current: one, previous: zero });
 });
 
@@ -95,10 +95,10 @@ Deno.test("an invalid trial.json leaves the binary store's links unchanged", asy
   const slots = await prepareStore(directory);
   for (const digest of [await storeBinary(slots, "one"), await storeBinary(slots, "two")]) {
     await slots.switchTo(digest);
-    await slots.accept();
+    await slots.commitSwitch();
   }
   await slots.switchTo(undefined);
-  await slots.accept();
+  await slots.commitSwitch();
   const before = await slots.links();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
@@ -124,7 +124,7 @@ Deno.test("a binary switch that cannot be written leaves the links and trial.jso
     deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
     deepStrictEqual(await slots.links(), before, name);
     deepStrictEqual(readTrialFile(), trial, name);
-    strictEqual(await slots.goBack(trial), true);
+    strictEqual(await slots.revertSwitch(trial), true);
   }
 });
 
@@ -132,13 +132,13 @@ Deno.test("while one supervisor holds the binary store's lock, another neither r
   await using directory = tempDir();
   const slots = await prepareStore(directory);
   const digest = await storeBinary(slots, "one");
-  strictEqual(await slots.take(), undefined);
+  strictEqual(await slots.lock(), undefined);
   await slots.switchTo(digest);
   const other = openStore(directory);
   deepStrictEqual(await other.prepare(), { repairs: [] });
   strictEqual((await other.links()).current, digest);
-  ok((await other.take())?.startsWith("another supervisor holds"));
-  slots.release();
-  strictEqual(await other.take(), undefined);
-  other.release();
+  ok((await other.lock())?.startsWith("another supervisor holds"));
+  slots.unlock();
+  strictEqual(await other.lock(), undefined);
+  other.unlock();
 });

@@ -25,7 +25,7 @@ Deno.test("an uploaded binary is stored under its digest and is used once `curre
   await slots.switchTo(digest);
   deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path });
   deepStrictEqual(listStoreEntries(directory), [digest, "current", "trial.json"].sort());
-  await slots.accept();
+  await slots.commitSwitch();
   deepStrictEqual(listStoreEntries(directory), [digest, "current"].sort());
 });
 
@@ -35,16 +35,16 @@ Deno.test("a binary switch moves `current` to `previous`, and a rollback restore
   const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
   await slots.switchTo(one);
   deepStrictEqual(await slots.links(), { current: one });
-  await slots.accept();
+  await slots.commitSwitch();
   const trial = await slots.switchTo(two);
   deepStrictEqual(await slots.links(), { current: two, previous: one });
   ok("before" in trial);
-  strictEqual(await slots.goBack(trial), true);
+  strictEqual(await slots.revertSwitch(trial), true);
   deepStrictEqual(await slots.links(), { current: one });
   const installed = await slots.switchTo(undefined);
   deepStrictEqual(await slots.links(), { previous: one });
   ok("before" in installed);
-  await slots.goBack(installed);
+  await slots.revertSwitch(installed);
   deepStrictEqual(await slots.links(), { current: one });
 });
 
@@ -57,12 +57,12 @@ Deno.test("a rollback leaves `current` alone if another tool has changed it", as
     await storeBinary(slots, "three"),
   ];
   await slots.switchTo(one);
-  await slots.accept();
+  await slots.commitSwitch();
   const trial = await slots.switchTo(two);
   Deno.removeSync(directory.at("slots/envoy/current"));
   Deno.symlinkSync(three, directory.at("slots/envoy/current"));
   ok("before" in trial);
-  strictEqual(await slots.goBack(trial), false);
+  strictEqual(await slots.revertSwitch(trial), false);
   strictEqual((await slots.links()).current, three);
 });
 
@@ -84,7 +84,7 @@ Deno.test("an upload that is invalid, too large or interrupted leaves no files i
     ["signature_invalid", signed, makeUpload(content, { signature: other.sign(content) })],
     ["signature_invalid", signed, makeUpload(content, { signature: mine.sign(encodeUtf8("other")) })],
     ["upload_broken", unsigned, {
-      pieces: (async function* () {
+      chunks: (async function* () {
         yield content;
         throw new Error("the client has gone");
       })(),
@@ -110,7 +110,7 @@ Deno.test("pruning the binary store keeps the current, previous and running bina
   }
   for (const digest of [digests[0]!, digests[1]!]) {
     await slots.switchTo(digest);
-    await slots.accept();
+    await slots.commitSwitch();
   }
   await slots.prune([slots.pathOf(digests[3])]);
   const listed = await slots.list(slots.pathOf(digests[3]));

@@ -142,5 +142,5 @@ Deno.test("a read-only binary store provides its current binary but is not repai
   const later = openStore(directory);
   deepStrictEqual(await later.prepare(), { repairs: [] });
   strictEqual((await later.resolveExecutable()).kind, "found");
-  ok((await later.take())?.startsWith("cannot open "));
+  ok((await later.lock())?.startsWith("cannot open "));
 });

@@ -16,12 +16,12 @@ Deno.test("if the configured bootstrap was rolled back, the last good one is tri
   const bootstrap = directory.write("envoy.yaml", "bad");
   const startSupervisor = () => new RefusedFile(directory.path).loadAtStartup(bootstrap);
   assert.deepEqual(await startSupervisor(), { refused: [] });
-  await new RefusedFile(directory.path).keep([BAD], "good.yaml");
+  await new RefusedFile(directory.path).save([BAD], "good.yaml");
   const instead = { refused: [BAD], instead: { first: "good.yaml", configured: BAD } };
   assert.deepEqual([await startSupervisor(), await startSupervisor(), await startSupervisor()], [instead, instead, {
     refused: [BAD],
   }]);
-  await new RefusedFile(directory.path).keep([BAD], "good.yaml");
+  await new RefusedFile(directory.path).save([BAD], "good.yaml");
   assert.deepEqual(await startSupervisor(), instead);
   directory.write("envoy.yaml", "mended");
   assert.deepEqual(await startSupervisor(), { refused: [BAD] });

@@ -34,21 +34,21 @@ Deno.test("a fleet lock that may be held stays recorded until it is released", a
   const gate = new RecordedGate(directory.path, backend);
   assert.deepEqual((await gate.load()).record, { place: undefined });
   backend.result = { kind: "closed", why: "taken" };
-  await gate.ask(undefined);
+  await gate.requestApproval(undefined);
   assert.equal(await readRecordedLock(), undefined);
   backend.result = { kind: "away", problem: "no answer" };
-  await gate.ask(undefined);
+  await gate.requestApproval(undefined);
   assert.deepEqual(await readRecordedLock(), {});
   backend.result = { kind: "closed", why: "429" };
-  await gate.ask(undefined);
+  await gate.requestApproval(undefined);
   assert.deepEqual(await readRecordedLock(), {}, "the request that got no response may have acquired the lock");
   backend.result = { kind: "open" };
-  await gate.ask(undefined);
-  await gate.keepPlace("it died");
+  await gate.requestApproval(undefined);
+  await gate.recordFailure("it died");
   assert.deepEqual(await readRecordedLock(), { keptFor: "it died" });
   await gate.close();
   assert.equal(backend.releaseCount, 0);
-  await gate.leave();
+  await gate.releaseLock();
   assert.equal(await readRecordedLock(), undefined);
 });
 
@@ -56,7 +56,7 @@ Deno.test("a clean shutdown releases a fleet lock that was just requested", asyn
   await using directory = tempDir();
   const backend = new FakeGateBackend();
   const gate = new RecordedGate(directory.path, backend);
-  void gate.ask(undefined);
+  void gate.requestApproval(undefined);
   await gate.close();
   assert.equal(backend.releaseCount, 1);
   await gate.close();
@@ -65,7 +65,7 @@ Deno.test("a clean shutdown releases a fleet lock that was just requested", asyn
 
 Deno.test("the fleet lock is not requested if gate.json cannot be written", async () => {
   await using directory = tempDir();
-  const result = await new RecordedGate(directory.at("gone"), new FakeGateBackend()).ask(undefined);
+  const result = await new RecordedGate(directory.at("gone"), new FakeGateBackend()).requestApproval(undefined);
   assert.ok(result.kind === "away" && result.problem.startsWith("write "), JSON.stringify(result));
 });
 
@@ -74,10 +74,10 @@ Deno.test("the last approved bootstrap is tried for two starts, and then the con
   const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).load();
   const readApprovedBootstrap = async () => (await startSupervisor()).record.admitted;
   const gate = new RecordedGate(directory.path, new FakeGateBackend());
-  await gate.keepAdmitted("b0.yaml");
+  await gate.recordApproved("b0.yaml");
   assert.equal(await readApprovedBootstrap(), "b0.yaml");
   // Recording the bootstrap again, as happens when it goes LIVE, resets the count of starts.
-  await gate.keepAdmitted("b0.yaml");
+  await gate.recordApproved("b0.yaml");
   assert.deepEqual([await readApprovedBootstrap(), await readApprovedBootstrap()], ["b0.yaml", "b0.yaml"]);
   assert.deepEqual(await startSupervisor(), {
     record: { place: undefined },

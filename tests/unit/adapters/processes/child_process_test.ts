@@ -72,7 +72,7 @@ Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   const { pid } = spawned.process;
   try {
     strictEqual(readOomScoreAdj(pid), Math.min(1_000, readOomScoreAdj("self") + 1_000));
-    processes.serves(pid);
+    processes.markServing(pid);
     strictEqual(readOomScoreAdj(pid), readOomScoreAdj("self"));
   } finally {
     spawned.process.signal("SIGKILL");

@@ -1,6 +1,6 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { ClientCredentialsReader } from "../../../../lib/adapters/system/client_credentials.ts";
-import { socketClientOf } from "../../../../lib/api/auth/client_identity.ts";
+import { identifySocketClient } from "../../../../lib/api/auth/client_identity.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 Deno.test("each accepted unix connection is attributed to its client process, even if several were queued", async () => {
@@ -31,11 +31,11 @@ Deno.test("each accepted unix connection is attributed to its client process, ev
 });
 
 Deno.test("a local API client is described by uid, gid, pid and a sanitised command name", () => {
-  const client = socketClientOf({ pid: 7, uid: 1000, gid: 100, command: "a b\x1b[2J" });
+  const client = identifySocketClient({ pid: 7, uid: 1000, gid: 100, command: "a b\x1b[2J" });
   deepStrictEqual([client.who, client.role, client.peer], [
     "unix socket",
     "admin",
     "uid 1000, gid 100, pid 7 (a?b??2J)",
   ]);
-  strictEqual(socketClientOf(undefined).peer, undefined);
+  strictEqual(identifySocketClient(undefined).peer, undefined);
 });

@@ -4,8 +4,8 @@ import { configHandlers } from "../../../../lib/api/routes/config_routes.ts";
 import type { ApiContext } from "../../../../lib/api/routes/context.ts";
 import { documentHandlers } from "../../../../lib/api/routes/document_routes.ts";
 import { gateHandlers } from "../../../../lib/api/routes/gate_route.ts";
-import { observedHandlers } from "../../../../lib/api/routes/observed_routes.ts";
-import { openApi } from "../../../../lib/api/operations/openapi.ts";
+import { telemetryHandlers } from "../../../../lib/api/routes/observed_routes.ts";
+import { buildOpenApi } from "../../../../lib/api/operations/openapi.ts";
 import { operations } from "../../../../lib/api/operations/operations.ts";
 import { serviceHandlers } from "../../../../lib/api/routes/service_routes.ts";
 import { upgradeHandlers } from "../../../../lib/api/routes/upgrade_routes.ts";
@@ -23,14 +23,14 @@ Deno.test("API operations and handlers correspond one to one", () => {
     ...configHandlers(context),
     ...binaryHandlers(context),
     ...documentHandlers(),
-    ...observedHandlers(context),
+    ...telemetryHandlers(context),
     ...upgradeHandlers(context),
   };
   assert.deepEqual(operations.map(({ id }) => id).sort(), Object.keys(handlers).sort());
 });
 
 Deno.test("openapi.json is OpenAPI 3.1, contains every operation and has no dangling references", () => {
-  const document = openApi() as unknown as Json & { openapi: string };
+  const document = buildOpenApi() as unknown as Json & { openapi: string };
   assert.equal(document.openapi, "3.1.0");
   const schemas = Object.keys((document.components as unknown as Json).schemas!);
   for (const [, name] of JSON.stringify(document).matchAll(/"#\/components\/schemas\/(\w+)"/g)) {
@@ -62,7 +62,7 @@ Deno.test("the JSON schema of epochd.yaml gives the lifecycle, description and f
 Deno.test("the API serves openapi.json, the configuration schema and a self-contained reference page", async () => {
   await using api = await startTestApi();
   const openapi = await sendRequest(api.path, "GET", "/openapi.json");
-  assert.deepEqual(JSON.parse(openapi.body), openApi());
+  assert.deepEqual(JSON.parse(openapi.body), buildOpenApi());
   const schema = await sendRequest(api.path, "GET", "/v1/config/schema");
   assert.equal(schema.headers.get("content-type"), "application/schema+json");
   assert.deepEqual(JSON.parse(schema.body), configJsonSchema());

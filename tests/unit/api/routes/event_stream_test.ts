@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createApiClient, type EventStream } from "../../../../lib/api/client/client.ts";
-import { eventStream, resumeAfter } from "../../../../lib/api/routes/event_stream.ts";
+import { createEventStream, parseLastEventId } from "../../../../lib/api/routes/event_stream.ts";
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { until, within } from "../../../support/until.ts";
 import { FakeControl } from "../support/fake_control.ts";
@@ -44,12 +44,12 @@ Deno.test("the event stream replays all buffered events if Last-Event-ID is from
   const control = new FakeControl();
   control.emit(SAMPLE_FACT);
   control.emit(SAMPLE_FACT);
-  assert.equal(resumeAfter("900", control), 0);
-  assert.equal(resumeAfter("2", control), 2);
-  assert.equal(resumeAfter("1", control), 1);
-  assert.equal(resumeAfter(null, control), undefined);
+  assert.equal(parseLastEventId("900", control), 0);
+  assert.equal(parseLastEventId("2", control), 2);
+  assert.equal(parseLastEventId("1", control), 1);
+  assert.equal(parseLastEventId(null, control), undefined);
   for (const nonsense of ["", "-1", "1.5", "abc", "9".repeat(30)]) {
-    assert.equal(resumeAfter(nonsense, control), undefined);
+    assert.equal(parseLastEventId(nonsense, control), undefined);
   }
 });
 
@@ -73,7 +73,7 @@ Deno.test("the event stream drops a subscriber that does not read instead of blo
   const control = new FakeControl();
   const gone = new AbortController();
   const options = { heartbeatMs: 60_000, backlogEvents: 10, signal: gone.signal };
-  const stream = eventStream(control, options);
+  const stream = createEventStream(control, options);
   for (let n = 0; n < 100; n++) control.emit(SAMPLE_FACT);
   assert.equal(control.observers, 0);
   const text = await new Response(stream).text();

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
-import type { LedgerEntry } from "../../../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../../../lib/observe/ledger/ledger.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
 import { sendRaw, sendRequest, startTestApi } from "../support/serving.ts";
 
-const entry: LedgerEntry = {
+const entry: HandoffRecord = {
   service: "edge",
   handoff: 1,
   from: 0,
@@ -195,7 +195,7 @@ Deno.test("cross-site browser requests are rejected and audited, except for foll
   assert.equal(api.control.triggers.length, 0);
   assert.deepEqual(
     api.logged.flatMap((fact) => fact.kind === "api_audit" ? [fact.outcome] : []),
-    [...Array(5).fill("foreign_page"), "foreign_host"],
+    [...Array(5).fill("cross_origin_request"), "host_not_allowed"],
   );
   assert.equal(await fetchStatusWithHeaders("GET", "/v1/status", ""), 200);
   assert.equal(

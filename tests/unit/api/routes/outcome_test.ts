@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
-import { followRequest, type Outcome, type Until } from "../../../../lib/api/routes/outcome.ts";
+import { type Outcome, trackRequestOutcome, type WaitStage } from "../../../../lib/api/routes/outcome.ts";
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
 
 const facts = makeHandoffFacts("r1");
 
-function collectOutcomes(until: Until, emitted: readonly Fact[], service = "edge"): readonly (Outcome | undefined)[] {
-  const follow = followRequest("edge", "r1", until);
+function collectOutcomes(until: WaitStage, emitted: readonly Fact[], service = "edge"): readonly (Outcome | undefined)[] {
+  const follow = trackRequestOutcome("edge", "r1", until);
   return emitted.map((fact, seq) => follow({ seq, service, wallMs: 0, fact }));
 }
 

@@ -1,21 +1,27 @@
-import type { Binaries, Listed, Switched, SwitchOptions, Upload } from "../../../../lib/runtime/binaries/binaries.ts";
+import type {
+  Binaries,
+  ListResult,
+  SwitchOptions,
+  SwitchResult,
+  Upload,
+} from "../../../../lib/runtime/binaries/binaries.ts";
 
 /** An in-memory binary store that records uploads and rollbacks and returns a result chosen by the test. */
 export class FakeBinaries implements Binaries {
   /** The uploads received so far. `uploadError` is set if reading the body failed. */
   readonly pushed: { readonly upload: Upload; readonly bytes: Uint8Array; readonly uploadError?: string }[] = [];
   readonly rolledBack: (string | undefined)[] = [];
-  result: Switched = { kind: "switched", digest: "ab".repeat(32), version: "1.40.0", request: "r1" };
+  result: SwitchResult = { kind: "switched", digest: "ab".repeat(32), version: "1.40.0", request: "r1" };
   /** If true, `push` returns without reading the body, as the real store does when that digest is already running. */
   skipsBody = false;
 
-  async push(service: string, upload: Upload, _options: SwitchOptions): Promise<Switched | undefined> {
+  async push(service: string, upload: Upload, _options: SwitchOptions): Promise<SwitchResult | undefined> {
     if (service !== "envoy") return undefined;
     if (this.skipsBody) return this.result;
     const pieces: Uint8Array[] = [];
     let uploadError: string | undefined;
     try {
-      for await (const piece of upload.pieces) pieces.push(piece);
+      for await (const piece of upload.chunks) pieces.push(piece);
     } catch (error) {
       uploadError = error instanceof Error ? error.message : String(error);
     }
@@ -24,13 +30,13 @@ export class FakeBinaries implements Binaries {
     return this.result;
   }
 
-  rollBack(service: string, to: string | undefined): Promise<Switched | undefined> {
+  rollBack(service: string, to: string | undefined): Promise<SwitchResult | undefined> {
     if (service !== "envoy") return Promise.resolve(undefined);
     this.rolledBack.push(to);
     return Promise.resolve(this.result);
   }
 
-  list(service: string): Promise<Listed | undefined> {
+  list(service: string): Promise<ListResult | undefined> {
     if (service !== "envoy") return Promise.resolve(undefined);
     return Promise.resolve({ kind: "listed", list: { installed: "/envoy", directory: "/slots", slots: [] } });
   }

@@ -2,7 +2,7 @@ import type { Fact } from "../../../../lib/core/model/fact.ts";
 import type { ServiceStatus } from "../../../../lib/core/status/status.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import type { TriggerSource } from "../../../../lib/core/model/event.ts";
-import { type Observer, type RecordedFact, Ring } from "../../../../lib/observe/record.ts";
+import { FactBuffer, type Observer, type RecordedFact } from "../../../../lib/observe/record.ts";
 import type { Control, RestartOptions, SupervisorStatus } from "../../../../lib/runtime/control.ts";
 
 export const servingStatus: ServiceStatus = {
@@ -27,7 +27,7 @@ export interface RecordedTrigger {
 export class FakeControl implements Control {
   readonly triggers: RecordedTrigger[] = [];
   readonly #observers = new Set<Observer>();
-  readonly #ring: Ring;
+  readonly #ring: FactBuffer;
   #seq = 0;
 
   services: Record<string, ServiceStatus> = { edge: servingStatus };
@@ -38,7 +38,7 @@ export class FakeControl implements Control {
   onTrigger: (recorded: RecordedTrigger) => void = () => {};
 
   constructor(capacity = 100) {
-    this.#ring = new Ring(capacity);
+    this.#ring = new FactBuffer(capacity);
   }
 
   get observers(): number {
@@ -69,7 +69,7 @@ export class FakeControl implements Control {
   /** Called synchronously when the API asks to release a service's fleet lock. */
   onRelease: (service: string) => void = () => {};
 
-  releasePlace(service: string): boolean {
+  releaseFleetLock(service: string): boolean {
     this.onRelease(service);
     return service in this.services;
   }

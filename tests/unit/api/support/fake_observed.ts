@@ -1,21 +1,21 @@
 import { gzipSync } from "node:zlib";
-import type { LedgerEntry } from "../../../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../../../lib/observe/ledger/ledger.ts";
 import type {
   ApiRequest,
   ConnectionCount,
   EnvoyScrape,
-  Observed,
   ScrapeRequest,
+  TelemetrySource,
 } from "../../../../lib/observe/observed.ts";
 
 /**
  * A fake source of metrics and handoff history. It returns the values that the test sets and records the calls it
  * receives.
  */
-export class FakeObserved implements Observed {
+export class FakeObserved implements TelemetrySource {
   readonly requests: ApiRequest[] = [];
   readonly callers = new Map<string, string>();
-  ledger: readonly LedgerEntry[] = [];
+  ledger: readonly HandoffRecord[] = [];
   connectionCount: Readonly<Record<string, ConnectionCount>> = {};
 
   metrics() {
@@ -35,14 +35,14 @@ export class FakeObserved implements Observed {
     this.requests.push(request);
   }
 
-  handoffs(limit: number): Promise<readonly LedgerEntry[]> {
+  handoffs(limit: number): Promise<readonly HandoffRecord[]> {
     return Promise.resolve(this.ledger.slice(0, limit));
   }
 
   /** The `--reason` text of each request, by request id. */
   readonly reasons = new Map<string, string>();
 
-  credit(request: string, caller: string, reason?: string): void {
+  recordRequester(request: string, caller: string, reason?: string): void {
     this.callers.set(request, caller);
     if (reason !== undefined) this.reasons.set(request, reason);
   }

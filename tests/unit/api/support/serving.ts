@@ -38,7 +38,7 @@ export async function startTestApi(
   const observed = new FakeObserved();
   const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
   const binaries = new FakeBinaries();
-  const api = await startApi({ path, control, configuration, observed, binaries, limits, log });
+  const api = await startApi({ path, control, configuration, telemetry: observed, binaries, limits, log });
   if (logged.some(({ kind }) => kind === "api_failed")) {
     throw new Error(`the API server did not start: ${JSON.stringify(logged)}`);
   }
