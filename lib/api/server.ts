@@ -6,7 +6,7 @@
 
 import type { RunConfig } from "../config/run_config.ts";
 import type { Log } from "../observe/log/log.ts";
-import type { TelemetrySource } from "../observe/observed.ts";
+import type { TelemetrySource } from "../observe/telemetry_source.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
 import type { Control } from "../runtime/control.ts";
@@ -119,15 +119,20 @@ async function startTcp(
   log: Log["supervisor"],
 ) {
   if (apiListen === undefined) return undefined;
-  const [{ Credentials }, { listenOnTcp }, { listenWithKeys }, { adaptNodeSocket: socketConnection }, { ActiveRequests }] =
-    await Promise
-      .all([
-        import("./auth/credentials.ts"),
-        import("./listeners/tcp_listener.ts"),
-        import("./listeners/keys_tls_listener.ts"),
-        import("../http/socket_connection.ts"),
-        import("./auth/admissions.ts"),
-      ]);
+  const [
+    { Credentials },
+    { listenOnTcp },
+    { listenWithKeys },
+    { adaptNodeSocket: socketConnection },
+    { ActiveRequests },
+  ] = await Promise
+    .all([
+      import("./auth/credentials.ts"),
+      import("./listeners/tcp_listener.ts"),
+      import("./listeners/keys_tls_listener.ts"),
+      import("../http/socket_connection.ts"),
+      import("./auth/active_requests.ts"),
+    ]);
   const gate = new ConnectionLimiter(limits);
   const activeRequests = new ActiveRequests();
   const credentials = new Credentials(

@@ -42,7 +42,7 @@ export class ServiceBinaries implements Binaries {
       },
       check: (path, options) => checkExecutable(service, adapters, path, options),
       trigger: (source, options) => supervisor.trigger(name, source, options)?.request,
-      log: tell: emit,
+      log: emit,
     });
     this.#switches.set(name, { change, links });
   }

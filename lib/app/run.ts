@@ -20,7 +20,7 @@ import { type Log, mirrorFailuresToStderr, openLog, resolveLineOptions } from ".
 import { LogFile } from "../observe/log/log_file.ts";
 import { isStreamed, type SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import { readOtelSettings } from "../observe/tracing/otel_settings.ts";
-import { Telemetry } from "../observe/observatory.ts";
+import { Telemetry } from "../observe/telemetry.ts";
 import { runtime, version } from "../base/version.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";

@@ -9,7 +9,7 @@ import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";
 import { type ConfigFromFlags, getFlagValues, loadConfigFromFlags } from "../cli/run_options.ts";
 import { formatProblem } from "../config/rules/problem.ts";
-import { oneLine } from "../observe/words.ts";
+import { oneLine } from "../observe/format.ts";
 
 export const runExamples = `
 Examples:

@@ -10,7 +10,7 @@ import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
-import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/observed.ts";
+import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
 import type { RunningServices } from "../runtime/configuration/running_services.ts";
 import { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
 import type { Service } from "../runtime/service/service.ts";

@@ -1,5 +1,5 @@
 import { openNotifySocket } from "../adapters/system/notify_socket.ts";
-import { readWatchdogMs, SystemdNotifier } from "../observe/service_manager/manager.ts";
+import { readWatchdogMs, SystemdNotifier } from "../observe/service_manager/systemd_notifier.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeStatus } from "../runtime/upgrade/upgrade_status.ts";

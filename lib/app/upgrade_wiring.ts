@@ -27,7 +27,7 @@ export function wireUpgrade(
   const running = () => configuration.running.config;
   return new Upgrade({
     clock: new SystemClock(),
-    log: tell: emit,
+    log: emit,
     status: () => supervisor.status(),
     services: () => running().services,
     readEnvironment: () => inspectUpgradeEnvironment(isInPod()),

@@ -6,7 +6,7 @@ import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/ho
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
-import { shortDigest } from "../observe/words.ts";
+import { shortDigest } from "../observe/format.ts";
 import type { RefusalName } from "../core/model/refusal.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown } from "./check.ts";
 

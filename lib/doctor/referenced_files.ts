@@ -1,6 +1,6 @@
 import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { oneLine, plural } from "../observe/words.ts";
+import { oneLine, plural } from "../observe/format.ts";
 import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
 
 /**

@@ -5,8 +5,8 @@
  */
 
 import { formatLine, type Line, type LineOptions } from "../observe/log/line.ts";
-import type { Level, LogDefinitions } from "../observe/log/row.ts";
-import { shortDigest } from "../observe/words.ts";
+import type { Level, LogDefinitions } from "../observe/log/log_definition.ts";
+import { shortDigest } from "../observe/format.ts";
 
 export type OperatorFact =
   | {

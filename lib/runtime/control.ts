@@ -8,7 +8,7 @@ import type { ServiceStatus } from "../core/status/status.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { ConfigSummary } from "./configuration/config_summary.ts";
-import type { ConnectionCount } from "../observe/observed.ts";
+import type { ConnectionCount } from "../observe/telemetry_source.ts";
 import type { Observer, RecordedFact } from "../observe/record.ts";
 import type { UpgradeStatus } from "./upgrade/upgrade_status.ts";
 

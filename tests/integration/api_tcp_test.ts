@@ -179,7 +179,10 @@ Deno.test(
         assert.equal(response.status, 200, await response.text());
       }
     }
-    assert.deepEqual([...findEvents(epochd, "api_listen_retrying"), ...findEvents(epochd, "metrics_listen_retrying")], []);
+    assert.deepEqual(
+      [...findEvents(epochd, "api_listen_retrying"), ...findEvents(epochd, "metrics_listen_retrying")],
+      [],
+    );
     await until("the connections are closed", () => [...Deno.readDirSync(`/proc/${epochd.pid}/fd`)].length < 60);
   },
 );

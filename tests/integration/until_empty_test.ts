@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import type { ServiceStatus } from "../../lib/core/status/status.ts";
-import type { HandoffRecord } from "../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../lib/observe/handoff_history/handoff_tracker.ts";
 import { provideStandIn } from "../../tools/native/stand_in.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../support/envoy/envoys.ts";
 import type { Epochd } from "../support/epochd.ts";

@@ -14,7 +14,7 @@ import {
   createFirstScrapeParser,
 } from "../../lib/observe/metrics/continued_scrape.ts";
 import type { ExpositionParser } from "../../lib/observe/metrics/exposition.ts";
-import { CounterOffsets } from "../../lib/observe/metrics/sums.ts";
+import { CounterOffsets } from "../../lib/observe/metrics/counter_offsets.ts";
 import { property } from "./check.ts";
 
 const COUNTERS = ["a", "b", "c"] as const;

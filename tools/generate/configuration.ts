@@ -8,7 +8,7 @@ import { sectionFields, sectionNames } from "../../lib/config/fields/schema.ts";
 import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { catalogue } from "../../lib/observe/log/catalogue.ts";
 import { supervisorCatalogue } from "../../lib/observe/log/supervisor_catalogue.ts";
-import type { FieldKind } from "../../lib/observe/log/row.ts";
+import type { FieldKind } from "../../lib/observe/log/log_definition.ts";
 import { renderTable } from "./markdown.ts";
 
 export function generateConfigurationDoc(): string {

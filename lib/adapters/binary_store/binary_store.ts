@@ -14,7 +14,7 @@ import type {
   LinkTargets,
   PendingSwitch,
   ReceivedBinary,
-} from "../../runtime/binaries/slots_port.ts";
+} from "../../runtime/binaries/binary_store.ts";
 import { readText, statKey } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";

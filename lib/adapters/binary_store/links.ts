@@ -7,7 +7,7 @@
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { LinkTargets, PendingSwitch } from "../../runtime/binaries/slots_port.ts";
+import type { LinkTargets, PendingSwitch } from "../../runtime/binaries/binary_store.ts";
 import { isDigest } from "./store_layout.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
 import { isMissing } from "../../base/errors.ts";

@@ -6,7 +6,7 @@
 
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { RemainingConnections } from "../../core/model/event.ts";
-import type { ConnectionCount } from "../../observe/observed.ts";
+import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import type { EnvoyEndpoint } from "../../runtime/service/ports.ts";
 import type { IdlePredecessorDetector } from "../metrics/idle_predecessor.ts";
 import type { StaleConnectionCounter } from "../metrics/stale_count.ts";

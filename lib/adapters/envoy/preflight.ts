@@ -3,7 +3,7 @@ import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal, type RefusalName } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
-import type { Executable } from "../../runtime/binaries/slots_port.ts";
+import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { dirname, join } from "node:path";
 import { inlineFileResources } from "../bootstrap/file_resources.ts";
 import { type Bootstrap, collectInputFiles, parseBootstrap } from "./bootstrap.ts";

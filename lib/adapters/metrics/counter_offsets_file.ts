@@ -4,7 +4,7 @@ import { readBytes } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { reason } from "../../base/errors.ts";
 import { temporaryFor } from "../../base/temporary_name.ts";
-import { CounterOffsets } from "../../observe/metrics/sums.ts";
+import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
 import { addressSchema } from "../peers/owner_file.ts";
 
 /** The counter offsets of one epoch: the totals that earlier epochs have counted. */

@@ -16,8 +16,8 @@ import {
   createFirstScrapeParser,
 } from "../../observe/metrics/continued_scrape.ts";
 import type { ExpositionParser } from "../../observe/metrics/exposition.ts";
-import type { EnvoyScrape, ScrapeQuery } from "../../observe/observed.ts";
-import { CounterOffsets } from "../../observe/metrics/sums.ts";
+import type { EnvoyScrape, ScrapeQuery } from "../../observe/telemetry_source.ts";
+import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { EnvoyScrape, ScrapeQuery, ScrapeRequest } from "../../observe/observed.ts";
+import type { EnvoyScrape, ScrapeQuery, ScrapeRequest } from "../../observe/telemetry_source.ts";
 import type { Clock } from "../../runtime/service/ports.ts";
 
 /** Fetches the metrics from Envoy. Must not reject. */

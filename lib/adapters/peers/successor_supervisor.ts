@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { installedPath } from "../../install/executable_upgrade.ts";
 import { launcherName } from "../../native/launch/launcher.ts";
-import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_obstacle.ts";
+import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_blocker.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";

@@ -14,7 +14,7 @@ import { readLimited } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import type { HandoffRecord } from "../../observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../observe/handoff_history/handoff_tracker.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
 import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";

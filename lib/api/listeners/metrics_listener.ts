@@ -10,8 +10,8 @@ import { ConnectionLimiter, type ListenerLimits } from "../../http/connection_li
 import { computePortLimits } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import type { TelemetrySource } from "../../observe/observed.ts";
-import { envoyMetricsResponse, metricsResponse } from "../routes/observed_routes.ts";
+import type { TelemetrySource } from "../../observe/telemetry_source.ts";
+import { envoyMetricsResponse, metricsResponse } from "../routes/telemetry_routes.ts";
 import { checkHostHeader } from "../auth/browser_guard.ts";
 import { listenOnTcp } from "./tcp_listener.ts";
 

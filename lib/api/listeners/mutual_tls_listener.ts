@@ -12,9 +12,9 @@ import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.
 import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { reason } from "../../base/errors.ts";
-import { ClientCa } from "../auth/authority.ts";
-import { PendingHandshakes } from "./half_open.ts";
-import { AcceptWatchdog } from "./own_port.ts";
+import { ClientCa } from "../auth/client_ca.ts";
+import { PendingHandshakes } from "./pending_handshakes.ts";
+import { AcceptWatchdog } from "./accept_watchdog.ts";
 import type { Listening } from "./accept_loop.ts";
 import { keepListening, type TcpListenerOptions } from "./tcp_listener.ts";
 import { type TlsFiles, watchTlsFiles } from "./tls_files.ts";

@@ -11,7 +11,7 @@ import { serviceSchema } from "../../settings/service_schema.ts";
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import type { FieldChange } from "../../config/rules/lifecycle.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus, WaitingStatus } from "../../core/status/status.ts";
-import type { ConnectionCount } from "../../observe/observed.ts";
+import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList, StoredBinary } from "../../runtime/binaries/binaries.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";

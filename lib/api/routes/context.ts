@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { TelemetrySource } from "../../observe/observed.ts";
+import type { TelemetrySource } from "../../observe/telemetry_source.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../../runtime/binaries/binaries.ts";
 import type { Configuration } from "../../runtime/configuration/configuration.ts";

@@ -1,4 +1,4 @@
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { type Context, Hono } from "hono";
 import { hasRole } from "../../settings/client_role.ts";
 import { binaryHandlers } from "./binary_routes.ts";
@@ -7,7 +7,7 @@ import type { ApiContext, Env, RouteHandler } from "./context.ts";
 import { documentHandlers } from "./document_routes.ts";
 import { checkSameOrigin } from "../auth/browser_guard.ts";
 import type { Identity } from "../auth/client_identity.ts";
-import { telemetryHandlers } from "./observed_routes.ts";
+import { telemetryHandlers } from "./telemetry_routes.ts";
 import { allowedMethods, type Operation, operations, toHonoRoute } from "../operations/operations.ts";
 import { readBody, readQuery } from "../operations/parameters.ts";
 import { getProblemName, type HttpProblem, problemResponse } from "../../http/problem_json.ts";

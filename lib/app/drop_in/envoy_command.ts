@@ -14,7 +14,7 @@ import { chooseBaseId, loadConfigWithBaseId } from "../../cli/run_options.ts";
 import { type FlagValues, toVariableName } from "../../config/fields/flags.ts";
 import { findExecutable } from "../../config/rules/paths.ts";
 import { formatProblem, formatProblemValue, type Problem } from "../../config/rules/problem.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { runWithConfig } from "../run_command.ts";
 import { buildBootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type SupervisedArgs, translateEnvoyArgs } from "./command_line.ts";

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { type BinarySwitchResponse, type Client, createApiClient, type EventStream } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { oneLine, shortDigest } from "../../observe/words.ts";
+import { oneLine, shortDigest } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";

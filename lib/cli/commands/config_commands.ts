@@ -11,7 +11,7 @@ import { absolutePath } from "../../base/start_directory.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";

@@ -15,7 +15,7 @@ import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { runDoctorChecks } from "../../doctor/run_checks.ts";
 import { type CheckedService, type Finding, type ServingEnvoy } from "../../doctor/check.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { getApiSocket } from "../options.ts";
 import { exitCode } from "../exit_code.ts";

@@ -12,8 +12,8 @@ import {
   type PastHandoff,
   type PastRefusal,
 } from "../../api/client/client.ts";
-import { HandoffHistoryFile } from "../../observe/ledger/ledger_file.ts";
-import { formatDuration, oneLine, plural } from "../../observe/words.ts";
+import { HandoffHistoryFile } from "../../observe/handoff_history/history_file.ts";
+import { formatDuration, oneLine, plural } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";

@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { parseUidGid, prepareHostDir } from "../../install/host_dir.ts";
 import { findExecutableDirectory, install } from "../../install/install.ts";
-import { oneLine, plural } from "../../observe/words.ts";
+import { oneLine, plural } from "../../observe/format.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";

@@ -10,7 +10,7 @@ import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../settings/client_role.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";

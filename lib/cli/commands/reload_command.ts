@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
-import { oneLine, shortDigest } from "../../observe/words.ts";
+import { oneLine, shortDigest } from "../../observe/format.ts";
 import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";

@@ -1,6 +1,6 @@
 import { type Client, createApiClient, type EventStream, type RestartResponse } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { formatDuration, plural } from "../../observe/words.ts";
+import { formatDuration, plural } from "../../observe/format.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";

@@ -2,7 +2,7 @@ import { type ApiResult, createApiClient } from "../../api/client/client.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { formatStatus } from "../output/status_text.ts";
 import { toMonitoringCheck } from "../output/check_text.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";

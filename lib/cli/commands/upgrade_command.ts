@@ -17,7 +17,7 @@ import {
   runningExecutable,
   stageExecutable,
 } from "../../install/executable_upgrade.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { version as ownVersion } from "../../base/version.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";

@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
-import { formatDuration } from "../../observe/words.ts";
+import { formatDuration } from "../../observe/format.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";

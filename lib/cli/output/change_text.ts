@@ -1,6 +1,6 @@
 import type { ConfigChangeResponse } from "../../api/client/client.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
-import { formatDuration, plural } from "../../observe/words.ts";
+import { formatDuration, plural } from "../../observe/format.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 import { formatQueueStatus } from "./waiting_text.ts";
 

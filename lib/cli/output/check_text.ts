@@ -1,5 +1,5 @@
 import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 
 export interface MonitoringCheck {

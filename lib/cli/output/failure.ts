@@ -1,6 +1,6 @@
 import type { ApiResult } from "../../api/client/client.ts";
 import { getProblemName } from "../../http/problem_json.ts";
-import { oneLine } from "../../observe/words.ts";
+import { oneLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "./terminal.ts";
 

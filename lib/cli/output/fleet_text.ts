@@ -1,5 +1,5 @@
 import type { Member, NamedStatus } from "../../fleet/status.ts";
-import { formatDuration, oneLine } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/format.ts";
 import { formatTable } from "./table.ts";
 import type { Colour, Paint } from "./terminal.ts";
 

@@ -1,4 +1,4 @@
-import { formatDuration, oneLine } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/format.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 
 export interface Progress {

@@ -6,7 +6,7 @@
 
 import type { EventStream } from "../../api/client/client.ts";
 import { type Outcome, trackRequestOutcome, type WaitFlagValue } from "../../api/routes/outcome.ts";
-import { formatDuration, oneLine } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
 import { createStepTracker } from "./handoff_steps.ts";

@@ -7,8 +7,8 @@
 
 import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
-import type { ConnectionCount } from "../../observe/observed.ts";
-import { formatDuration, oneLine } from "../../observe/words.ts";
+import type { ConnectionCount } from "../../observe/telemetry_source.ts";
+import { formatDuration, oneLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";

@@ -1,5 +1,5 @@
 import type { WaitingStatus } from "../../core/status/status.ts";
-import { formatDuration, oneLine } from "../../observe/words.ts";
+import { formatDuration, oneLine } from "../../observe/format.ts";
 
 /** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
 export function formatQueueStatus(waiting: WaitingStatus): string {

@@ -5,8 +5,8 @@
  */
 
 import type { Fact } from "../../core/model/fact.ts";
-import type { LogDefinitions } from "./row.ts";
-import { formatDuration, plural, shortDigest } from "../words.ts";
+import type { LogDefinitions } from "./log_definition.ts";
+import { formatDuration, plural, shortDigest } from "../format.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;

@@ -2,7 +2,7 @@ import type { Fact } from "../../core/model/fact.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { catalogue } from "./catalogue.ts";
-import type { FieldKind, Level, LogDefinition } from "./row.ts";
+import type { FieldKind, Level, LogDefinition } from "./log_definition.ts";
 import { supervisorCatalogue } from "./supervisor_catalogue.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 

@@ -1,5 +1,5 @@
 import type { LogEntry } from "./describe.ts";
-import { oneLine } from "../words.ts";
+import { oneLine } from "../format.ts";
 
 export interface LineOptions {
   readonly form: "json" | "text";

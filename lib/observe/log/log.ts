@@ -8,7 +8,7 @@
 import { describeFact } from "./describe.ts";
 import { formatLine, type LineOptions } from "./line.ts";
 import type { RecordedFact } from "../record.ts";
-import type { Level } from "./row.ts";
+import type { Level } from "./log_definition.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
 export interface Log {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { shortDigest } from "../words.ts";
-import type { LogDefinitions } from "./row.ts";
+import { shortDigest } from "../format.ts";
+import type { LogDefinitions } from "./log_definition.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
 export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {

@@ -6,7 +6,7 @@
  */
 
 import { ExpositionParser, type SampleLine } from "./exposition.ts";
-import { type CounterOffsets, duplicateKey, type SeriesKey, seriesKey } from "./sums.ts";
+import { type CounterOffsets, duplicateKey, type SeriesKey, seriesKey } from "./counter_offsets.ts";
 
 /** Rewrites the text of one scrape, chunk by chunk, adding each series' offset to its value. */
 export class ContinuedScrape {

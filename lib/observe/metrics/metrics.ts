@@ -10,7 +10,7 @@ import type { Fact } from "../../core/model/fact.ts";
 import { addProcessMetrics } from "./process_metrics.ts";
 import { addStatusGauges, type StatusSources } from "./status_gauges.ts";
 import type { RecordedFact } from "../record.ts";
-import type { ApiRequest } from "../observed.ts";
+import type { ApiRequest } from "../telemetry_source.ts";
 import { runtime, version } from "../../base/version.ts";
 
 /**

@@ -1,5 +1,5 @@
 import type { ServiceStatus } from "../../core/status/status.ts";
-import { oneLine } from "../words.ts";
+import { oneLine } from "../format.ts";
 
 /** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
 export interface ManagedStatus {

@@ -1,5 +1,5 @@
 import http from "node:http";
-import type { HandoffRecord } from "../ledger/ledger.ts";
+import type { HandoffRecord } from "../handoff_history/handoff_tracker.ts";
 import type { OtelSettings } from "./otel_settings.ts";
 import { buildHandoffSpans, encodeAttribute, type Span } from "./trace.ts";
 import { version } from "../../base/version.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { HandoffRecord } from "../ledger/ledger.ts";
+import type { HandoffRecord } from "../handoff_history/handoff_tracker.ts";
 
 export interface Span {
   readonly traceId: string;

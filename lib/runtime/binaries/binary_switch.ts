@@ -4,7 +4,7 @@ import type { BinarySwitch as Switch } from "../../core/model/state.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { ListResult, SwitchOptions, SwitchResult, Upload } from "./binaries.ts";
 import type { RestartOptions } from "../control.ts";
-import type { BinaryStore } from "./slots_port.ts";
+import type { BinaryStore } from "./binary_store.ts";
 import type { SwitchedLinks } from "./switched_links.ts";
 
 export interface BinarySwitchOptions {

@@ -1,7 +1,7 @@
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { BinaryLinks } from "../service/ports.ts";
-import type { BinaryStore, PendingSwitch } from "./slots_port.ts";
+import type { BinaryStore, PendingSwitch } from "./binary_store.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**

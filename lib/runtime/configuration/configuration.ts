@@ -5,7 +5,7 @@ import { type ConfigOrigin, type LoadedConfig, type Sections } from "../../confi
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { buildChangeResult, listInterruptedServices, withConnections } from "./change_done.ts";
+import { buildChangeResult, listInterruptedServices, withConnections } from "./change_result.ts";
 import { checkChange, preflightChange, type RunningConfig } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, diffAgainstFile, digestJson, summariseDiff } from "./config_summary.ts";

@@ -10,7 +10,7 @@ import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { drainingEpoch, finishDrainRefusal } from "../../core/drain/emptying.ts";
 import { newestEpoch } from "../../core/envoys/running.ts";
-import { EffectRunner, type ServicePorts } from "./perform.ts";
+import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
 

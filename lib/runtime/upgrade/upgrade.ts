@@ -10,7 +10,7 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Clock } from "../service/ports.ts";
 import type { SupervisorStatus } from "../control.ts";
-import { findUpgradeBlocker, type ProcessEnvironment } from "./upgrade_obstacle.ts";
+import { findUpgradeBlocker, type ProcessEnvironment } from "./upgrade_blocker.ts";
 import {
   refuseUpgrade,
   type UpgradeControl,

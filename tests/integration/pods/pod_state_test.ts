@@ -218,7 +218,8 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
 Deno.test("SharedPodState: a request to terminate the other slot's Envoy is visible only while it is active", async () => {
   await using dir = tempDir();
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
-  const isToEnd = async () => (await a.state.observePeers({ probeLock: true, probeTakeover: true })).isStopRequested === true;
+  const isToEnd = async () =>
+    (await a.state.observePeers({ probeLock: true, probeTakeover: true })).isStopRequested === true;
   assert.equal(await isToEnd(), false);
   await b.state.requestColdTakeover(true);
   assert.equal(await isToEnd(), true);

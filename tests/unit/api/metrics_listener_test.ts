@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { listenForMetrics } from "../../../lib/api/listeners/metrics_listener.ts";
-import type { EnvoyScrape } from "../../../lib/observe/observed.ts";
+import type { EnvoyScrape } from "../../../lib/observe/telemetry_source.ts";
 import { freePort } from "../../support/ports.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";

@@ -10,7 +10,7 @@ import {
   createFinalScrapeParser,
   createFirstScrapeParser,
 } from "../../../lib/observe/metrics/continued_scrape.ts";
-import { CounterOffsets, seriesKey } from "../../../lib/observe/metrics/sums.ts";
+import { CounterOffsets, seriesKey } from "../../../lib/observe/metrics/counter_offsets.ts";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 

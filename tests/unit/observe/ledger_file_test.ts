@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import type { HandoffRecord } from "../../../lib/observe/ledger/ledger.ts";
-import { HandoffHistoryFile } from "../../../lib/observe/ledger/ledger_file.ts";
+import type { HandoffRecord } from "../../../lib/observe/handoff_history/handoff_tracker.ts";
+import { HandoffHistoryFile } from "../../../lib/observe/handoff_history/history_file.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 function makeHistoryEntry(handoff: number): HandoffRecord {

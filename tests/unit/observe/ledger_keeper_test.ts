@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { HandoffHistory } from "../../../lib/observe/ledger/ledger_keeper.ts";
-import type { ConnectionCount } from "../../../lib/observe/observed.ts";
+import { HandoffHistory } from "../../../lib/observe/handoff_history/handoff_history.ts";
+import type { ConnectionCount } from "../../../lib/observe/telemetry_source.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { type HandoffRecord, HandoffTracker } from "../../../lib/observe/ledger/ledger.ts";
+import { type HandoffRecord, HandoffTracker } from "../../../lib/observe/handoff_history/handoff_tracker.ts";
 
 const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source: "signal", requests: ["r1"] };
 const first: Fact = { kind: "epoch_live", epoch: 0, pid: 8, version: "x/1.39.3/y", tookMs: 200 };

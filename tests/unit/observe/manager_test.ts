@@ -10,7 +10,7 @@ import {
   readWatchdogMs,
   SystemdNotifier,
   type SystemdNotifierOptions,
-} from "../../../lib/observe/service_manager/manager.ts";
+} from "../../../lib/observe/service_manager/systemd_notifier.ts";
 import { formatStatusLine } from "../../../lib/observe/service_manager/status_line.ts";
 
 const epoch = { epoch: 3, attempt: 1, bootstrapDigest: "b", binaryDigest: "x", admin: "a", ageMs: 1 };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { Telemetry } from "../../../lib/observe/observatory.ts";
-import type { ConnectionCount } from "../../../lib/observe/observed.ts";
+import { Telemetry } from "../../../lib/observe/telemetry.ts";
+import type { ConnectionCount } from "../../../lib/observe/telemetry_source.ts";
 import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
 import { tempDir } from "../../support/tempdir.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { HandoffRecord } from "../../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../../lib/observe/handoff_history/handoff_tracker.ts";
 import { readOtelSettings } from "../../../lib/observe/tracing/otel_settings.ts";
 import { OtlpExporter } from "../../../lib/observe/tracing/otlp.ts";
 import { startCollector } from "../../support/peers/collector.ts";

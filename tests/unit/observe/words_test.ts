@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
-import { formatDuration, oneLine, plural, shortDigest } from "../../../lib/observe/words.ts";
+import { formatDuration, oneLine, plural, shortDigest } from "../../../lib/observe/format.ts";
 
 Deno.test("durations are formatted with a unit and precision that suit their size", () => {
   const cases: readonly (readonly [number, string])[] = [

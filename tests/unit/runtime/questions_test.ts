@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
-import { EffectRunner, type ServicePorts } from "../../../lib/runtime/service/perform.ts";
+import { EffectRunner, type ServicePorts } from "../../../lib/runtime/service/effect_runner.ts";
 import { Timers } from "../../../lib/runtime/service/timers.ts";
 import { SystemClock } from "../../../lib/adapters/system/clock.ts";
 

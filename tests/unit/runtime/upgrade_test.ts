@@ -8,7 +8,7 @@ import type { ServiceConfig } from "../../../lib/settings/service_config.ts";
 import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type Successor, Upgrade, type UpgradePorts } from "../../../lib/runtime/upgrade/upgrade.ts";
-import { findUpgradeBlocker } from "../../../lib/runtime/upgrade/upgrade_obstacle.ts";
+import { findUpgradeBlocker } from "../../../lib/runtime/upgrade/upgrade_blocker.ts";
 
 const serving: ServiceStatus = {
   phase: "serving",

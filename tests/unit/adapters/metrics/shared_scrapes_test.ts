@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { SharedScrapes } from "../../../../lib/adapters/metrics/shared_scrapes.ts";
-import type { ScrapeRequest } from "../../../../lib/observe/observed.ts";
+import type { ScrapeRequest } from "../../../../lib/observe/telemetry_source.ts";
 
 /**
  * Simulates scrapes of an Envoy that takes `queryMs` per query, on a virtual clock. Each result carries the number of

@@ -4,7 +4,7 @@ import { configHandlers } from "../../../../lib/api/routes/config_routes.ts";
 import type { ApiContext } from "../../../../lib/api/routes/context.ts";
 import { documentHandlers } from "../../../../lib/api/routes/document_routes.ts";
 import { gateHandlers } from "../../../../lib/api/routes/gate_route.ts";
-import { telemetryHandlers } from "../../../../lib/api/routes/observed_routes.ts";
+import { telemetryHandlers } from "../../../../lib/api/routes/telemetry_routes.ts";
 import { buildOpenApi } from "../../../../lib/api/operations/openapi.ts";
 import { operations } from "../../../../lib/api/operations/operations.ts";
 import { serviceHandlers } from "../../../../lib/api/routes/service_routes.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { HandoffRecord } from "../../../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../../../lib/observe/handoff_history/handoff_tracker.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
 import { sendRaw, sendRequest, startTestApi } from "../support/serving.ts";
 

@@ -1,12 +1,12 @@
 import { gzipSync } from "node:zlib";
-import type { HandoffRecord } from "../../../../lib/observe/ledger/ledger.ts";
+import type { HandoffRecord } from "../../../../lib/observe/handoff_history/handoff_tracker.ts";
 import type {
   ApiRequest,
   ConnectionCount,
   EnvoyScrape,
   ScrapeRequest,
   TelemetrySource,
-} from "../../../../lib/observe/observed.ts";
+} from "../../../../lib/observe/telemetry_source.ts";
 
 /**
  * A fake source of metrics and handoff history. It returns the values that the test sets and records the calls it

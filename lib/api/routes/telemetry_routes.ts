@@ -5,7 +5,7 @@
  */
 
 import type { ApiContext, RouteHandler } from "./context.ts";
-import type { ScrapeRequest, TelemetrySource } from "../../observe/observed.ts";
+import type { ScrapeRequest, TelemetrySource } from "../../observe/telemetry_source.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { scrapeParameters } from "../operations/operation_parts.ts";
 import { badRequest, readQuery, withEtag } from "../operations/parameters.ts";

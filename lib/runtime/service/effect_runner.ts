@@ -18,7 +18,7 @@ import type {
   StandIn,
   StandIns,
 } from "./ports.ts";
-import { performPersistentEffect } from "./lasting_effects.ts";
+import { performPersistentEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
 import { reason } from "../../base/errors.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { HandoffRecord } from "./ledger/ledger.ts";
+import type { HandoffRecord } from "./handoff_history/handoff_tracker.ts";
 
 /** A completed request to epochd's own API. `route` is the route pattern, not the actual path. */
 export interface ApiRequest {

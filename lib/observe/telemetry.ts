@@ -1,11 +1,11 @@
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
-import type { HandoffRecord } from "./ledger/ledger.ts";
-import { HandoffHistory } from "./ledger/ledger_keeper.ts";
+import type { HandoffRecord } from "./handoff_history/handoff_tracker.ts";
+import { HandoffHistory } from "./handoff_history/handoff_history.ts";
 import type { OtelSettings } from "./tracing/otel_settings.ts";
 import type { OtlpExporter } from "./tracing/otlp.ts";
 import type { Metrics } from "./metrics/metrics.ts";
-import type { ApiRequest, ConnectionCount, EnvoyScrape, ScrapeRequest, TelemetrySource } from "./observed.ts";
+import type { ApiRequest, ConnectionCount, EnvoyScrape, ScrapeRequest, TelemetrySource } from "./telemetry_source.ts";
 
 /** The subset of the runtime's `Control` interface that telemetry needs. */
 export interface ObservedServices {

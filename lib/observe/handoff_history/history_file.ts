@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { HandoffRecord } from "./ledger.ts";
+import type { HandoffRecord } from "./handoff_tracker.ts";
 import { reason } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 

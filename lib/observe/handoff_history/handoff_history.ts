@@ -1,7 +1,7 @@
 import type { TriggerSource } from "../../core/model/event.ts";
-import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./ledger.ts";
-import { HandoffHistoryFile } from "./ledger_file.ts";
-import type { ConnectionCount } from "../observed.ts";
+import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./handoff_tracker.ts";
+import { HandoffHistoryFile } from "./history_file.ts";
+import type { ConnectionCount } from "../telemetry_source.ts";
 import type { RecordedFact } from "../record.ts";
 
 export interface HandoffHistoryOptions {
