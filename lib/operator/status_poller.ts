@@ -5,7 +5,7 @@
  */
 
 import type { V1Pod } from "@kubernetes/client-node";
-import { oneLine } from "../observe/words.ts";
+import { oneLine } from "../observe/format.ts";
 import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
 import { messageOf } from "../base/errors.ts";
 import type { Slot, SlotStatus } from "../fleet/model.ts";

@@ -143,7 +143,7 @@ Deno.test(
     });
     await epochd.waitForEvent(
       "api_listen_retrying",
-      ({ problem }) => /accepts no connection any more/.test(String(problem)),
+      ({ problem }) => /stopped accepting connections/.test(String(problem)),
     );
     await until("the port responds again", isResponding);
   },

@@ -25,21 +25,21 @@ for (const [character, name] of disguises) {
     fn: async () => {
       await using dir = tempDir();
       makeAuthority(dir);
-      const readCertificateNames = (path: string) =>
+      const namesFromFile = (path: string) =>
         readCertificateNames(new Uint8Array(new X509Certificate(Deno.readTextFileSync(path)).raw));
       assert.deepEqual(
-        readCertificateNames(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject,
+        namesFromFile(makeCertificate(dir, "plain", { subject: "/CN=alice" }).certPath)?.subject,
         [
           "CN=alice",
         ],
       );
       assert.equal(
-        readCertificateNames(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath),
+        namesFromFile(makeCertificate(dir, "disguised", { subject: `/CN=${name}` }).certPath),
         undefined,
       );
       const alternatives = `URI:spiffe://x/${name}`;
       assert.equal(
-        readCertificateNames(makeCertificate(dir, "other", { subject: "/CN=bob", altNames: alternatives }).certPath),
+        namesFromFile(makeCertificate(dir, "other", { subject: "/CN=bob", altNames: alternatives }).certPath),
         undefined,
       );
     },

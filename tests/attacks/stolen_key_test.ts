@@ -164,9 +164,9 @@ Deno.test("a rollback aborts a slow binary upload", async () => {
     await until("the upload has started", hasPartialUpload);
     const rolled = await sendRequest({ path: epochd.apiSocket }, "POST /v1/services/envoy/binary/rollback");
     assert.doesNotMatch(rolled.body, /push_busy/);
-    assert.match(rolled.body, /none before this one/);
+    assert.match(rolled.body, /there is no previous one/);
     assert.equal(hasPartialUpload(), false, "the partial upload must be deleted");
-    assert.match(await within("the upload connection to close", closed), /a rollback ended the push/);
+    assert.match(await within("the upload connection to close", closed), /the push was aborted by a rollback/);
   } finally {
     clearInterval(trickle);
     socket.destroy();

@@ -35,7 +35,7 @@ for (const moment of STEPS_BEFORE_LIVE) {
     Deno.kill(began.pid as number, "SIGKILL");
     const { code, stderr } = await within("the upgrade command to exit", command);
     assert.equal(code, 1);
-    assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
+    assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL\n$/);
     await until(
       "the old supervisor is serving",
       async () => (await fetchStatus(epochd)).services.envoy!.phase === "serving",
@@ -63,7 +63,7 @@ Deno.test("with --on-supervisor-death serve, killing the new supervisor while it
   Deno.kill(began.pid as number, "SIGKILL");
   const { code, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 1);
-  assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
+  assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL\n$/);
   await until("the old supervisor is serving", async () => {
     const { pid, services } = await fetchStatus(epochd);
     return pid === old.pid && services.envoy!.phase === "serving" && services.envoy!.ready;
@@ -93,7 +93,7 @@ Deno.test("if the new supervisor is killed after taking over, the old one resume
   );
   const { code, stderr } = await within("the upgrade command to exit", command);
   assert.equal(code, 1);
-  assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL\n$/);
+  assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL\n$/);
   assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 60 });
   const fetchServiceStatus = async () => (await fetchStatus(epochd)).services.envoy!;
   await until(

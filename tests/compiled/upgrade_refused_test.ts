@@ -100,7 +100,11 @@ Deno.test("--upgrade-public-key accepts only binaries signed by that key, includ
 
 for (
   const [description, options, expected] of [
-    ["in a pod", { environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } }, /would_restart_container.*expected a roll/],
+    [
+      "in a pod",
+      { environment: { KUBERNETES_SERVICE_HOST: "10.0.0.1" } },
+      /would_restart_container.*roll out an image/,
+    ],
     [
       "with --when-superseded wait",
       { extraArguments: ["--cross-pod", "--when-superseded", "wait"] },
@@ -123,7 +127,7 @@ Deno.test("a systemd service without NOTIFY_SOCKET refuses to upgrade, because i
   await fixture.start({ program: ["sh", "-c", 'SYSTEMD_EXEC_PID=$$ exec "$0" "$@"', fixture.installed] });
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
-  assert.match(stderr, /notify_socket_missing.*expected Type=notify/);
+  assert.match(stderr, /notify_socket_missing.*set Type=notify/);
 });
 
 Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor starts", async () => {

@@ -106,7 +106,10 @@ Deno.test("a service that fails to start under the new supervisor stays with the
   writeServiceBootstrap("b.yaml", bAdmin, bListen, unbindableListenerOptions());
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
-  assert.match(stderr, /upgrade_failed\): service b was not taken over \(.*\); it keeps serving the others/);
+  assert.match(
+    stderr,
+    /upgrade_failed\): service b was not taken over \(.*\); the new supervisor keeps running the other services/,
+  );
   assert.equal(fixture.findSupervisors().length, 2);
   writeServiceBootstrap("b.yaml", bAdmin, bListen);
   await until("the old supervisor serves b and has released a", async () => {
@@ -129,7 +132,10 @@ Deno.test("of two concurrent upgrades, one succeeds and the other is refused as 
   const traffic = fixture.startTraffic();
   const both = await Promise.all([fixture.upgrade(fixture.other), fixture.upgrade(fixture.other)]);
   assert.equal(both.filter(({ code }) => code === 0).length, 1, JSON.stringify(both));
-  assert.match(both.find(({ code }) => code !== 0)!.stderr, /refused \(busy\): another upgrade .* wait for its end\n$/);
+  assert.match(
+    both.find(({ code }) => code !== 0)!.stderr,
+    /refused \(busy\): another upgrade .* wait for it to finish\n$/,
+  );
   assert.equal(fixture.findSupervisors().length, 1);
   const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());

@@ -48,13 +48,13 @@ Deno.test("restart --wait prints each phase in order and returns when the old ep
   const { code, stdout, stderr } = await epochd.command("restart", "--wait");
   assert.deepEqual([code, stderr], [0, ""]);
   const expected = [
-    /accepted a trigger by api/,
-    /handoff 1 began: epoch 0 to 1/,
+    /hot restart requested \(API request\)/,
+    /handoff 1 started: epoch 0 to 1/,
     /preflight passed/,
-    /epoch 1 has pid \d+/,
+    /epoch 1 started with pid \d+/,
     /epoch 1 is LIVE/,
-    /epoch 1 serves after .*, epoch 0 drains/,
-    /handoff 1 is done: epoch 0 has ended/,
+    /epoch 1 is serving after .*, epoch 0 is draining/,
+    /handoff 1 completed: epoch 0 exited/,
     /^done: epoch 1 is serving, epoch 0 has exited$/,
   ];
   const lines = stdout.trimEnd().split("\n");
@@ -92,7 +92,7 @@ Deno.test("restart --wait exits with 1 and the reason when preflight fails, and 
   const { code, stdout, stderr } = await epochd.command("restart", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /^refused \(bootstrap_invalid\): .*no_such_field.*\n$/);
-  assert.match(stdout, /handoff 1 began/);
+  assert.match(stdout, /handoff 1 started/);
   const json = await epochd.command("restart", "--wait", "--json");
   assert.equal(json.code, 1);
   const { outcome, refusal, detail } = JSON.parse(json.stdout);

@@ -71,14 +71,14 @@ for (const packager of PACKAGERS) {
         `sed -i 's/base_id: 1/base_id: ${baseId}\\n    ${TIMES}/' /etc/epochd/epochd.yaml`,
       );
       await mustRun(here, "systemctl", "enable", "--now", "epochd");
-      assert.equal(await here.show("StatusText"), "epoch 0 (Envoy 1.40.0) serves");
+      assert.equal(await here.show("StatusText"), "epoch 0 (Envoy 1.40.0) serving");
       const first = await here.show("MainPID");
 
       const traffic = startTraffic({ port: listenPort });
       await mustRun(here, ...install, `/packages/${OTHER_VERSION}.${packager}`);
       await until(
         "only the new epochd's epoch is running",
-        async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
+        async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serving",
       );
       assertNoFailures(await traffic.stop());
       assert.notEqual(await here.show("MainPID"), first);

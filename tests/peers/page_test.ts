@@ -39,7 +39,7 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   await untilPageShows(/\b1\s+connections/);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  await untilPageShows(/connections of epoch 0, which drains and ends in \d/);
+  await untilPageShows(/connections of draining epoch 0, which exits in \d/);
   if (screenshotDir !== undefined) await browser.screenshot(`${screenshotDir}/page-drain.png`, "dark");
   await untilPageShows(/envoy 0 → 1\s+under way\s+SIGHUP/);
   here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
@@ -56,7 +56,7 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   assert.equal((await epochd.command("drain", "--finish")).code, 0);
   await waitForHandoff(epochd, 1, "done");
   await untilPageShows(/envoy 0 → 1\s+done\s+SIGHUP/);
-  await untilPageShows(/epoch 0 ended/);
+  await untilPageShows(/epoch 0 exited/);
   stream.abandon();
   assert.deepEqual(browser.errors, []);
   const foreign = browser.requests.filter((url) =>
@@ -64,7 +64,7 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   );
   assert.deepEqual(foreign, [], "the page sends no requests to other hosts");
   epochd.signal("SIGTERM");
-  await untilPageShows(/no connection, trying again/);
+  await untilPageShows(/disconnected, retrying/);
 });
 
 test("the status page escapes HTML, and the API rejects cross-origin requests", async () => {
@@ -115,7 +115,7 @@ test("over TCP the status page shows nothing and stops polling until an API key 
   await using browser = await openBrowser();
   await browser.navigate(`http://127.0.0.1:${port}/`);
   const text = () => browser.evaluate<string>("document.body.innerText");
-  await until("the page prompts for a key", async () => /wants an API key/.test(await text()));
+  await until("the page prompts for a key", async () => /Enter an API key/.test(await text()));
   const denials = () => epochd.log.events.filter(({ event }) => event === "api_audit").length;
   await epochd.waitForEvent("api_audit");
   const before = denials();

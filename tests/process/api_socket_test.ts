@@ -10,7 +10,7 @@ Deno.test("an unusable API socket path fails the start with exit code 2 unless -
   const [refusal] = findEvents(refused, "start_refused");
   assert.match(
     String(refusal?.problem),
-    /^API socket .*precious: .* is no link of epochd: .*; --api-optional starts without the API$/,
+    /^API socket .*precious: .* is not a symlink created by epochd: .*; --api-optional starts without the API$/,
   );
   assert.deepEqual(findEvents(refused, "epoch_spawned"), []);
   const serves = fixture.start({ extraArguments: [...taken, "--api-optional"] });

@@ -42,7 +42,7 @@ for (
     await epochd.waitForEvent("handoff_done");
     await until(
       "STATUS names the new epoch",
-      () => filterStatusMessages(peer.lines()).at(-1) === "STATUS=epoch 1 (Envoy 1.40.0) serves",
+      () => filterStatusMessages(peer.lines()).at(-1) === "STATUS=epoch 1 (Envoy 1.40.0) serving",
     );
     Deno.writeTextFileSync(fixture.bootstrapPath, "nonsense: [");
     epochd.signal("SIGHUP");

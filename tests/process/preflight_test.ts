@@ -42,7 +42,7 @@ Deno.test("an edit is validated once during its debounce, and a newer edit cance
   assert.equal(fixture.envoy.recordsOf("validate").length, 2);
   const [passed] = findEvents(epochd, "preflight_passed");
   assert.deepEqual([passed?.cached, passed?.known], [true, "checked_before"]);
-  assert.match(String(passed?.msg), / \(Envoy had checked this content before its turn\): bootstrap /);
+  assert.match(String(passed?.msg), / \(cached, validated while the change was queued\): bootstrap /);
 });
 
 Deno.test("an invalid edit that is queued behind a drain is refused immediately", async () => {

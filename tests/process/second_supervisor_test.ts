@@ -55,7 +55,7 @@ Deno.test("a second supervisor with the same arguments is refused and leaves the
   assert.equal(refused.code, 3, refused.stderr);
   assert.match(refused.stderr, /base_id_held/);
   assert.match(refused.stderr, new RegExp(`held by the supervisor with pid ${first.pid}`));
-  assert.doesNotMatch(refused.stderr, /removed the ready marker/);
+  assert.doesNotMatch(refused.stderr, /removed the stale ready marker/);
   assert.equal(await fetchApiOwnerPid(first), first.pid);
   assert.deepEqual(findEvents(first, "api_link_held"), []);
 });

@@ -58,7 +58,7 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
   // Poll, because an epochd that is starved of CPU briefly reports "not ready".
   await until(
     "the unit's status shows epoch 0 serving",
-    async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves",
+    async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serving",
   );
   const traffic = startTraffic({ port });
 
@@ -66,14 +66,14 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
   assert.equal(reloaded.code, 0, reloaded.stderr);
   await until(
     "epoch 1 is the only running epoch",
-    async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serves",
+    async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serving",
   );
 
   // A refused bootstrap must fail `systemctl reload` and leave the unit active.
   const good = Deno.readTextFileSync(here.bootstrapPath);
   Deno.writeTextFileSync(here.bootstrapPath, "nonsense: [");
   assert.equal((await here.run("systemctl", "reload", "epochd")).code, 1);
-  const refused = /^epoch 1 \(Envoy 1\.40\.0\) serves; last refused: bootstrap_invalid: /;
+  const refused = /^epoch 1 \(Envoy 1\.40\.0\) serving; last refused: bootstrap_invalid: /;
   await until("the unit's status shows the refusal", async () => refused.test(await here.show("StatusText")));
   assert.equal(await here.show("ActiveState"), "active");
   Deno.writeTextFileSync(here.bootstrapPath, good);
@@ -88,7 +88,7 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
     assert.equal(await here.show("MainPID"), String(pid));
     await until(
       "the new epochd reports its status",
-      async () => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serves`,
+      async () => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serving`,
     );
     assert.equal(here.pids("epochd").length, 1);
   }
@@ -118,7 +118,7 @@ test("systemd keeps retrying a failed start until it succeeds", async () => {
   await until("systemd has restarted the unit six times", async () => Number(await here.show("NRestarts")) >= 6);
   await until("the unit is activating", async () => await here.show("ActiveState") === "activating");
   Deno.writeTextFileSync(here.bootstrapPath, good);
-  await until("epoch 0 serves", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
+  await until("epoch 0 serves", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serving");
 });
 
 test("systemd restarts an epochd that hangs or is killed", async () => {
@@ -132,7 +132,7 @@ test("systemd restarts an epochd that hangs or is killed", async () => {
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
     });
-    await until("epoch 0 serves again", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serves");
+    await until("epoch 0 serves again", async () => await here.show("StatusText") === "epoch 0 (Envoy 1.40.0) serving");
     assert.equal(await here.show("ActiveState"), "active");
   }
 });
@@ -160,10 +160,10 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   Deno.kill(next, "SIGKILL");
   const { code, stderr } = await command;
   assert.equal(code, 1);
-  assert.match(stderr, /refused \(upgrade_failed\): it ended by SIGKILL/);
+  assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL/);
   await until(
     "the old epochd reports the failed upgrade",
-    async () => /upgrade failed: it ended by SIGKILL/.test(await here.show("StatusText")),
+    async () => /upgrade failed: the new supervisor exited on SIGKILL/.test(await here.show("StatusText")),
   );
   assert.deepEqual([await here.show("MainPID"), await here.show("NRestarts")], [main, "0"]);
   assertNoFailures(await traffic.stop());
@@ -175,7 +175,7 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
   const started = await here.run("systemctl", "start", "epochd");
   assert.equal(started.code, 0, started.stderr);
   const traffic = startTraffic({ port });
-  const isAlone = async (epoch: number) => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serves`;
+  const isAlone = async (epoch: number) => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serving`;
   const main = () => here.pids("epochd").at(-1)!;
   for (const [signal, restarts, epoch] of [["SIGKILL", "1", 1], ["SIGSTOP", "2", 2]] as const) {
     if (signal === "SIGSTOP") await freezeEpochd(here, main());

@@ -38,7 +38,7 @@ export function buildChangeResult(
     const own = getServiceAction(diff, name);
     const action = restartAll && (own === "none" || own === "dynamic") ? "hot_restart" : own;
     const request = requests[name];
-    return [name, { action, request }];
+    return [name, request === undefined ? { action } : { action, request }];
   });
   const verdict = classifyChange(diff);
   return {

@@ -242,7 +242,7 @@ const CASES: readonly Case[] = [
     flags: { "--api-socket": "DIR/precious" },
     prepare: (directory) => directory.write("precious", "data"),
     code: 2,
-    stderrPatterns: [/API socket DIR\/precious: DIR\/precious exists and is no link of epochd/],
+    stderrPatterns: [/API socket DIR\/precious: DIR\/precious exists and is not a symlink created by epochd/],
   },
   {
     input: "an Envoy binary that is neither ELF nor a script",

@@ -155,7 +155,7 @@ Deno.test("events prints past events, and --follow exits with 0 on SIGINT or whe
   const whole = startCliCommand(epochd, "events", "--follow", "--last", "0", "--json");
   await until("the past events are printed", () => stopped.stdout.includes("epoch 0 is LIVE"));
   epochd.signal("SIGHUP");
-  await until("the new events are printed", () => stopped.stdout.includes("handoff 1 is done"));
+  await until("the new events are printed", () => stopped.stdout.includes("handoff 1 completed"));
   stopped.kill("SIGINT");
   assert.deepEqual({ ...await stopped.waitForExit(), stdout: "" }, { code: 0, stdout: "", stderr: "" });
   epochd.signal("SIGTERM");

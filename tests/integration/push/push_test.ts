@@ -104,7 +104,7 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   const none = await epochd.command("rollback", "--binary");
   assert.deepEqual(
-    [none.code, /stored.binary.unknown.*there is none before/.test(none.stderr)],
+    [none.code, /stored.binary.unknown.*there is no previous one/.test(none.stderr)],
     [1, true],
     none.stderr,
   );
@@ -119,7 +119,7 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
   }
   assert.deepEqual(seen, ["1.39.3", "1.38.3", "1.39.3", "1.38.3"]);
   const unknown = await epochd.command("rollback", "--binary", "--to", "0123456789");
-  assert.deepEqual([unknown.code, /no slot has it/.test(unknown.stderr)], [1, true], unknown.stderr);
+  assert.deepEqual([unknown.code, /no stored binary has this digest/.test(unknown.stderr)], [1, true], unknown.stderr);
   assertNoFailures(await traffic.stop());
 });
 

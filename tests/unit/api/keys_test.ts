@@ -31,7 +31,7 @@ Deno.test("an invalid line rejects the whole keys file, and the error gives the 
   const hash = `sha256:${"0".repeat(64)}`;
   const cases: readonly (readonly [string, RegExp])[] = [
     [`a read ${hash}\nb write ${hash}`, /^line 2: write: expected the role read, operate, admin$/],
-    [`a read ${hash}\na admin ${hash}`, /^line 2: a stands there twice$/],
+    [`a read ${hash}\na admin ${hash}`, /^line 2: duplicate key id a$/],
     [`A read ${hash}`, /^line 1: A: expected an id of/],
     ["a read sha256:abc", /^line 1: expected `ID ROLE sha256:HASH`$/],
     ["a read plain-secret", /^line 1: expected/],

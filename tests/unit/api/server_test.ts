@@ -69,8 +69,8 @@ Deno.test("the API server logs why it cannot listen instead of throwing", async 
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);
   const cases = [
-    [dir.at("file.sock"), /exists and is no link of epochd/],
-    [dir.at("open", "api.sock"), /others may write/],
+    [dir.at("file.sock"), /exists and is not a symlink created by epochd/],
+    [dir.at("open", "api.sock"), /writable by other users/],
     [dir.at("d".repeat(100), "api.sock"), /too long for a unix socket/],
   ] as const;
   for (const [path, expected] of cases) {

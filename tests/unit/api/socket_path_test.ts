@@ -57,7 +57,7 @@ Deno.test("a socket directory that others can write to is rejected and not modif
   for (const wrong of [0o770, 0o707, 0o1777]) {
     Deno.chmodSync(dir.path, wrong);
     const problem = prepareDirectory(parseSocketLocation(dir.at("api.sock"))) ?? "";
-    assert.match(problem, /others may write to it: expected 0700$/);
+    assert.match(problem, /is writable by other users: expected 0700$/);
     assert.ok(problem.includes(wrong.toString(8).padStart(4, "0")), problem);
     assert.equal(readMode(dir.path), wrong);
   }
@@ -88,7 +88,7 @@ Deno.test("a socket directory whose parent others can write to is rejected", asy
 Deno.test("a socket directory that is a regular file is rejected", async () => {
   await using dir = tempDir();
   dir.write("file", "");
-  assert.match(prepareDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /can't be used/);
+  assert.match(prepareDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /cannot use/);
 });
 
 Deno.test("the socket link is created and can be repointed to another socket", async () => {
@@ -104,7 +104,7 @@ Deno.test("the socket link is created and can be repointed to another socket", a
 Deno.test("the socket link never replaces a regular file", async () => {
   await using dir = tempDir();
   const paths = parseSocketLocation(dir.write("api.sock", "precious"));
-  assert.match(moveLink(paths, dir.at("api-1.sock")) ?? "", /exists and is no link of epochd/);
+  assert.match(moveLink(paths, dir.at("api-1.sock")) ?? "", /exists and is not a symlink created by epochd/);
   assert.equal(Deno.readTextFileSync(paths.link), "precious");
 });
 
@@ -132,7 +132,7 @@ Deno.test("the socket check explains why a path is unusable and leaves no files 
   assert.equal(checkSocketUsable(dir.at("run", "api.sock")), undefined);
   assert.deepEqual([...Deno.readDirSync(dir.at("run"))], []);
   dir.write("file.sock", "precious");
-  assert.match(checkSocketUsable(dir.at("file.sock")) ?? "", /exists and is no link of epochd/);
+  assert.match(checkSocketUsable(dir.at("file.sock")) ?? "", /exists and is not a symlink created by epochd/);
   assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /file\.sock can't be used: /);
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);

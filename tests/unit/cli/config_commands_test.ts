@@ -164,7 +164,7 @@ Deno.test("reload restarts every service, and rollback lists and restores earlie
   assert.match(stars[0]!, /^3 \* /);
   const unknown = await cli("rollback", "77");
   assert.deepEqual([unknown.code, unknown.stdout], [1, ""]);
-  assert.match(unknown.stderr, /no configuration 77 is kept, expected one of: 3, 2, 1/);
+  assert.match(unknown.stderr, /configuration 77 is not in the history, expected one of: 3, 2, 1/);
 });
 
 Deno.test("key create prints the key once and stores its hash, and key list and key revoke use its id", async () => {

@@ -54,12 +54,12 @@ Deno.test("restart --wait prints one line per step and returns when the predeces
   assert.deepEqual([code, terminal.stderr], [0, ""]);
   const lines = terminal.stdout.trimEnd().split("\n").map((line) => line.replace(/^ *\d+ m?s {2}/, ""));
   assert.deepEqual(lines, [
-    "accepted a trigger by api",
-    "handoff 1 began: epoch 0 to 1, by api",
-    "preflight passed in 80 ms: bootstrap bbbbbbbbbbbb, executable cccccccccccc",
-    "epoch 1 has pid 42",
-    "handoff 1: epoch 1 serves after 300 ms, epoch 0 drains",
-    "handoff 1 is done: epoch 0 has ended after a drain of 900 ms",
+    "hot restart requested (API request)",
+    "handoff 1 started: epoch 0 to 1 (API request)",
+    "preflight passed in 80 ms: bootstrap bbbbbbbbbbbb, binary cccccccccccc",
+    "epoch 1 started with pid 42",
+    "handoff 1: epoch 1 is serving after 300 ms, epoch 0 is draining",
+    "handoff 1 completed: epoch 0 exited after draining for 900 ms",
     "done: epoch 1 is serving, epoch 0 has exited",
   ]);
 });
@@ -163,7 +163,7 @@ Deno.test("restart --all restarts every service and exits with the worst result"
   ]);
   const { code, terminal } = await runRestart(api, { all: true, wait: "live" });
   assert.equal(code, 1);
-  assert.match(terminal.stdout, / {2}core: handoff 1 began: /);
+  assert.match(terminal.stdout, / {2}core: handoff 1 started: /);
   assert.match(terminal.stdout, /\nedge: done: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
   assert.equal(terminal.stderr, "core: refused (bootstrap_invalid): envoy.yaml: no such field\n");
 });
@@ -183,8 +183,8 @@ Deno.test("restart --wait does not print the steps of an earlier handoff", async
   await using api = await startTestApi({}, control);
   const { terminal } = await runRestart(api, { wait: "live" });
   assert.doesNotMatch(terminal.stdout, /pid [79]/);
-  assert.equal(terminal.stdout.match(/ serves after /g)?.length, 1);
-  assert.match(terminal.stdout, /trigger waits: a handoff is under way/);
+  assert.equal(terminal.stdout.match(/ is serving after /g)?.length, 1);
+  assert.match(terminal.stdout, /hot restart delayed: another handoff is in progress/);
 });
 
 Deno.test("restart --wait exits 1 if the supervisor exits before the outcome", async () => {

@@ -76,10 +76,10 @@ Deno.test("log messages include the event's values and have no final full stop",
   ];
   assert.deepEqual(facts.map((fact) => describeFact(fact).message), [
     "epoch 1 is LIVE after 312 ms (pid 42, Envoy 1.40.0)",
-    "handoff 1: epoch 1 serves after 4.2 s, epoch 0 drains",
-    "drain of epoch 1 ended (time_over) with an unknown number of connections",
-    "drain of epoch 1 ended (quiet) with 1 connection",
-    "Envoy's executable changed to 0123456789ab",
+    "handoff 1: epoch 1 is serving after 4.2 s, epoch 0 is draining",
+    "drain of epoch 1 finished (drain_time elapsed) with an unknown number of connections open",
+    "drain of epoch 1 finished (idle) with 1 connection open",
+    "Envoy binary changed, new digest is 0123456789ab",
   ]);
 });
 

@@ -26,6 +26,8 @@ Deno.test("a handoff becomes one history entry with its digests, versions and du
     from: 0,
     to: 1,
     source: "signal",
+    slot: undefined,
+    reason: undefined,
     requests: ["r1"],
     beganAt: "1970-01-01T00:00:01.000Z",
     fromVersion: "1.39.3",

@@ -165,15 +165,15 @@ Deno.test("WATCHDOG_USEC is used only if it is a positive integer and meant for 
 Deno.test("the systemd status line shows the serving epoch, any handoff in progress and the last refusal", () => {
   const formatStatus = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
     formatStatusLine({ services }, refused);
-  assert.equal(formatStatus({ edge: serving }), "epoch 3 (Envoy 1.40.0) serves");
+  assert.equal(formatStatus({ edge: serving }), "epoch 3 (Envoy 1.40.0) serving");
   const draining = { ...serving, epochs: [...serving.epochs, { ...epoch, epoch: 2, role: "predecessor" as const }] };
   assert.equal(
     formatStatus(
       { a: draining, b: { ...serving, phase: "replacing", step: "preflight" } },
       "bootstrap_invalid: line 3",
     ),
-    "a: epoch 3 (Envoy 1.40.0) serves, epoch 2 drains; " +
-      "b: epoch 3 (Envoy 1.40.0) serves, handoff under way (preflight); last refused: bootstrap_invalid: line 3",
+    "a: epoch 3 (Envoy 1.40.0) serving, epoch 2 draining; " +
+      "b: epoch 3 (Envoy 1.40.0) serving, handoff in progress (preflight); last refused: bootstrap_invalid: line 3",
   );
   assert.equal(
     formatStatus({ edge: { ...serving, phase: "joining", step: "deciding", epochs: [] } }),

@@ -121,7 +121,7 @@ Deno.test("the OTLP exporter does not retry a 401, and closes promptly if the co
   } finally {
     resolve(new Response(""));
   }
-  assert.match(hangs.problems[0]!, /no answer within 100 ms$/);
+  assert.match(hangs.problems[0]!, /no response within 100 ms$/);
 });
 
 Deno.test("the OTLP exporter ignores HTTP_PROXY for a collector on localhost", async () => {
@@ -129,8 +129,8 @@ Deno.test("the OTLP exporter ignores HTTP_PROXY for a collector on localhost", a
   const lib = (name: string) => import.meta.resolve(`../../../lib/observe/tracing/${name}`);
   const program = `
     const { OtlpExporter } = await import(${JSON.stringify(lib("otlp.ts"))});
-    const { otelSettings } = await import(${JSON.stringify(lib("otel_settings.ts"))});
-    const otlp = new OtlpExporter({ ...otelSettings((name) => Deno.env.get(name)), problem: (problem) => { throw new Error(problem); } });
+    const { readOtelSettings } = await import(${JSON.stringify(lib("otel_settings.ts"))});
+    const otlp = new OtlpExporter({ ...readOtelSettings((name) => Deno.env.get(name)), onError: (problem) => { throw new Error(problem); } });
     otlp.send(${JSON.stringify(entry)});
     await otlp.close();`;
   const [dead] = freePorts(1);
@@ -164,10 +164,10 @@ Deno.test("tracing is configured by the standard OTEL_* variables", () => {
   );
   assert.match(
     String(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "c:4317" })),
-    /^send traces to c:4317\/v1\/traces: expected an address/,
+    /^invalid OTLP endpoint c:4317\/v1\/traces: expected a URL/,
   );
   assert.match(
     String(parseOtelEnv({ OTEL_EXPORTER_OTLP_ENDPOINT: "http://c:4317", OTEL_EXPORTER_OTLP_PROTOCOL: "grpc" })),
-    /by grpc/,
+    /over grpc/,
   );
 });

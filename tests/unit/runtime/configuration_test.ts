@@ -189,7 +189,10 @@ Deno.test("a change to the watched epochd.yaml restarts only the affected servic
   expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)));
   assert.equal(fixture.configuration.summary().refused?.name, "config_invalid");
   fixture.configuration.onFileUnusable("read epochd.yaml: no such file");
-  assert.match(fixture.configuration.summary().refused?.detail ?? "", /no such file; what runs goes on/);
+  assert.match(
+    fixture.configuration.summary().refused?.detail ?? "",
+    /no such file; keeping the running configuration/,
+  );
 });
 
 async function hashConfigFile(fixture: ConfigFixture): Promise<string> {
@@ -304,7 +307,10 @@ Deno.test("the history records each change, and rollback restores one by id, by 
   assert.match(fixture.readYaml(), /drain_time: 10s # an inline comment/);
   expectApplied(await configuration.rollback(second.slice(0, 10), back));
   assert.equal(configuration.digest, second);
-  assert.match((await configuration.history())[0]?.why ?? "", /^back to \d, services\.edge\.drain_time 10s to 20s$/);
+  assert.match(
+    (await configuration.history())[0]?.why ?? "",
+    /^rollback to \d, services\.edge\.drain_time 10s to 20s$/,
+  );
   assert.equal(expectRefused(await configuration.rollback("99", back)).name, "history_unknown");
 });
 

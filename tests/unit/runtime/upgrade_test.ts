@@ -124,7 +124,7 @@ Deno.test("if the new epochd exits before it serves, its Envoys are terminated a
     executable: "/new",
     version: "2",
     pid: 42,
-    detail: "it ended with exit code 3 (its first start failed the checks), its log says more",
+    detail: "the new supervisor exited with code 3 (preflight failed); see its log",
   });
   assert.equal((await fixture.begin()).kind, "started");
 });
@@ -137,7 +137,7 @@ Deno.test("if the new epochd exits after taking over, its Envoys keep running", 
   fixture.exitSuccessor({ code: 137, signal: "SIGKILL" });
   await fixture.tick(0);
   assert.deepEqual(fixture.calls, []);
-  assert.equal(fixture.upgrade.status?.detail, "it ended by SIGKILL");
+  assert.equal(fixture.upgrade.status?.detail, "the new supervisor exited on SIGKILL");
 });
 
 Deno.test("a new epochd that never responds gets SIGTERM at the deadline, then SIGKILL, and the upgrade fails", async () => {
@@ -149,7 +149,10 @@ Deno.test("a new epochd that never responds gets SIGTERM at the deadline, then S
   assert.deepEqual(fixture.calls, ["SIGTERM"]);
   await fixture.tick(15_000);
   assert.deepEqual(fixture.calls, ["SIGTERM", "SIGKILL"]);
-  assert.match(fixture.upgrade.status!.detail!, /^not all of its services were LIVE within 32 s, and it was ended$/);
+  assert.match(
+    fixture.upgrade.status!.detail!,
+    /^the new supervisor was terminated because not all of its services were LIVE within 32 s$/,
+  );
 });
 
 Deno.test("after a partial takeover the new epochd keeps its services and another upgrade may start", async () => {
@@ -160,7 +163,7 @@ Deno.test("after a partial takeover the new epochd keeps its services and anothe
   assert.deepEqual(fixture.calls, []);
   assert.match(
     fixture.upgrade.status!.detail!,
-    /^service b was not taken over \(bootstrap_invalid: x\); it keeps serving the others/,
+    /^service b was not taken over \(bootstrap_invalid: x\); the new supervisor keeps running the other services/,
   );
   assert.equal((await fixture.begin()).kind, "started");
   fixture.upgrade.stop();
@@ -194,7 +197,7 @@ Deno.test("a second upgrade is refused as busy while the first is being checked 
   pass();
   assert.equal((await first).kind, "started");
   const third = await fixture.begin();
-  assert.match(third.kind === "refused" ? third.refusal.detail : "", /to epochd 2 \(pid 42\) is under way/);
+  assert.match(third.kind === "refused" ? third.refusal.detail : "", /to epochd 2 \(pid 42\) is in progress/);
 });
 
 Deno.test("an upgrade is refused in a container, without cross_pod, or unless the services are serving", () => {
@@ -205,7 +208,10 @@ Deno.test("an upgrade is refused in a container, without cross_pod, or unless th
   assert.equal(name(one, { envoy: serving }, { ...surroundings, inPod: true }), "would_restart_container");
   assert.equal(name(one, { envoy: serving }, { ...surroundings, parentInit: "tini" }), "would_restart_container");
   assert.equal(name(one, { envoy: serving }, { ...surroundings, parentInit: "systemd" }), undefined);
-  assert.equal(name(one, { envoy: serving }, { ...surroundings, isSystemdMainWithoutNotify: true }), "notify_socket_missing");
+  assert.equal(
+    name(one, { envoy: serving }, { ...surroundings, isSystemdMainWithoutNotify: true }),
+    "notify_socket_missing",
+  );
   assert.equal(
     name({ a: makeServiceConfig(), b: makeServiceConfig({ crossPod: false }) }, {}, surroundings),
     "not_cross_pod",

@@ -70,7 +70,7 @@ Deno.test("a scrape returns 503 if Envoy is unreachable and 404 for an unknown s
   api.observed.envoyScrape = { kind: "unavailable", problem: "connection refused" };
   const failed = await sendRequest(api.path, "GET", SCRAPE);
   assert.equal(failed.status, 503);
-  assert.match(failed.body, /"detail":"ask Envoy for its metrics: connection refused"/);
+  assert.match(failed.body, /"detail":"cannot read Envoy's metrics: connection refused"/);
   assert.equal((await sendRequest(api.path, "GET", "/v1/services/nobody/envoy/metrics")).status, 404);
 });
 

@@ -5,7 +5,11 @@ import { makeHandoffFacts } from "../support/fake_control.ts";
 
 const facts = makeHandoffFacts("r1");
 
-function collectOutcomes(until: WaitStage, emitted: readonly Fact[], service = "edge"): readonly (Outcome | undefined)[] {
+function collectOutcomes(
+  until: WaitStage,
+  emitted: readonly Fact[],
+  service = "edge",
+): readonly (Outcome | undefined)[] {
   const follow = trackRequestOutcome("edge", "r1", until);
   return emitted.map((fact, seq) => follow({ seq, service, wallMs: 0, fact }));
 }
@@ -71,7 +75,7 @@ Deno.test("a service that exits refuses pending requests, so that no client wait
   const [outcome] = collectOutcomes("drained", [{ kind: "ended", exitCode: 1, reason: "newest died" }]);
   assert.deepEqual(outcome, {
     kind: "refused",
-    refusal: { name: "stopping", detail: "service edge has ended: newest died" },
+    refusal: { name: "stopping", detail: "service edge has stopped: newest died" },
   });
 });
 
