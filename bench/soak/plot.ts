@@ -47,11 +47,13 @@ function drawPanel({ title, unit, lines, least = 0 }: Panel, top: number, mostX:
   const grid = [0, 0.5, 1].map((share) => {
     const at = y(share * mostY);
     return `<path d="M${LEFT} ${at}H${WIDTH - RIGHT}" stroke="#ddd"/>` +
-      `<text x="${LEFT - 6}" y="${at}" text-anchor="end" dominant-baseline="middle">${number(share * mostY)}</text>`;
+      `<text x="${LEFT - 6}" y="${at}" text-anchor="end" dominant-baseline="middle">${
+        formatNumber(share * mostY)
+      }</text>`;
   });
   const ticks = [0, 0.25, 0.5, 0.75, 1].map((share) =>
     `<text x="${x(share * mostX)}" y="${top + PANEL - 8}" text-anchor="${share === 1 ? "end" : "middle"}">${
-      number(share * mostX)
+      formatNumber(share * mostX)
     }${share === 1 ? ` ${xUnit}` : ""}</text>`
   );
   const paths = lines.map(({ points }, at) =>
@@ -62,10 +64,10 @@ function drawPanel({ title, unit, lines, least = 0 }: Panel, top: number, mostX:
   const names = lines.map(({ name }, at) =>
     `<text x="${WIDTH - RIGHT - 110 * (lines.length - 1 - at)}" y="${top + 16}" text-anchor="end" fill="${
       colour(at)
-    }">${escape(name)}</text>`
+    }">${escapeXml(name)}</text>`
   );
   return [
-    `<text x="${LEFT}" y="${top + 16}" font-weight="bold">${escape(title)} (${escape(unit)})</text>`,
+    `<text x="${LEFT}" y="${top + 16}" font-weight="bold">${escapeXml(title)} (${escapeXml(unit)})</text>`,
     ...grid,
     ...ticks,
     ...paths,
@@ -83,10 +85,10 @@ export function roundUp(value: number): number {
   return ([1, 2, 5].find((step) => step * power >= value * (1 - 1e-9)) ?? 10) * power;
 }
 
-function number(value: number): string {
+function formatNumber(value: number): string {
   return String(Number(value.toPrecision(3)));
 }
 
-function escape(text: string): string {
+function escapeXml(text: string): string {
   return text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 }

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { createFixture } from "../integration/fixture.ts";
-import { adminRequest, stats } from "../support/envoy/admin.ts";
+import { adminRequest, fetchStats } from "../support/envoy/admin.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort, freePorts } from "../support/ports.ts";
@@ -54,7 +54,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       const epochd = await here.start(RUN);
       /** Reads an Envoy stat, retrying because a busy Envoy may not respond immediately. */
       const stat = (name: string) =>
-        until(`Envoy reports ${name}`, async () => [...(await stats(here.admin, `^${name}$`)).values()])
+        until(`Envoy reports ${name}`, async () => [...(await fetchStats(here.admin, `^${name}$`)).values()])
           .then(([value]) => value);
       const listening = () => stat("listener_manager.total_listeners_active");
       assert.equal(await listening(), LISTENERS);

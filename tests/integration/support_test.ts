@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { adminRequest, serverInfo, stats } from "../support/envoy/admin.ts";
+import { adminRequest, fetchStats, serverInfo } from "../support/envoy/admin.ts";
 import { domainSockets, freeBaseId, hasSegment, removeSegment, segmentFlags } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyOptions, envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
@@ -140,7 +140,7 @@ Deno.test("the helpers detect an Envoy's port, hot restart sockets, segment and 
   assert.equal(segmentFlags(fixture.baseId), 0n);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual(info, { epoch: 0, state: "LIVE", version: "1.40.0", concurrency: 1 });
-  assert.equal((await stats(fixture.admin, "^server\\.live$")).get("server.live"), 1);
+  assert.equal((await fetchStats(fixture.admin, "^server\\.live$")).get("server.live"), 1);
   envoy.kill();
   assert.equal((await envoy.exit).code, 0);
   assert.equal(domainSockets(fixture.baseId).length, 0);

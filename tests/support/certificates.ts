@@ -38,9 +38,9 @@ export function makeAuthority(dir: TempDir, name = "ca"): Certificate {
 }
 
 export function makeCertificate(dir: TempDir, name: string, request: CertificateRequest = {}): Certificate {
-  const { subject = `/CN=${name}`, altNames: alternatives, issuer: by = "ca" } = request;
+  const { subject = `/CN=${name}`, altNames, issuer = "ca" } = request;
   const paths = certificatePaths(dir, name);
-  const authority = certificatePaths(dir, by);
+  const authority = certificatePaths(dir, issuer);
   openssl(
     "req",
     "-x509",
@@ -55,7 +55,7 @@ export function makeCertificate(dir: TempDir, name: string, request: Certificate
     ...[
       ["-CA", authority.certPath, "-CAkey", authority.keyPath],
       ["-addext", "basicConstraints=critical,CA:FALSE"],
-      ...(alternatives === undefined ? [] : [["-addext", `subjectAltName=${alternatives}`]]),
+      ...(altNames === undefined ? [] : [["-addext", `subjectAltName=${altNames}`]]),
     ].flat(),
   );
   return paths;

@@ -128,9 +128,9 @@ export class FleetWorld {
 
   /** Replaces a node's pod with a new one, which has no annotations and no saved state. */
   recreatePod(at: number): void {
-    const { name, unresponsive: silent } = this.nodes[at]!;
+    const { name, unresponsive } = this.nodes[at]!;
     const bootstrap = this.forNewPods ?? this.goal.bootstrap;
-    this.nodes[at] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, unresponsive: silent };
+    this.nodes[at] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, unresponsive };
     this.#recordExposure(this.nodes[at]!);
   }
 

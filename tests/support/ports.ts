@@ -16,7 +16,7 @@ export function freePort(): number {
   for (let attempt = 0; attempt < 2_000; attempt++) {
     const port = FIRST_PORT + Math.floor(Math.random() * (LAST_PORT - FIRST_PORT));
     // Claim the port first: `canBind` listens briefly, which could break another test that already owns the port.
-    if (claimedHere.has(port) || !claim(port) || !canBind(port)) continue;
+    if (claimedHere.has(port) || !claimPort(port) || !canBind(port)) continue;
     return port;
   }
   throw new Error(`no free TCP port found between ${FIRST_PORT} and ${LAST_PORT} in 2000 attempts`);
@@ -30,7 +30,7 @@ export function freePorts(count: number): number[] {
 export function freePortPair(): number {
   while (true) {
     const port = freePort();
-    if (claim(port + 1) && canBind(port + 1)) return port;
+    if (claimPort(port + 1) && canBind(port + 1)) return port;
   }
 }
 
@@ -49,7 +49,7 @@ function claimDirectory(): string {
   return `${Deno.env.get("TMPDIR") ?? "/tmp"}/epochd-test-ports-${Deno.uid() ?? 0}`;
 }
 
-function claim(port: number): boolean {
+function claimPort(port: number): boolean {
   const path = `${claimDirectory()}/${port}`;
   Deno.mkdirSync(claimDirectory(), { recursive: true });
   try {

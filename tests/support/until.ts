@@ -35,7 +35,7 @@ export async function until<T>(
       let seen: T | typeof PENDING;
       try {
         seen = await Promise.race([Promise.resolve(fn()), deadline]);
-        if (seen !== PENDING) last = describe(seen);
+        if (seen !== PENDING) last = describeValue(seen);
       } catch (error) {
         seen = undefined as T;
         last = String(error);
@@ -68,7 +68,7 @@ export function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-function describe(value: unknown): string {
+function describeValue(value: unknown): string {
   let text: string | undefined;
   try {
     text = typeof value === "string" ? value : JSON.stringify(value);

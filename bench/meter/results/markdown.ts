@@ -68,7 +68,7 @@ function scenarioTitle({ scenario, subject }: ScenarioReport): string {
 }
 
 function summaryTable(scenarios: readonly ScenarioReport[]): string[] {
-  return table(
+  return formatTable(
     [
       "scenario",
       "supervisor",
@@ -90,7 +90,7 @@ function summaryTable(scenarios: readonly ScenarioReport[]): string[] {
         sum(({ sent }) => sent),
         sum(({ answered }) => answered),
         one.drops === 0 ? "0" : `**${one.drops}**`,
-        sum(({ limits }) => total(limits)),
+        sum(({ limits }) => sumCounts(limits)),
         `${load?.slowestMs ?? "-"} ms`,
         `${load?.longestGapMs ?? "-"} ms`,
       ];
@@ -109,7 +109,7 @@ function comparisonTables(scenarios: readonly ScenarioReport[]): string[] {
     return [
       `Drops / slowest / longest gap, side by side, ${TITLES[name]}:`,
       "",
-      ...table(
+      ...formatTable(
         ["protocol", ...both.map(({ subject }) => subject)],
         protocols.map(({ protocol, title }) => [
           title,
@@ -117,7 +117,7 @@ function comparisonTables(scenarios: readonly ScenarioReport[]): string[] {
             const row = rows.find((row) => row.protocol === protocol);
             return row === undefined
               ? "-"
-              : `${total(row.drops)} / ${row.slowestMs} ms / ${row.longestGapMs ?? "-"} ms`;
+              : `${sumCounts(row.drops)} / ${row.slowestMs} ms / ${row.longestGapMs ?? "-"} ms`;
           }),
         ]),
       ),
@@ -144,7 +144,7 @@ function scenarioSection(report: ScenarioReport, targetRate: number, plots: stri
     (load.restarts === 0 ? "" : `; the load generator was restarted ${load.restarts} times`) + ".",
     "",
     ...(problem === undefined ? [] : [`**Ended early**: ${problem.split("\n")[0]}`, ""]),
-    ...table(
+    ...formatTable(
       [
         "protocol",
         "sent",
@@ -164,7 +164,7 @@ function scenarioSection(report: ScenarioReport, targetRate: number, plots: stri
         row.sent,
         row.answered,
         ...kinds.map((kind) => row.drops[kind] === undefined ? "0" : `**${row.drops[kind]}**`),
-        total(row.limits),
+        sumCounts(row.limits),
         row.toldToGo,
         row.heldAcross === 0 ? "-" : `${row.heldAcross} (${row.wholeDrains})`,
         row.idleClosed,
@@ -199,7 +199,7 @@ function limitationsTable(scenarios: readonly ScenarioReport[]): string[] {
       ...limits.map((limit) => counts[limit] ?? 0),
     ])
   );
-  return table(["Envoy", "scenario", "changes", ...limits.map((limit) => names[limit])], rows, 2);
+  return formatTable(["Envoy", "scenario", "changes", ...limits.map((limit) => names[limit])], rows, 2);
 }
 
 export function plotName({ scenario, key }: ScenarioReport): string {
@@ -219,7 +219,7 @@ export function plotScenario(report: ScenarioReport): string {
   return plotSvg(plot);
 }
 
-function total(counts: Readonly<Record<string, number>>): number {
+function sumCounts(counts: Readonly<Record<string, number>>): number {
   return Object.values(counts).reduce((sum, count) => sum + count, 0);
 }
 
@@ -229,7 +229,7 @@ function formatRange(values: readonly number[]): string {
 }
 
 /** Formats a Markdown table. The first `texts` columns are left-aligned and the rest right-aligned. */
-function table(head: readonly string[], rows: readonly (readonly (string | number)[])[], texts = 1): string[] {
+function formatTable(head: readonly string[], rows: readonly (readonly (string | number)[])[], texts = 1): string[] {
   const row = (cells: readonly (string | number)[]) =>
     `| ${cells.map((cell) => String(cell).replaceAll("|", "\\|")).join(" | ")} |`;
   return [row(head), row(head.map((_, at) => at < texts ? "---" : "---:")), ...rows.map(row), ""];

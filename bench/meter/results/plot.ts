@@ -49,7 +49,10 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
   const rateTop = niceCeiling(Math.max(1, ...windows.map(({ perSecond }) => perSecond)));
   const rate = (value: number) => RATE.top + RATE.height * (1 - value / rateTop);
   const latencies = windows.flatMap(({ p50Ms, maxMs }) => [p50Ms ?? 1, maxMs ?? 1]);
-  const [low, high] = [decade(Math.min(1, ...latencies), Math.floor), decade(Math.max(1, ...latencies), Math.ceil)];
+  const [low, high] = [
+    roundToPowerOfTen(Math.min(1, ...latencies), Math.floor),
+    roundToPowerOfTen(Math.max(1, ...latencies), Math.ceil),
+  ];
   const latency = (ms: number) =>
     LATENCY.top + LATENCY.height * (1 - Math.log10(Math.max(ms, low) / low) / Math.max(1, Math.log10(high / low)));
   const middle = (window: Window) => x(window.fromMs + (windows[1]?.fromMs ?? 0) / 2);
@@ -63,7 +66,7 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
       ["drop", "drop"],
     ]),
     ...[0, rateTop / 2, rateTop].map((value) => gridLine(rate(value), String(value))),
-    ...decades(low, high).map((ms) => gridLine(latency(ms), `${ms} ms`)),
+    ...powersOfTenBetween(low, high).map((ms) => gridLine(latency(ms), `${ms} ms`)),
     ...timeTicksS(durationMs).map((s) =>
       `<text x="${formatCoordinate(x(s * 1000))}" y="${DROPS_TOP + 34}" text-anchor="middle">${s} s</text>`
     ),
@@ -140,11 +143,11 @@ function niceCeiling(value: number): number {
   return [1, 2, 4, 5, 10].map((step) => step * unit).find((top) => top >= value * 1.05) ?? 20 * unit;
 }
 
-function decade(value: number, round: (value: number) => number): number {
+function roundToPowerOfTen(value: number, round: (value: number) => number): number {
   return Number((10 ** round(Math.log10(Math.max(value, 0.001)))).toPrecision(1));
 }
 
-function decades(low: number, high: number): number[] {
+function powersOfTenBetween(low: number, high: number): number[] {
   const count = Math.max(1, Math.round(Math.log10(high / low)));
   return Array.from({ length: count + 1 }, (_, at) => Number((low * 10 ** at).toPrecision(1)));
 }

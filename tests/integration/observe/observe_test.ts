@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { stats } from "../../support/envoy/admin.ts";
+import { fetchStats } from "../../support/envoy/admin.ts";
 import { startCollector } from "../../support/peers/collector.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand } from "../../support/epochd.ts";
@@ -88,7 +88,7 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   const held = [0, 1].map(() => holdStream({ target: fixture.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
   await Promise.all(held.map(({ opened }) => opened));
   const readConnectionCount = async () =>
-    (await stats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
+    (await fetchStats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
   await until("Envoy's stats include both streams", async () => await readConnectionCount() === 2);
   const result = await epochd.command("restart", "--wait");
   assert.equal(result.code, 0, result.stderr);

@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { readListenerPresence } from "../../../lib/adapters/sockets/listening_sockets.ts";
 import { provideStandIn } from "../../../tools/native/stand_in.ts";
-import { deadlock } from "../../support/system/deadlock.ts";
+import { freezeMainThread } from "../../support/system/deadlock.ts";
 import { until } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
@@ -50,7 +50,7 @@ Deno.test("the old pod's supervisor resumes its Envoy if that is paused while dr
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
   await using node = createNodeFixture(NO_FLUSH);
   const { old, next, pid, traffic } = await startRoll(node, { parentShutdownTime: "8s", watchdog: "30s" });
-  await using _ = await deadlock(pid);
+  await using _ = await freezeMainThread(pid);
   await old.waitForEvent("predecessor_overdue", undefined, 90_000);
   await old.waitForEvent("superseded");
   next.signal("SIGHUP");
@@ -62,7 +62,7 @@ Deno.test("the old pod's supervisor kills its Envoy if that ignores the successo
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
   await using node = createNodeFixture(NO_FLUSH);
   const { old, next, pid, traffic } = await startRoll(node, { parentShutdownTime: "900s", watchdog: "30s" });
-  await using _ = await deadlock(pid);
+  await using _ = await freezeMainThread(pid);
   const result = await next.command("drain", "--finish");
   assert.equal(result.code, 0, result.stderr);
   await old.waitForEvent("predecessor_overdue");

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { serverInfo, stats } from "../../support/envoy/admin.ts";
+import { fetchStats, serverInfo } from "../../support/envoy/admin.ts";
 import { until } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
@@ -39,7 +39,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
     assert.deepEqual(old.eventsNamed("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
     const { epoch, state, concurrency } = await serverInfo({ port: node.adminPort });
     assert.deepEqual({ epoch, state, concurrency }, { epoch: roll, state: "LIVE", concurrency: 1 });
-    const seen = await stats(
+    const seen = await fetchStats(
       { port: node.adminPort },
       "^(server|listener_manager|cluster_manager|cluster.upstream)\\.",
     );

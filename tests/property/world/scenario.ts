@@ -127,7 +127,7 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   jitterMs: fc.constantFrom(0, 0, 2_000),
 }).map((varied) => ({ ...DEFAULTS, ...varied }));
 
-function actions(of: fc.WeightedArbitrary<Action>[]) {
+function timedActions(of: fc.WeightedArbitrary<Action>[]) {
   // Mix the delays, so that actions land during a start, a handoff or a drain, or long afterwards.
   const afterMs = fc.oneof(
     { weight: 3, arbitrary: fc.nat({ max: 100 }) },
@@ -141,21 +141,21 @@ function actions(of: fc.WeightedArbitrary<Action>[]) {
 export const anyScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
-  actions: actions(withStops),
+  actions: timedActions(withStops),
 });
 
 /** Scenarios without stops or drained restarts. */
 export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
-  actions: actions(disturbances),
+  actions: timedActions(disturbances),
 });
 
 /** Scenarios that mostly push binaries, mixed with other actions. The binary is never changed by any other means. */
 export const pushScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
-  actions: actions([
+  actions: timedActions([
     { weight: 12, arbitrary: fc.record({ kind: fc.constant("push" as const), behaviour }) },
     { weight: 10, arbitrary: fc.constant({ kind: "hangup" } as const) },
     ...disturbances,
@@ -182,7 +182,7 @@ export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
     slowRequestMs: fc.constantFrom(0, 250),
     interruptDrain: fc.boolean(),
   }).map(({ settings, ...terms }) => ({ ...settings, verdict: { ...terms, minRequests: 10, maxErrorRatio: 0.02 } })),
-  actions: actions([
+  actions: timedActions([
     { weight: 20, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: verdictBehaviour }) },
     ...disturbances,
   ]),
@@ -192,7 +192,7 @@ export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
 export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
-  actions: actions(disturbances.filter(({ arbitrary }) => {
+  actions: timedActions(disturbances.filter(({ arbitrary }) => {
     const [sample] = fc.sample(arbitrary, { numRuns: 1, seed: 1 });
     return !["kill", "freeze", "stand_in"].includes(sample?.kind ?? "");
   })),

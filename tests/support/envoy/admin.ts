@@ -41,7 +41,7 @@ export async function serverInfo(admin: Target, timeoutMs = ADMIN_TIMEOUT_MS): P
 }
 
 /** Returns the counters and gauges from `/stats` whose names match the regular expression `filter`. */
-export async function stats(admin: Target, filter: string): Promise<Map<string, number>> {
+export async function fetchStats(admin: Target, filter: string): Promise<Map<string, number>> {
   const { body } = await adminRequest(admin, `/stats?filter=${encodeURIComponent(filter)}`);
   const values = new Map<string, number>();
   for (const line of body.split("\n")) {

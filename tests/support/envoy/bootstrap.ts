@@ -4,7 +4,7 @@
  * @module
  */
 import { stringify } from "yaml";
-import { type Json, listeners } from "./listeners.ts";
+import { buildListeners, type Json } from "./listeners.ts";
 import { adsCluster, dynamicResources, type Xds } from "../xds/xds.ts";
 
 export type { Xds };
@@ -46,7 +46,7 @@ export function bootstrap(options: BootstrapOptions): Json {
     node: { id: "test-node", cluster: "test-cluster" },
     ...(admin === undefined ? {} : { admin: { address: admin } }),
     stats_flush_interval: `${flushMs / 1000}s`,
-    static_resources: { listeners: listeners(options), clusters: clusters(options) },
+    static_resources: { listeners: buildListeners(options), clusters: buildClusters(options) },
     ...(options.xds === undefined ? {} : { dynamic_resources: dynamicResources(options.xds) }),
   };
   options.change?.(result);
@@ -73,7 +73,7 @@ function adminAddress({ adminPort, adminPath }: BootstrapOptions): Json | undefi
   return { socket_address: { address: "127.0.0.1", port_value: adminPort } };
 }
 
-function clusters(options: BootstrapOptions): Json[] {
+function buildClusters(options: BootstrapOptions): Json[] {
   const found: Json[] = [];
   if (options.upstreamPort !== undefined) found.push(staticCluster("upstream", options.upstreamPort));
   const xds = options.xds;

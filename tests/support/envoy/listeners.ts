@@ -10,7 +10,7 @@ export type Json = Record<string, any>;
 
 const API = "type.googleapis.com/envoy.extensions";
 
-export function listeners(options: BootstrapOptions): Json[] {
+export function buildListeners(options: BootstrapOptions): Json[] {
   const hostname = options.listenAddress ?? "127.0.0.1";
   const http = { filters: [httpFilter(options)] };
   const found = [listener("main", hostname, options.listenPort, http)];
@@ -79,7 +79,7 @@ function httpFilter(options: BootstrapOptions): Json {
           // epochd sets RESTART_EPOCH in Envoy's environment, as Envoy's hot-restarter.py does.
           header("x-epoch", "%ENVIRONMENT(RESTART_EPOCH)%"),
         ],
-        virtual_hosts: [{ name: "all", domains: ["*"], routes: routes(options) }],
+        virtual_hosts: [{ name: "all", domains: ["*"], routes: buildRoutes(options) }],
       },
       http_filters: [{
         name: "envoy.filters.http.router",
@@ -89,7 +89,7 @@ function httpFilter(options: BootstrapOptions): Json {
   };
 }
 
-function routes({ upstreamPort, bodyPath }: BootstrapOptions): Json[] {
+function buildRoutes({ upstreamPort, bodyPath }: BootstrapOptions): Json[] {
   const direct = { status: 200, body: { inline_string: "direct\n" } };
   const found: Json[] = [{ match: { prefix: "/direct" }, direct_response: direct }];
   if (bodyPath !== undefined) {

@@ -68,7 +68,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   });
   const socket = new WebSocket(page.webSocketDebuggerUrl);
   await within("the DevTools WebSocket to open", new Promise((resolve) => socket.onopen = resolve));
-  const complaints: string[] = [];
+  const errors: string[] = [];
   const requests: string[] = [];
   const waiting = new Map<number, (answer: DevToolsResponse) => void>();
   const loads = new Set<() => void>();
@@ -79,10 +79,10 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
     if (message.method === "Page.loadEventFired") { for (const load of loads) load(); }
     if (message.method === "Network.requestWillBeSent") requests.push(message.params.request.url);
     if (message.method === "Runtime.exceptionThrown") {
-      complaints.push(message.params.exceptionDetails.exception?.description ?? "exception");
+      errors.push(message.params.exceptionDetails.exception?.description ?? "exception");
     }
     if (message.method === "Log.entryAdded" && message.params.entry.source !== "network") {
-      complaints.push(message.params.entry.text);
+      errors.push(message.params.entry.text);
     }
   };
   const send = async (method: string, params: Record<string, unknown> = {}): Promise<Record<string, unknown>> => {
@@ -100,7 +100,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   };
   for (const domain of ["Page", "Runtime", "Log", "Network"]) await send(`${domain}.enable`);
   return {
-    errors: complaints,
+    errors,
     requests,
     async navigate(url) {
       const loaded = new Promise<void>((resolve) => loads.add(resolve));

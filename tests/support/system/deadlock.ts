@@ -21,7 +21,7 @@ while os.WIFSTOPPED(os.waitpid(pid, 0)[1]):
 `;
 
 /** Stops the main thread of `pid` and resolves once it has stopped. Disposing the result resumes the thread. */
-export async function deadlock(pid: number): Promise<AsyncDisposable> {
+export async function freezeMainThread(pid: number): Promise<AsyncDisposable> {
   const tracer = new Deno.Command("python3", { args: ["-c", TRACER, `${pid}`], stdin: "null" }).spawn();
   await until(
     `the main thread of process ${pid} is stopped`,

@@ -282,7 +282,7 @@ Deno.test("after a resume the rollout skips an unresponsive node, which catches 
 
 Deno.test("the operator changes nothing while no epochd responds", () => {
   const world = new FleetWorld(2, OLD, new Map());
-  for (const node of world.nodes) Object.assign(node, { silent: true, isReady: true });
+  for (const node of world.nodes) Object.assign(node, { unresponsive: true, isReady: true });
   assert.deepEqual(runUntilIdle(world), ["wait for unreachable epochd instances"]);
   for (const node of world.nodes) node.isReady = false;
   assert.deepEqual(runUntilIdle(world), ["wait for unreachable epochd instances"]);

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { adminRequest, serverInfo, stats } from "../../support/envoy/admin.ts";
+import { adminRequest, fetchStats, serverInfo } from "../../support/envoy/admin.ts";
 import { domainSockets, freeBaseId, removeSegment, segmentFlags } from "../../support/envoy/base_ids.ts";
 import { bootstrapText } from "../../support/envoy/bootstrap.ts";
 import { type BareEnvoy, spawnEnvoy } from "../../support/envoy/envoys.ts";
@@ -187,7 +187,7 @@ Deno.test("the fake Envoy can stay in INITIALIZING, hang its admin interface and
   await fixture.fake.untilRecord("admin_up");
   assert.equal((await serverInfo(fixture.admin)).state, "INITIALIZING");
   assert.equal((await adminRequest(fixture.admin, "/ready")).status, 503);
-  assert.equal((await stats(fixture.admin, "connected_state")).get("control_plane.connected_state"), 0);
+  assert.equal((await fetchStats(fixture.admin, "connected_state")).get("control_plane.connected_state"), 0);
   fixture.fake.setBehaviour({ admin: "hang" });
   await assert.rejects(adminRequest(fixture.admin, "/ready", "GET", 100), /timeout/);
   fixture.fake.setBehaviour({ ignoreTerm: true });

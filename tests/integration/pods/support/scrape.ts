@@ -4,7 +4,7 @@
  * @module
  */
 
-import { stats } from "../../../support/envoy/admin.ts";
+import { fetchStats } from "../../../support/envoy/admin.ts";
 import { pause } from "../../../support/until.ts";
 
 const SCRAPE_INTERVAL_MS = 250;
@@ -27,7 +27,7 @@ export function startCounterScraper(adminPort: number, counter: string, sent: ()
   const scraping = (async () => {
     while (!isOver) {
       try {
-        const value = (await stats({ port: adminPort }, `^${counter}$`)).get(counter);
+        const value = (await fetchStats({ port: adminPort }, `^${counter}$`)).get(counter);
         if (value !== undefined) samples.push({ atMs: performance.now(), value, sent: sent() });
       } catch { /* The admin port is briefly closed during each roll. */ }
       await pause(SCRAPE_INTERVAL_MS);

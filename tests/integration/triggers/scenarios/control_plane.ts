@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import { stats } from "../../../support/envoy/admin.ts";
+import { fetchStats } from "../../../support/envoy/admin.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../../support/envoy/envoys.ts";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -169,7 +169,7 @@ export const scenarios: readonly Scenario[] = [
       await xds.stop();
       await using _host = await listenWithFullBacklog(xds.port);
       await until("Envoy reports connected_state 1", async () => {
-        const found = await stats({ port: fixture.adminPort }, "^control_plane.connected_state$");
+        const found = await fetchStats({ port: fixture.adminPort }, "^control_plane.connected_state$");
         return found.get("control_plane.connected_state") === 1;
       });
       const since = fixture.markLog();
