@@ -11,7 +11,7 @@
  */
 import { existsSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { reason } from "../lib/base/errors.ts";
+import { describeError } from "../lib/base/errors.ts";
 import { binariesSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
@@ -46,7 +46,7 @@ async function main(args: readonly string[]): Promise<number> {
   try {
     plan = parsePlan(args);
   } catch (error) {
-    print(`${reason(error)}\n${USAGE}`);
+    print(`${describeError(error)}\n${USAGE}`);
     return 2;
   }
   const startMs = performance.now();
@@ -90,7 +90,7 @@ async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; 
   const others = files.filter((file) => !cpuBound.includes(file) && !onKubernetes.includes(file));
   const failedSteps: string[] = [];
   const step = (name: string, action: () => Promise<unknown>) =>
-    action().catch((error) => void failedSteps.push(`${name}: ${reason(error)}`));
+    action().catch((error) => void failedSteps.push(`${name}: ${describeError(error)}`));
   const needs = files.map(({ suite }) => suite.needs ?? {});
   const missingPackages = await reportRequirements(needs, plan.mayInstallPackages);
 

@@ -30,7 +30,7 @@ import { watchConfig } from "./config_watch.ts";
 import { Services } from "./services.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
 import { wireUpgrade } from "./upgrade_wiring.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_TIMEOUT_MS = 1_000;
@@ -289,7 +289,7 @@ async function serveApi(
     });
   } catch (error) {
     // Keep serving without the API. epochd still reacts to signals and file changes.
-    log.supervisor({ kind: "api_failed", path, problem: reason(error) });
+    log.supervisor({ kind: "api_failed", path, problem: describeError(error) });
     return undefined;
   }
 }

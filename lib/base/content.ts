@@ -5,7 +5,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { isMissing, reason } from "./errors.ts";
+import { describeError, isNotFoundError } from "./errors.ts";
 
 /** A file's content and its SHA-256 in hex, or the reason why the file cannot be used. */
 export type FileContent =
@@ -30,7 +30,7 @@ export async function readContent(path: string): Promise<FileContent> {
     if (bytes.length === 0) return unusable("empty", "is empty");
     return { kind: "read", bytes, digest: sha256(bytes) };
   } catch (error) {
-    return unusable(isMissing(error) ? "missing" : "unreadable", reason(error));
+    return unusable(isNotFoundError(error) ? "missing" : "unreadable", describeError(error));
   }
 }
 
@@ -40,7 +40,7 @@ export async function readContent(path: string): Promise<FileContent> {
  *
  * @throws Deno's errors, or an Error for anything but a regular file within the limit.
  */
-export function readTextNow(path: string, maxBytes = MAX_BYTES): string {
+export function readTextSync(path: string, maxBytes = MAX_BYTES): string {
   const problem = explainWhyUnreadable(Deno.statSync(path), maxBytes);
   if (problem !== undefined) throw new Error(problem);
   return Deno.readTextFileSync(path);
@@ -82,6 +82,6 @@ export function sha256(content: Uint8Array | string): string {
  * Builds a key from a file's stat. Equal keys imply equal content, unless the file is being written at that moment. The
  * mode is included to detect a chmod, because Deno's ctime has only whole seconds (2.9.8).
  */
-export function statKey(info: Deno.FileInfo): string {
+export function buildStatKey(info: Deno.FileInfo): string {
   return [info.dev, info.ino, info.mode, info.size, info.mtime?.getTime(), info.ctime?.getTime()].join("-");
 }

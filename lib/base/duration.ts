@@ -16,7 +16,7 @@ export const durationExamples = "500ms, 10s or 1m30s";
  * The longest duration that a setting may have, 24 hours. It keeps timers from overflowing, which makes them fire
  * immediately.
  */
-export const longestMs = 24 * unitMs.h!;
+export const MAX_DURATION_MS = 24 * unitMs.h!;
 
 /**
  * Parses a duration into whole milliseconds, or returns undefined if it is invalid. Each unit may appear once, in

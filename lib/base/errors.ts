@@ -5,7 +5,7 @@
  */
 
 /** Returns the message of a caught error, or the value as a string if it is not an Error. */
-export function messageOf(error: unknown): string {
+export function getErrorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
@@ -13,8 +13,8 @@ export function messageOf(error: unknown): string {
  * Returns a short description of an error, such as "permission denied". For an OS error, it strips the errno, the
  * system call and the path that Deno adds.
  */
-export function reason(error: unknown): string {
-  const text = messageOf(error);
+export function describeError(error: unknown): string {
+  const text = getErrorMessage(error);
   // Errors from node:fs look like "EACCES: permission denied, open '/path'".
   const ofNode = /^E[A-Z]+: ([^,]+), /.exec(text)?.[1];
   if (ofNode !== undefined) return ofNode;
@@ -29,11 +29,11 @@ export function reason(error: unknown): string {
  * Returns the errno of an OS error, or 0 for any other error. Prefer it to matching messages, which vary by locale and
  * runtime.
  */
-export function errnoOf(error: unknown): number {
-  return Number(/os error (\d+)/.exec(messageOf(error))?.[1] ?? 0);
+export function getErrno(error: unknown): number {
+  return Number(/os error (\d+)/.exec(getErrorMessage(error))?.[1] ?? 0);
 }
 
 /** Whether the error means that a path or one of its parent directories does not exist (ENOENT or ENOTDIR). */
-export function isMissing(error: unknown): boolean {
+export function isNotFoundError(error: unknown): boolean {
   return error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory;
 }

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { errnoOf } from "./errors.ts";
-import { temporaryFor } from "./temporary_name.ts";
+import { getErrno } from "./errors.ts";
+import { getTemporaryPath } from "./temporary_name.ts";
 
 const EINVAL = 22;
 
@@ -19,7 +19,7 @@ export async function syncDirectory(path: string): Promise<void> {
   try {
     await directory.sync();
   } catch (error) {
-    if (errnoOf(error) !== EINVAL) throw error;
+    if (getErrno(error) !== EINVAL) throw error;
   }
 }
 
@@ -30,7 +30,7 @@ export async function syncDirectory(path: string): Promise<void> {
  * @throws If the file cannot be written. The old file is then unchanged.
  */
 export async function replaceFile(path: string, text: string): Promise<void> {
-  const temporary = temporaryFor(path);
+  const temporary = getTemporaryPath(path);
   try {
     await Deno.remove(temporary).catch(() => {});
     {

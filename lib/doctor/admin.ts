@@ -6,7 +6,7 @@
 
 import { dirname } from "node:path";
 import { AdminSocketVerifier, isPrivateDirectory } from "../adapters/sockets/admin_socket_verifier.ts";
-import { addressText } from "../base/address.ts";
+import { formatAddress } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
 /**
@@ -18,7 +18,7 @@ export async function checkAdmin({ serving, root }: CheckedService): Promise<Che
   const holder = await new AdminSocketVerifier({ procDir: `${root}/proc` }).checkOwner(admin, pid);
   if (holder.kind === "other") {
     return warn(
-      `admin of epoch ${epoch}, ${addressText(admin)}: ${holder.detail}`,
+      `admin of epoch ${epoch}, ${formatAddress(admin)}: ${holder.detail}`,
       "see `epochd status`, and stop the other process that listens there; an epoch that has lost its admin keeps serving until epochd replaces it",
     );
   }

@@ -14,7 +14,7 @@ import {
 import { filterBoundSocketFiles } from "../adapters/system/unix_socket_names.ts";
 import { chooseHotRestartSockets } from "../settings/service_config.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 
 /** Checks that the base id is free or used only by this supervisor's Envoys, unless `--cross-pod` is set. */
 export async function checkBaseId(
@@ -24,7 +24,7 @@ export async function checkBaseId(
   try {
     sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, path: getSocketPathPrefix(stateDir) });
   } catch (error) {
-    return unknown(`cannot read /proc/net/unix: ${reason(error)}`);
+    return unknown(`cannot read /proc/net/unix: ${describeError(error)}`);
   }
   const indexes = listSocketIndexes(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));

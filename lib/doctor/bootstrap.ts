@@ -8,11 +8,11 @@ import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
-import { readTextNow } from "../base/content.ts";
+import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
-import { asTree, field, list, type Tree } from "../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../base/proto_json.ts";
 
 /**
  * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
@@ -49,12 +49,12 @@ async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> 
   return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
 }
 
-function readBootstrapTrees(path: string, configYaml: string | undefined): readonly Tree[] | undefined {
+function readBootstrapTrees(path: string, configYaml: string | undefined): readonly JsonObject[] | undefined {
   try {
-    const texts = [readTextNow(path), ...(configYaml === undefined ? [] : [configYaml])];
+    const texts = [readTextSync(path), ...(configYaml === undefined ? [] : [configYaml])];
     return texts.map((text) => {
       const read = parseBootstrapYaml(text);
-      return (read.kind === "read" ? asTree(read.value) : undefined) ?? {};
+      return (read.kind === "read" ? asJsonObject(read.value) : undefined) ?? {};
     });
   } catch {
     return undefined;
@@ -62,12 +62,14 @@ function readBootstrapTrees(path: string, configYaml: string | undefined): reado
 }
 
 /** Returns the static UDP listeners that do not use QUIC. */
-function findRawUdpListeners(trees: readonly Tree[]): readonly Tree[] {
+function findRawUdpListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
   return listStaticListeners(trees).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
 }
 
-function listStaticListeners(trees: readonly Tree[]): readonly Tree[] {
-  return trees.flatMap((tree) => list(field(asTree(field(tree, "static_resources")), "listeners")));
+function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
+  return trees.flatMap((tree) =>
+    asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
+  );
 }
 
 /**
@@ -79,12 +81,14 @@ function listStaticListeners(trees: readonly Tree[]): readonly Tree[] {
 const FIRST_LOSSLESS_UDP_VERSION = [1, 40] as const;
 
 function checkUdpListeners(
-  trees: readonly Tree[],
-  raw: readonly Tree[],
+  trees: readonly JsonObject[],
+  raw: readonly JsonObject[],
   version: string | undefined,
   parentShutdownTimeMs: number,
 ): CheckResult {
-  const dynamic = trees.some((tree) => field(asTree(field(tree, "dynamic_resources")), "lds_config") !== undefined);
+  const dynamic = trees.some((tree) =>
+    getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
+  );
   const caveat = dynamic ? "; listeners from a control plane were not checked" : "";
   if (raw.length === 0) {
     const quic = listStaticListeners(trees).filter(isUdpListener).length;
@@ -116,20 +120,22 @@ function hasLosslessUdpHandoff(version: string): boolean {
     (major === FIRST_LOSSLESS_UDP_VERSION[0] && minor >= FIRST_LOSSLESS_UDP_VERSION[1]);
 }
 
-function isUdpListener(listener: Tree): boolean {
-  const address = asTree(field(asTree(field(listener, "address")), "socket_address"));
-  const protocol = field(address, "protocol");
+function isUdpListener(listener: JsonObject): boolean {
+  const address = asJsonObject(getProtoField(asJsonObject(getProtoField(listener, "address")), "socket_address"));
+  const protocol = getProtoField(address, "protocol");
   return protocol === "UDP" || protocol === 1;
 }
 
-function isQuicListener(listener: Tree): boolean {
-  return field(asTree(field(listener, "udp_listener_config")), "quic_options") !== undefined;
+function isQuicListener(listener: JsonObject): boolean {
+  return getProtoField(asJsonObject(getProtoField(listener, "udp_listener_config")), "quic_options") !== undefined;
 }
 
-function describeListener(listener: Tree): string {
-  const name = field(listener, "name");
-  const address = asTree(field(asTree(field(listener, "address")), "socket_address"));
-  return typeof name === "string" ? name : `${field(address, "address")}:${field(address, "port_value")}`;
+function describeListener(listener: JsonObject): string {
+  const name = getProtoField(listener, "name");
+  const address = asJsonObject(getProtoField(asJsonObject(getProtoField(listener, "address")), "socket_address"));
+  return typeof name === "string"
+    ? name
+    : `${getProtoField(address, "address")}:${getProtoField(address, "port_value")}`;
 }
 
 const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
@@ -138,10 +144,10 @@ const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
  * Checks `initial_fetch_timeout`. If it expires, a successor becomes LIVE without clusters or routes and responds with
  * 404 and 503.
  */
-function checkFetchTimeouts(trees: readonly Tree[], liveTimeoutMs: number): CheckResult {
+function checkFetchTimeouts(trees: readonly JsonObject[], liveTimeoutMs: number): CheckResult {
   const sources = trees.flatMap((
     tree,
-  ) => [...collectConfigSources(field(tree, "dynamic_resources"), "dynamic_resources")]);
+  ) => [...collectConfigSources(getProtoField(tree, "dynamic_resources"), "dynamic_resources")]);
   if (sources.length === 0) return ok("the bootstrap uses no control plane");
   const withTimeout = sources.filter(({ timeoutMs }) => timeoutMs > 0);
   if (withTimeout.length === 0) {
@@ -184,11 +190,11 @@ interface ConfigSource {
  * them.
  */
 function* collectConfigSources(value: unknown, name: string): Generator<ConfigSource> {
-  const tree = asTree(value);
+  const tree = asJsonObject(value);
   if (tree === undefined) return;
-  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
+  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => getProtoField(tree, kind) !== undefined);
   if (usesControlPlane) {
-    const given = field(tree, "initial_fetch_timeout");
+    const given = getProtoField(tree, "initial_fetch_timeout");
     const parsed = typeof given === "string" ? parseProtoDurationMs(given) : undefined;
     yield { name, timeoutMs: parsed ?? DEFAULT_FETCH_TIMEOUT_MS, isDefault: parsed === undefined };
     return;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { readTextNow } from "../base/content.ts";
+import { readTextSync } from "../base/content.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import type { AdminAddress, Identity } from "../core/model/epoch.ts";
 import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
@@ -40,7 +40,7 @@ export interface CheckedService {
 /** Reads a text file. Returns undefined on any error. */
 export function tryReadText(path: string): string | undefined {
   try {
-    return readTextNow(path);
+    return readTextSync(path);
   } catch {
     return undefined;
   }

@@ -8,7 +8,7 @@ import { watchDirectories } from "../adapters/system/inotify.ts";
 import { dirname } from "node:path";
 import { isMountPoint } from "../adapters/system/mounts.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 import { FILE_POLL_MS } from "../adapters/files/file_watch.ts";
 import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 
@@ -34,7 +34,9 @@ export function checkFileWatches({ root, config }: CheckedService): readonly Che
       watchDirectories([directory], () => {}).close();
     } catch (error) {
       findings.push(warn(
-        `cannot watch ${directory} (${reason(error)}): epochd polls its files every ${FILE_POLL_MS / 1000} s instead`,
+        `cannot watch ${directory} (${describeError(error)}): epochd polls its files every ${
+          FILE_POLL_MS / 1000
+        } s instead`,
         "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches, or check the directory's permissions",
       ));
     }
@@ -158,7 +160,7 @@ function findWriteProblem(directory: string): string | undefined {
     Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });
     return undefined;
   } catch (error) {
-    return `${directory} is not writable: ${reason(error)}`;
+    return `${directory} is not writable: ${describeError(error)}`;
   } finally {
     try {
       Deno.removeSync(probe);

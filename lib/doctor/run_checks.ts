@@ -16,7 +16,7 @@ import { checkSegment, checkShmDir } from "./shared_memory.ts";
 import { checkStandIn } from "./stand_in.ts";
 import { checkSupervisorDeath, checkTiming } from "./lifecycle.ts";
 import { checkThreads, checkWorkers } from "./workers.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 
 type Check = (
   service: CheckedService,
@@ -71,7 +71,7 @@ async function catchAsUnknown<T extends CheckResult>(
   try {
     return await runCheck();
   } catch (error) {
-    const found = unknown(`the check could not run: ${reason(error)}`);
+    const found = unknown(`the check could not run: ${describeError(error)}`);
     return [(check === undefined ? found : { check, ...found }) as T];
   }
 }

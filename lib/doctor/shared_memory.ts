@@ -6,7 +6,7 @@
 
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 
 /** Checks that /dev/shm is a writable tmpfs. */
 export function checkShmDir({ root }: CheckedService): CheckResult {
@@ -18,14 +18,14 @@ export function checkShmDir({ root }: CheckedService): CheckResult {
     if (!info.isDirectory) return fail(`${path} is not a directory`, mount);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return fail(`${path} does not exist`, mount);
-    return fail(`cannot access ${path}: ${reason(error)}`, mount);
+    return fail(`cannot access ${path}: ${describeError(error)}`, mount);
   }
   const probe = `${path}/.epochd-doctor-${Deno.pid}`;
   try {
     // Write one page, which is what Envoy's segment occupies.
     Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });
   } catch (error) {
-    return fail(`${path} is not writable by uid ${Deno.uid()}: ${reason(error)}`, mount);
+    return fail(`${path} is not writable by uid ${Deno.uid()}: ${describeError(error)}`, mount);
   } finally {
     try {
       Deno.removeSync(probe);
@@ -140,7 +140,9 @@ async function checkSameSegmentAsEnvoy(
       );
     }
     return unknown(
-      `${path} exists, but doctor cannot tell whether epoch ${serving.epoch} uses the same file: ${reason(error)}`,
+      `${path} exists, but doctor cannot tell whether epoch ${serving.epoch} uses the same file: ${
+        describeError(error)
+      }`,
     );
   }
 }

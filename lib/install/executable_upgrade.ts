@@ -9,7 +9,7 @@ import { basename, dirname, join } from "node:path";
 import { readText } from "../base/content.ts";
 import { copyToNewFile, sha256File } from "./file_copy.ts";
 import { formatManifest, manifestName, parseManifest } from "./manifest.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 import { syncDirectory } from "../base/sync_directory.ts";
 
 /** Matches a staging directory. Its name ends with the pid of the process that created it. */
@@ -78,7 +78,7 @@ export async function stageExecutable(file: string, installed: string): Promise<
     return { path };
   } catch (error) {
     await discardStagedExecutable(path);
-    return `cannot copy ${file} to ${path}: ${reason(error)}`;
+    return `cannot copy ${file} to ${path}: ${describeError(error)}`;
   }
 }
 
@@ -115,7 +115,7 @@ export async function installStagedExecutable(staged: string, installed: string)
     await discardStagedExecutable(staged);
     return undefined;
   } catch (error) {
-    return `cannot replace ${installed} with ${staged}: ${reason(error)}`;
+    return `cannot replace ${installed} with ${staged}: ${describeError(error)}`;
   } finally {
     // rename(2) leaves the source in place if both names are hard links to the same file.
     await Deno.remove(kept).catch(() => {});

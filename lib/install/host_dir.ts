@@ -6,7 +6,7 @@
 
 import { closeSync, constants, fchmodSync, openSync } from "node:fs";
 import { lchown } from "node:fs/promises";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 
 export interface DirectoryOwner {
   readonly uid: number;
@@ -48,7 +48,7 @@ export async function prepareHostDir(path: string, owner: DirectoryOwner): Promi
     return { kind: "prepared", path, changed: !isOwned || !hasPrivateMode };
   } catch (error) {
     if (error instanceof Deno.errors.AlreadyExists) return failed("it is not a directory");
-    return failed(reason(error));
+    return failed(describeError(error));
   }
 }
 

@@ -15,7 +15,7 @@ import {
   parseManifest,
   programFiles,
 } from "./manifest.ts";
-import { reason } from "../base/errors.ts";
+import { describeError } from "../base/errors.ts";
 import { syncDirectory } from "../base/sync_directory.ts";
 
 export interface InstalledFile {
@@ -129,7 +129,7 @@ async function installAll(
 async function chooseAction(target: string, name: Name, sha256: string): Promise<InstalledFile["action"]> {
   const info = await Deno.lstat(target).catch((error) => {
     if (error instanceof Deno.errors.NotFound) return undefined;
-    throw new InstallError(`cannot stat ${target}: ${reason(error)}`);
+    throw new InstallError(`cannot stat ${target}: ${describeError(error)}`);
   });
   if (info === undefined) return "installed";
   if (info.isDirectory) throw new InstallError(`cannot install ${target}: a directory exists at that path`);
@@ -161,7 +161,7 @@ async function withErrorContext<T>(description: string, operation: () => Promise
   try {
     return await operation();
   } catch (error) {
-    throw new InstallError(`cannot ${description}: ${reason(error)}`);
+    throw new InstallError(`cannot ${description}: ${describeError(error)}`);
   }
 }
 

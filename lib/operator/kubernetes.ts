@@ -22,7 +22,7 @@ import {
   wrapHttpLibrary,
 } from "@kubernetes/client-node";
 import { Buffer } from "node:buffer";
-import { messageOf } from "../base/errors.ts";
+import { getErrorMessage } from "../base/errors.ts";
 import { readLimited } from "../base/limited_read.ts";
 import { GROUP, KIND, PLURAL, VERSION, type Workload } from "../fleet/resource.ts";
 import type { FleetStatus } from "../fleet/status.ts";
@@ -235,7 +235,7 @@ function createTransport(config: KubeConfig) {
           binary: () => Promise.resolve(Buffer.from(text)),
         });
       } catch (error) {
-        throw new RequestFailed(messageOf(error));
+        throw new RequestFailed(getErrorMessage(error));
       }
     },
   });

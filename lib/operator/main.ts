@@ -6,8 +6,8 @@
 
 import { KubeConfig } from "@kubernetes/client-node";
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
-import { hostPort } from "../base/address.ts";
-import { messageOf, reason } from "../base/errors.ts";
+import { formatHostPort } from "../base/address.ts";
+import { describeError, getErrorMessage } from "../base/errors.ts";
 import { runtime, version } from "../base/version.ts";
 import { type ListenAddress, listenAddressExamples, parseListenAddress } from "../settings/address.ts";
 import { PodStatusPoller } from "./status_poller.ts";
@@ -61,10 +61,10 @@ export async function main(args: readonly string[], stop: AbortSignal): Promise<
     if (flags.kubeconfig === undefined) config.loadFromCluster();
     else config.loadFromFile(flags.kubeconfig);
     kubernetes = new Kubernetes(config, flags.namespace);
-    subject = `--listen ${hostPort(flags.listen.host, flags.listen.port)}`;
+    subject = `--listen ${formatHostPort(flags.listen.host, flags.listen.port)}`;
     listener = new OperatorServer(flags.listen);
   } catch (error) {
-    Deno.stderr.writeSync(new TextEncoder().encode(`error: ${subject}: ${reason(error)}\n`));
+    Deno.stderr.writeSync(new TextEncoder().encode(`error: ${subject}: ${describeError(error)}\n`));
     return 2;
   }
   log({ kind: "operator_started", version, namespace: flags.namespace, identity: flags.identity });
@@ -93,7 +93,7 @@ async function runControlLoop(
   let isUnreachable = false;
   const onApiServerResult = (error?: unknown) => {
     if (error !== undefined && !isUnreachable) {
-      log({ kind: "api_server_away", problem: messageOf(error).replaceAll("\n", " ").slice(0, 500) });
+      log({ kind: "api_server_away", problem: getErrorMessage(error).replaceAll("\n", " ").slice(0, 500) });
     }
     if (error === undefined && isUnreachable) log({ kind: "api_server_back" });
     isUnreachable = error !== undefined;

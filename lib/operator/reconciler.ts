@@ -5,7 +5,7 @@
  */
 
 import type { V1Pod } from "@kubernetes/client-node";
-import { messageOf } from "../base/errors.ts";
+import { getErrorMessage } from "../base/errors.ts";
 import { sha256 } from "../base/content.ts";
 import type { Failure, Fleet, Goal, PersistedFleetState, Pod, Step } from "../fleet/model.ts";
 import { nextStep, predictFleetAfter } from "../fleet/next_step.ts";
@@ -62,7 +62,7 @@ export class FleetReconciler {
       // server outage.
       const problem = isApiServerError(error)
         ? describePermanentError(error)
-        : `the operator failed: ${messageOf(error)}`;
+        : `the operator failed: ${getErrorMessage(error)}`;
       if (problem === undefined) throw error;
       return await this.#markUnusable(object, problem);
     }

@@ -7,7 +7,7 @@
 import type { V1Pod } from "@kubernetes/client-node";
 import { oneLine } from "../observe/format.ts";
 import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
-import { messageOf } from "../base/errors.ts";
+import { getErrorMessage } from "../base/errors.ts";
 import type { Slot, SlotStatus } from "../fleet/model.ts";
 import { parseFirstServiceStatus } from "../fleet/status_parser.ts";
 import { hasSlots, isReady } from "./objects.ts";
@@ -95,7 +95,7 @@ export class PodStatusPoller {
         ? parseFirstServiceStatus(response.value)
         : { kind: "silent", problem: oneLine(response.why.toWellFormed()) };
     } catch (error) {
-      return { kind: "silent", problem: messageOf(error) };
+      return { kind: "silent", problem: getErrorMessage(error) };
     }
   }
 }

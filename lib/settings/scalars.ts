@@ -13,7 +13,13 @@ import {
   parseListenAddress,
 } from "./address.ts";
 import { type ClientRole, clientRoleExamples, parseClientRole } from "./client_role.ts";
-import { durationExamples, durationPattern, formatDuration, longestMs, parseDurationMs } from "../base/duration.ts";
+import {
+  durationExamples,
+  durationPattern,
+  formatDuration,
+  MAX_DURATION_MS,
+  parseDurationMs,
+} from "../base/duration.ts";
 
 declare const milliseconds: unique symbol;
 /** A parsed duration. The brand lets `ServiceConfig` add the suffix `Ms` to the names of duration settings. */
@@ -46,7 +52,7 @@ const PATH = z.string({ error: "expected a path" }).check(
 
 /** Returns a schema that parses a duration such as `10s` into milliseconds. */
 export function duration(limits: DurationLimits = {}) {
-  const { minMs = 0, maxMs = longestMs } = limits;
+  const { minMs = 0, maxMs = MAX_DURATION_MS } = limits;
   return z.pipe(
     DURATION,
     z.transform((value, context): Milliseconds => {
@@ -177,7 +183,7 @@ export function rollback() {
 
 function parsePositiveMs(text: string): number | undefined {
   const ms = parseDurationMs(text);
-  return ms !== undefined && ms > 0 && ms <= longestMs ? ms : undefined;
+  return ms !== undefined && ms > 0 && ms <= MAX_DURATION_MS ? ms : undefined;
 }
 
 /** Joins alternatives for a message: `a, b or c`. */

@@ -15,7 +15,7 @@ import type {
   PendingSwitch,
   ReceivedBinary,
 } from "../../runtime/binaries/binary_store.ts";
-import { readText, statKey } from "../../base/content.ts";
+import { buildStatKey, readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";
 import { readPublicKeys } from "./minisign_keys.ts";
@@ -30,7 +30,7 @@ import {
   writeErrorToRefusal,
   writeNewTextFile,
 } from "./upload.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
 /** Size limit of a pushed binary: 1 GiB. */
@@ -99,7 +99,9 @@ export class FileBinaryStore implements BinaryStore {
     try {
       await Deno.mkdir(root, { recursive: true, mode: 0o755 });
     } catch (error) {
-      if (!(error instanceof Deno.errors.AlreadyExists)) return { problem: `cannot create ${root}: ${reason(error)}` };
+      if (!(error instanceof Deno.errors.AlreadyExists)) {
+        return { problem: `cannot create ${root}: ${describeError(error)}` };
+      }
     }
     const unsafe = await this.#files.checkRoot();
     if (unsafe !== undefined) return { problem: unsafe.detail };
@@ -109,7 +111,7 @@ export class FileBinaryStore implements BinaryStore {
       if (await this.lock() !== undefined) return { repairs: [] };
       return { repairs: await this.#repairAfterCrash() };
     } catch (error) {
-      return { problem: `cannot use the binary store ${root}: ${reason(error)}` };
+      return { problem: `cannot use the binary store ${root}: ${describeError(error)}` };
     } finally {
       this.#lock.release();
     }
@@ -157,10 +159,10 @@ export class FileBinaryStore implements BinaryStore {
     if (keys.kind === "unusable") return refusal("signature_invalid", keys.problem);
     const entry = await this.#files.checkFile(digest);
     if (entry.kind === "refused") return entry.refusal;
-    const cacheKey = `${statKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
+    const cacheKey = `${buildStatKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
     if (this.#verified.get(digest) === cacheKey) return undefined;
     const problem = await this.#verifyContent(digest, keys.keys).catch((error) =>
-      refusal("stored_binary_unsafe", `cannot read ${this.#files.binaryPath(digest)}: ${reason(error)}`)
+      refusal("stored_binary_unsafe", `cannot read ${this.#files.binaryPath(digest)}: ${describeError(error)}`)
     );
     const isRacy = Math.abs(Date.now() - (entry.info.mtime?.getTime() ?? Infinity)) < RECENT_WRITE_MS;
     if (problem === undefined && !isRacy) this.#verified.set(digest, cacheKey);
@@ -204,7 +206,7 @@ export class FileBinaryStore implements BinaryStore {
     const { path } = this.#lock;
     return await this.#lock.acquire(LOCK_TIMEOUT_MS).then(
       (taken) => taken ? undefined : `another supervisor holds ${path}`,
-      (error) => `cannot open ${path}: ${reason(error)}`,
+      (error) => `cannot open ${path}: ${describeError(error)}`,
     );
   }
 
@@ -223,11 +225,11 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   async revertSwitch(trial: PendingSwitch): Promise<boolean | string> {
-    return await this.#links.rollBack(trial).catch(reason);
+    return await this.#links.rollBack(trial).catch(describeError);
   }
 
   async commitSwitch(): Promise<string | undefined> {
-    return await this.#links.removeRecord().then(() => undefined, reason);
+    return await this.#links.removeRecord().then(() => undefined, describeError);
   }
 
   async pointCurrentAt(path: string): Promise<string | undefined> {
@@ -236,7 +238,7 @@ export class FileBinaryStore implements BinaryStore {
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
     const links: LinkTargets = { current: digest, previous };
-    return await this.#links.setTargets(links).then(() => undefined, reason);
+    return await this.#links.setTargets(links).then(() => undefined, describeError);
   }
 
   async list(runningPath: string | undefined): Promise<readonly StoredBinary[]> {

@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { LinkTargets, PendingSwitch } from "../../runtime/binaries/binary_store.ts";
 import { isDigest } from "./store_layout.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
-import { isMissing } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
+import { isNotFoundError } from "../../base/errors.ts";
 import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
 
 type Links = LinkTargets;
@@ -122,7 +122,7 @@ export class StoreLinks {
     try {
       await Deno.remove(this.#recordPath);
     } catch (error) {
-      if (isMissing(error)) return;
+      if (isNotFoundError(error)) return;
       throw error;
     }
     await syncDirectory(this.root);
@@ -142,7 +142,7 @@ export class StoreLinks {
     if (await this.#readTarget(name) === digest && (digest !== undefined || !await pathExists(path))) return;
     if (digest === undefined) await Deno.remove(path);
     else {
-      const temporary = temporaryFor(path);
+      const temporary = getTemporaryPath(path);
       await Deno.remove(temporary).catch(() => {});
       await Deno.symlink(digest, temporary);
       await Deno.rename(temporary, path);

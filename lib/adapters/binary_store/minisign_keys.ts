@@ -1,6 +1,6 @@
 import { type MinisignKey, parsePublicKey } from "../../base/minisign.ts";
 import { readOwnerWritableText } from "../files/owner_writable_file.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 export type PublicKeysResult = { readonly kind: "read"; readonly keys: readonly MinisignKey[] } | {
   readonly kind: "unusable";
@@ -22,7 +22,7 @@ export async function readPublicKeys(values: readonly string[]): Promise<PublicK
     }
     const key = await readOwnerWritableText(value).then(
       (text) => parsePublicKey(text) ?? "the file contains no minisign public key",
-      (error) => reason(error),
+      (error) => describeError(error),
     );
     if (typeof key === "string") return { kind: "unusable", problem: `cannot read the public key ${value}: ${key}` };
     keys.push(key);

@@ -6,7 +6,7 @@
 
 import { join, resolve } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import { isMissing, reason } from "../../base/errors.ts";
+import { describeError, isNotFoundError } from "../../base/errors.ts";
 import {
   checkFileOwner,
   currentTrustContext,
@@ -70,7 +70,7 @@ export class StoreLayout {
     try {
       await Deno.lstat(this.root);
     } catch (error) {
-      return refuse(`${this.root}: ${reason(error)}`);
+      return refuse(`${this.root}: ${describeError(error)}`);
     }
     return undefined;
   }
@@ -89,8 +89,11 @@ export class StoreLayout {
         (((info.mode ?? 0) & WRITABLE_BY_OTHERS) !== 0 ? describeUnsafeMode(info.mode ?? 0) : undefined);
       if (problem !== undefined) return refuse(`cannot use stored binary ${directory}: ${problem}`);
     } catch (error) {
-      const name = isMissing(error) ? "stored_binary_unknown" : "stored_binary_unsafe";
-      return { kind: "refused", refusal: refusal(name, `cannot use stored binary ${directory}: ${reason(error)}`) };
+      const name = isNotFoundError(error) ? "stored_binary_unknown" : "stored_binary_unsafe";
+      return {
+        kind: "refused",
+        refusal: refusal(name, `cannot use stored binary ${directory}: ${describeError(error)}`),
+      };
     }
     try {
       const info = await Deno.lstat(path);
@@ -101,8 +104,11 @@ export class StoreLayout {
         ((mode & SET_ID) !== 0 ? `has mode ${formatMode(mode)}: expected one without setuid and setgid` : undefined);
       return problem === undefined ? { kind: "there", info } : refuse(`cannot use ${path}: ${problem}`);
     } catch (error) {
-      if (!isMissing(error)) return refuse(`cannot use ${path}: ${reason(error)}`);
-      return { kind: "refused", refusal: refusal("stored_binary_unknown", `cannot use ${path}: ${reason(error)}`) };
+      if (!isNotFoundError(error)) return refuse(`cannot use ${path}: ${describeError(error)}`);
+      return {
+        kind: "refused",
+        refusal: refusal("stored_binary_unknown", `cannot use ${path}: ${describeError(error)}`),
+      };
     }
   }
 }

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { Upload } from "../../runtime/binaries/binaries.ts";
 import { type MinisignKey, parseSignature, verifySignature } from "../../base/minisign.ts";
-import { errnoOf, reason } from "../../base/errors.ts";
+import { describeError, getErrno } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
 export interface UploadPolicy {
@@ -65,7 +65,7 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
     using file = await Deno.open(path, { write: true, createNew: true, mode: 0o600 });
     const pieces = upload.chunks[Symbol.asyncIterator]();
     for (;;) {
-      const next = await pieces.next().catch((error) => ({ broken: reason(error) }));
+      const next = await pieces.next().catch((error) => ({ broken: describeError(error) }));
       if ("broken" in next) {
         return refusedResult(
           refusal("upload_broken", `cannot receive the binary: ${next.broken} after ${bytes} bytes`),
@@ -128,7 +128,7 @@ export async function checkSignature(
   const signature = parseSignature(text);
   const problem = signature === undefined
     ? "is not a minisign signature"
-    : await verifySignature(signature, keys, signed).catch((error) => reason(error));
+    : await verifySignature(signature, keys, signed).catch((error) => describeError(error));
   return problem === undefined ? undefined : refusal("signature_invalid", `the signature of ${subject} ${problem}`);
 }
 
@@ -171,9 +171,9 @@ async function checkFreeSpace(root: string, bytes: number): Promise<Refusal | un
  * vary by locale and runtime.
  */
 export function writeErrorToRefusal(path: string, error: unknown): Refusal {
-  const errno = errnoOf(error);
+  const errno = getErrno(error);
   const isFull = errno === 28 || errno === 122 || errno === 27;
-  return refusal(isFull ? "disk_full" : "binary_dir_unwritable", `cannot write ${path}: ${reason(error)}`);
+  return refusal(isFull ? "disk_full" : "binary_dir_unwritable", `cannot write ${path}: ${describeError(error)}`);
 }
 
 function refusedResult(why: Refusal): UploadResult {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asTree, field, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /**
  * The admin endpoints that epochd uses, each with a sample request. Envoy matches `allow_paths` against the path
@@ -23,10 +23,10 @@ export const REQUIRED_ADMIN_PATHS: readonly { readonly path: string; readonly sa
  *
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
-export function findBlockedAdminPaths(trees: readonly Tree[]): readonly string[] {
+export function findBlockedAdminPaths(trees: readonly JsonObject[]): readonly string[] {
   const matchers = trees.flatMap((tree) => {
-    const paths = field(asTree(tree.admin), "allow_paths");
-    return (Array.isArray(paths) ? paths : []).map(asTree).filter((matcher) => matcher !== undefined);
+    const paths = getProtoField(asJsonObject(tree.admin), "allow_paths");
+    return (Array.isArray(paths) ? paths : []).map(asJsonObject).filter((matcher) => matcher !== undefined);
   });
   if (matchers.length === 0) return [];
   return REQUIRED_ADMIN_PATHS.filter(({ sampleRequest: asked }) =>
@@ -35,11 +35,11 @@ export function findBlockedAdminPaths(trees: readonly Tree[]): readonly string[]
 }
 
 /** Evaluates an Envoy `StringMatcher`. A matcher that epochd cannot interpret counts as a match. */
-function matchesStringMatcher(matcher: Tree, text: string): boolean {
-  const ignoreCase = field(matcher, "ignore_case") === true;
+function matchesStringMatcher(matcher: JsonObject, text: string): boolean {
+  const ignoreCase = getProtoField(matcher, "ignore_case") === true;
   const fold = (value: string) => ignoreCase ? value.toLowerCase() : value;
   const getPattern = (name: string) => {
-    const value = field(matcher, name);
+    const value = getProtoField(matcher, name);
     return typeof value === "string" ? fold(value) : undefined;
   };
   const [exact, prefix, suffix, contains] = [
@@ -52,7 +52,7 @@ function matchesStringMatcher(matcher: Tree, text: string): boolean {
   if (prefix !== undefined) return fold(text).startsWith(prefix);
   if (suffix !== undefined) return fold(text).endsWith(suffix);
   if (contains !== undefined) return fold(text).includes(contains);
-  const regex = field(asTree(field(matcher, "safe_regex")), "regex");
+  const regex = getProtoField(asJsonObject(getProtoField(matcher, "safe_regex")), "regex");
   if (typeof regex !== "string") return true;
   try {
     return new RegExp(`^(?:${regex})$`, "s").test(text);

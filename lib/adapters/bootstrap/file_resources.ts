@@ -5,22 +5,22 @@
  * @module
  */
 
-import { readTextNow } from "../../base/content.ts";
+import { readTextSync } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
-import { isMissing, reason } from "../../base/errors.ts";
+import { describeError, isNotFoundError } from "../../base/errors.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
-import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /** The result of inlining file-based xDS resources into a bootstrap. */
 export type InlineResult =
   /** The bootstrap has no file-based xDS resources. */
   | { readonly kind: "none" }
-  | { readonly kind: "inlined"; readonly bootstrap: Tree; readonly files: readonly string[] }
+  | { readonly kind: "inlined"; readonly bootstrap: JsonObject; readonly files: readonly string[] }
   | { readonly kind: "unreadable"; readonly path: string; readonly problem: string };
 
 interface ResourceFile {
   readonly path: string;
-  readonly resources: readonly Tree[];
+  readonly resources: readonly JsonObject[];
 }
 
 class UnreadableResourceFile extends Error {
@@ -38,7 +38,7 @@ export function inlineFileResources(text: string): InlineResult {
   // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/path_?config_?source/i.test(text)) return { kind: "none" };
   const read = parseBootstrapYaml(text);
-  const bootstrap = read.kind === "read" ? asTree(deepCopy(read.value)) : undefined;
+  const bootstrap = read.kind === "read" ? asJsonObject(deepCopy(read.value)) : undefined;
   if (bootstrap === undefined) return { kind: "none" };
   try {
     return inlineIntoBootstrap(bootstrap);
@@ -50,7 +50,7 @@ export function inlineFileResources(text: string): InlineResult {
   }
 }
 
-function inlineIntoBootstrap(bootstrap: Tree): InlineResult {
+function inlineIntoBootstrap(bootstrap: JsonObject): InlineResult {
   const files = new Set<string>();
   const load = (source: unknown): ResourceFile | undefined => {
     const path = getConfigSourcePath(source);
@@ -59,14 +59,14 @@ function inlineIntoBootstrap(bootstrap: Tree): InlineResult {
     if (resources !== undefined) files.add(path);
     return resources && { path, resources };
   };
-  const dynamic = asTree(field(bootstrap, "dynamic_resources"));
-  const [lds, cds] = [load(field(dynamic, "lds_config")), load(field(dynamic, "cds_config"))];
-  const existing = asTree(field(bootstrap, "static_resources")) ?? {};
-  const secrets = [...list(field(existing, "secrets"))];
-  const listeners = mergeResourcesByName(list(field(existing, "listeners")), lds?.resources ?? []);
-  const clusters = mergeResourcesByName(list(field(existing, "clusters")), cds?.resources ?? []);
+  const dynamic = asJsonObject(getProtoField(bootstrap, "dynamic_resources"));
+  const [lds, cds] = [load(getProtoField(dynamic, "lds_config")), load(getProtoField(dynamic, "cds_config"))];
+  const existing = asJsonObject(getProtoField(bootstrap, "static_resources")) ?? {};
+  const secrets = [...asObjectList(getProtoField(existing, "secrets"))];
+  const listeners = mergeResourcesByName(asObjectList(getProtoField(existing, "listeners")), lds?.resources ?? []);
+  const clusters = mergeResourcesByName(asObjectList(getProtoField(existing, "clusters")), cds?.resources ?? []);
   // If clusters come from a control plane, a route to a cluster that is unknown here is not an error.
-  const hasRemoteClusters = field(dynamic, "cds_config") !== undefined && cds === undefined;
+  const hasRemoteClusters = getProtoField(dynamic, "cds_config") !== undefined && cds === undefined;
   for (const tree of [...listeners, ...clusters]) inlineRoutesAndSecrets(tree, load, secrets);
   if (hasRemoteClusters) { for (const listener of listeners) disableClusterValidation(listener); }
   if (files.size === 0) return { kind: "none" };
@@ -79,24 +79,27 @@ function inlineIntoBootstrap(bootstrap: Tree): InlineResult {
 }
 
 /** Appends resources from a file to the static ones. If both have the same name, the static resource wins. */
-function mergeResourcesByName(staticResources: readonly Tree[], fileResources: readonly Tree[]): readonly Tree[] {
+function mergeResourcesByName(
+  staticResources: readonly JsonObject[],
+  fileResources: readonly JsonObject[],
+): readonly JsonObject[] {
   const names = new Set(staticResources.map((tree) => tree.name));
   return [...staticResources, ...fileResources.filter(({ name }) => name === undefined || !names.has(name))];
 }
 
 type LoadResourceFile = (source: unknown) => ResourceFile | undefined;
 
-function inlineRoutesAndSecrets(tree: Tree, load: LoadResourceFile, secrets: Tree[]): void {
-  const rds = asTree(field(tree, "rds"));
-  const routes = load(field(rds, "config_source"));
+function inlineRoutesAndSecrets(tree: JsonObject, load: LoadResourceFile, secrets: JsonObject[]): void {
+  const rds = asJsonObject(getProtoField(tree, "rds"));
+  const routes = load(getProtoField(rds, "config_source"));
   if (routes !== undefined) {
-    const name = field(rds, "route_config_name");
+    const name = getProtoField(rds, "route_config_name");
     const found = routes.resources.find((route) => route.name === name);
     delete tree.rds;
     // Routes from RDS may refer to clusters that arrive later, so the inlined routes may too.
     tree.route_config = { ...found ?? { name }, validate_clusters: false };
   }
-  const source = field(tree, "sds_config");
+  const source = getProtoField(tree, "sds_config");
   const given = source === undefined ? undefined : load(source);
   if (given !== undefined) {
     const secret = given.resources.find(({ name }) => name === tree.name) ?? given.resources[0];
@@ -110,37 +113,37 @@ function inlineRoutesAndSecrets(tree: Tree, load: LoadResourceFile, secrets: Tre
   }
   for (const value of Object.values(tree)) {
     for (const inner of Array.isArray(value) ? value : [value]) {
-      const child = asTree(inner);
+      const child = asJsonObject(inner);
       if (child !== undefined) inlineRoutesAndSecrets(child, load, secrets);
     }
   }
 }
 
-function removeWatchedDirectories(secret: Tree): Tree {
+function removeWatchedDirectories(secret: JsonObject): JsonObject {
   return Object.fromEntries(
     Object.entries(secret).filter(([key]) => key !== "watched_directory" && key !== "watchedDirectory").map((
       [key, value],
     ) => {
-      const inner = asTree(value);
+      const inner = asJsonObject(value);
       return [key, inner === undefined ? value : removeWatchedDirectories(inner)];
     }),
   );
 }
 
-function disableClusterValidation(tree: Tree): void {
-  const routes = asTree(field(tree, "route_config"));
+function disableClusterValidation(tree: JsonObject): void {
+  const routes = asJsonObject(getProtoField(tree, "route_config"));
   if (routes !== undefined) routes.validate_clusters = false;
   for (const value of Object.values(tree)) {
     for (const inner of Array.isArray(value) ? value : [value]) {
-      const child = asTree(inner);
+      const child = asJsonObject(inner);
       if (child !== undefined) disableClusterValidation(child);
     }
   }
 }
 
 function getConfigSourcePath(source: unknown): string | undefined {
-  const tree = asTree(source);
-  const path = field(asTree(field(tree, "path_config_source")), "path");
+  const tree = asJsonObject(source);
+  const path = getProtoField(asJsonObject(getProtoField(tree, "path_config_source")), "path");
   return typeof path === "string" && path !== "" ? absolutePath(path) : undefined;
 }
 
@@ -148,19 +151,19 @@ function getConfigSourcePath(source: unknown): string | undefined {
  * Reads the resources of an xDS file. Returns undefined if it is not YAML or JSON, or if it is missing, which Envoy's
  * own validation reports.
  */
-function readResources(path: string): readonly Tree[] | undefined {
+function readResources(path: string): readonly JsonObject[] | undefined {
   if (!/\.(ya?ml|json)$/i.test(path)) return undefined;
   let text;
   try {
-    text = readTextNow(path);
+    text = readTextSync(path);
   } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw new UnreadableResourceFile(path, reason(error));
+    if (isNotFoundError(error)) return undefined;
+    throw new UnreadableResourceFile(path, describeError(error));
   }
   const read = parseBootstrapYaml(text);
   if (read.kind === "refused") throw new UnreadableResourceFile(path, read.problem);
-  return list(field(asTree(deepCopy(read.value)), "resources")).map((resource) => {
-    const { "@type": _, ...rest } = asTree(field(resource, "resource")) ?? resource;
+  return asObjectList(getProtoField(asJsonObject(deepCopy(read.value)), "resources")).map((resource) => {
+    const { "@type": _, ...rest } = asJsonObject(getProtoField(resource, "resource")) ?? resource;
     return rest;
   });
 }

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { readTextNow } from "../../base/content.ts";
+import { readTextSync } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
-import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 
 /**
@@ -53,8 +53,8 @@ export function findReferencedFiles(bootstrapPath: string, configYaml = ""): rea
   };
   for (const text of [readTextOrEmpty(bootstrapPath), configYaml]) addFiles(parseIfReferencesFiles(text), false);
   for (const path of resources) {
-    for (const resource of list(field(parseIfReferencesFiles(readTextOrEmpty(path)), "resources"))) {
-      const of = asTree(field(resource, "resource")) ?? resource;
+    for (const resource of asObjectList(getProtoField(parseIfReferencesFiles(readTextOrEmpty(path)), "resources"))) {
+      const of = asJsonObject(getProtoField(resource, "resource")) ?? resource;
       addFiles(of, String(of["@type"]).endsWith(".Secret"));
     }
   }
@@ -68,15 +68,15 @@ function* collectReferencedFiles(value: unknown, isSdsSecret: boolean, seen: Set
     for (const item of value) yield* collectReferencedFiles(item, isSdsSecret, seen);
     return;
   }
-  const isWatched = field(value as Tree, "watched_directory") !== undefined;
+  const isWatched = getProtoField(value as JsonObject, "watched_directory") !== undefined;
   for (const [key, inner] of Object.entries(value)) {
     const name = key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
     if (NON_INPUT_FIELDS.has(name)) continue;
     if (name === "path_config_source") {
-      const source = asTree(inner);
-      const path = field(source, "path");
+      const source = asJsonObject(inner);
+      const path = getProtoField(source, "path");
       if (typeof path !== "string" || path === "") continue;
-      const hasWatchedDirectory = field(source, "watched_directory") !== undefined;
+      const hasWatchedDirectory = getProtoField(source, "watched_directory") !== undefined;
       yield { path, readAgain: hasWatchedDirectory ? "moved_near" : "moved_over", hasResources: true };
     } else if (typeof inner === "string" && INPUT_FILE_FIELDS.includes(name)) {
       if (inner !== "") {
@@ -86,16 +86,16 @@ function* collectReferencedFiles(value: unknown, isSdsSecret: boolean, seen: Set
   }
 }
 
-function parseIfReferencesFiles(text: string): Tree | undefined {
+function parseIfReferencesFiles(text: string): JsonObject | undefined {
   // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/file_?name|_?path|resources/i.test(text)) return undefined;
   const parsed = parseBootstrapYaml(text);
-  return parsed.kind === "read" ? asTree(parsed.value) : undefined;
+  return parsed.kind === "read" ? asJsonObject(parsed.value) : undefined;
 }
 
 function readTextOrEmpty(path: string): string {
   try {
-    return readTextNow(path);
+    return readTextSync(path);
   } catch {
     // Preflight reports unreadable files.
     return "";

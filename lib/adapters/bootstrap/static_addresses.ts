@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /** An address that Envoy binds at startup. */
 export interface StaticAddress {
@@ -33,9 +33,13 @@ export interface StaticAddress {
  *
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
-export function findStaticAddresses(trees: readonly Tree[]): readonly StaticAddress[] {
-  const listeners = trees.flatMap((tree) => list(field(asTree(field(tree, "static_resources")), "listeners")));
-  const admin = trees.map((tree) => asTree(field(asTree(tree.admin), "address"))).findLast((it) => it !== undefined);
+export function findStaticAddresses(trees: readonly JsonObject[]): readonly StaticAddress[] {
+  const listeners = trees.flatMap((tree) =>
+    asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
+  );
+  const admin = trees.map((tree) => asJsonObject(getProtoField(asJsonObject(tree.admin), "address"))).findLast((it) =>
+    it !== undefined
+  );
   return [
     ...listeners.flatMap(getListenerAddresses),
     ...(admin === undefined
@@ -44,21 +48,23 @@ export function findStaticAddresses(trees: readonly Tree[]): readonly StaticAddr
   ];
 }
 
-function getListenerAddresses(listener: Tree): readonly StaticAddress[] {
-  const bindsNothing = field(listener, "bind_to_port") === false ||
-    field(asTree(field(listener, "deprecated_v1")), "bind_to_port") === false ||
-    field(listener, "api_listener") !== undefined || field(listener, "internal_listener") !== undefined;
+function getListenerAddresses(listener: JsonObject): readonly StaticAddress[] {
+  const bindsNothing = getProtoField(listener, "bind_to_port") === false ||
+    getProtoField(asJsonObject(getProtoField(listener, "deprecated_v1")), "bind_to_port") === false ||
+    getProtoField(listener, "api_listener") !== undefined || getProtoField(listener, "internal_listener") !== undefined;
   if (bindsNothing) return [];
-  const address = asTree(field(listener, "address"));
-  const more = list(field(listener, "additional_addresses")).map((one) => asTree(field(one, "address")));
+  const address = asJsonObject(getProtoField(listener, "address"));
+  const more = asObjectList(getProtoField(listener, "additional_addresses")).map((one) =>
+    asJsonObject(getProtoField(one, "address"))
+  );
   // The older field `reuse_port` has had no effect since Envoy 1.20, so only `enable_reuse_port` counts.
-  const reusePort = field(listener, "enable_reuse_port") !== false;
-  const isAnywhere = field(listener, "freebind") === true || field(listener, "transparent") === true ||
-    list(field(listener, "socket_options")).length > 0;
+  const reusePort = getProtoField(listener, "enable_reuse_port") !== false;
+  const isAnywhere = getProtoField(listener, "freebind") === true || getProtoField(listener, "transparent") === true ||
+    asObjectList(getProtoField(listener, "socket_options")).length > 0;
   const sockets = [address, ...more].flatMap((one) =>
     one === undefined ? [] : parseSocketAddress(one, { reusePort, isAnywhere })
   );
-  const name = field(listener, "name");
+  const name = getProtoField(listener, "name");
   return sockets.map((socket) => ({
     of: typeof name === "string" && name !== "" ? `listener ${name}` : "a listener",
     socket,
@@ -66,19 +72,19 @@ function getListenerAddresses(listener: Tree): readonly StaticAddress[] {
 }
 
 function parseSocketAddress(
-  address: Tree,
+  address: JsonObject,
   { reusePort, isAnywhere }: { readonly reusePort: boolean; readonly isAnywhere: boolean },
 ): readonly StaticAddress["socket"][] {
-  const path = field(asTree(field(address, "pipe")), "path");
+  const path = getProtoField(asJsonObject(getProtoField(address, "pipe")), "path");
   if (typeof path === "string" && path !== "") return [{ kind: "unix", path }];
-  const socket = asTree(field(address, "socket_address"));
-  const [host, port] = [socket?.address, Number(field(socket, "port_value") ?? 0)];
-  const isResolvedElsewhere = field(socket, "network_namespace_filepath") !== undefined ||
-    field(socket, "resolver_name") !== undefined;
+  const socket = asJsonObject(getProtoField(address, "socket_address"));
+  const [host, port] = [socket?.address, Number(getProtoField(socket, "port_value") ?? 0)];
+  const isResolvedElsewhere = getProtoField(socket, "network_namespace_filepath") !== undefined ||
+    getProtoField(socket, "resolver_name") !== undefined;
   if (typeof host !== "string" || isResolvedElsewhere || !(Number.isInteger(port) && port >= 1 && port <= 65535)) {
     return [];
   }
   const protocol = socket?.protocol === "UDP" || socket?.protocol === 1 ? "udp" : "tcp";
-  const takesIpv4 = field(socket, "ipv4_compat") === true;
+  const takesIpv4 = getProtoField(socket, "ipv4_compat") === true;
   return [{ kind: "inet", protocol, host, port, reusePort, takesIpv4, isAnywhere }];
 }

@@ -7,8 +7,8 @@
 
 import { dirname } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import { isMissing } from "../../base/errors.ts";
-import { hostPort } from "../../base/address.ts";
+import { isNotFoundError } from "../../base/errors.ts";
+import { formatHostPort } from "../../base/address.ts";
 import { grantsPrivileges } from "../system/file_privileges.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
@@ -95,13 +95,13 @@ function probeUnixPath(path: string): BindObstacle | undefined {
     if (isDirectory) return { kind: "impossible", cause: "the path is a directory" };
     return isSocket ? { kind: "in_use" } : undefined;
   } catch (error) {
-    if (!isMissing(error)) return undefined;
+    if (!isNotFoundError(error)) return undefined;
   }
   try {
     Deno.statSync(dirname(path));
     return undefined;
   } catch (error) {
-    return isMissing(error) ? { kind: "impossible", cause: `${dirname(path)} does not exist` } : undefined;
+    return isNotFoundError(error) ? { kind: "impossible", cause: `${dirname(path)} does not exist` } : undefined;
   }
 }
 
@@ -115,7 +115,7 @@ async function confirmBindConflict(
   if (await isInOtherNetworkNamespace(envoys, procDir)) return undefined;
   const text = socket.kind === "unix"
     ? `unix:${socket.path}`
-    : `${socket.protocol} ${hostPort(socket.host, socket.port)}`;
+    : `${socket.protocol} ${formatHostPort(socket.host, socket.port)}`;
   if (obstacle.kind === "impossible") {
     return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }

@@ -8,7 +8,7 @@ import { watchMainThread } from "../processes/proc_stat.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
@@ -209,7 +209,11 @@ export class EnvoyAdmin implements Admin {
     const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
       const holder = await this.#holder.checkOwner(admin, pid);
       if (holder.kind !== "other") return undefined;
-      return { kind: "none", why: "refused", detail: `${method} ${target} of ${addressText(admin)}: ${holder.detail}` };
+      return {
+        kind: "none",
+        why: "refused",
+        detail: `${method} ${target} of ${formatAddress(admin)}: ${holder.detail}`,
+      };
     };
     const before = await checkSocketOwner();
     if (before !== undefined) return before;

@@ -11,8 +11,8 @@ import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
 import { findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 import { maskValues } from "../reasons/mask.ts";
-import { messageOf } from "../../base/errors.ts";
-import { asTree, field, type Tree } from "../../base/proto_json.ts";
+import { getErrorMessage } from "../../base/errors.ts";
+import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /** The result of parsing a bootstrap. */
 export type Bootstrap =
@@ -61,7 +61,8 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   if (typeof extra === "string") return { kind: "malformed", problem: `--config-yaml: ${extra}` };
   // Envoy merges --config-yaml over the file, field by field.
   const [overridden, own] = [findAdminAddress(extra), findAdminAddress(file)];
-  const isOverridden = overridden.kind === "found" || (own.kind === "missing" && asTree(extra.admin) !== undefined);
+  const isOverridden = overridden.kind === "found" ||
+    (own.kind === "missing" && asJsonObject(extra.admin) !== undefined);
   return {
     kind: "parsed",
     admin: isOverridden ? overridden : own,
@@ -69,43 +70,45 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
     addresses: findStaticAddresses([file, extra]),
     namedFiles: [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])],
     hasDynamicListeners: [file, extra].some((tree) =>
-      field(asTree(field(tree, "dynamic_resources")), "lds_config") !== undefined
+      getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
     ),
     controlPlaneClusters: [
-      ...new Set([file, extra].flatMap((tree) => [...collectGrpcClusterNames(field(tree, "dynamic_resources"))])),
+      ...new Set(
+        [file, extra].flatMap((tree) => [...collectGrpcClusterNames(getProtoField(tree, "dynamic_resources"))]),
+      ),
     ],
   };
 }
 
-function parseYamlOrJsonObject(text: string, yaml: boolean): Tree | string {
+function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string {
   if (!yaml) {
     try {
-      return asTree(JSON.parse(text)) ?? "not a JSON object";
+      return asJsonObject(JSON.parse(text)) ?? "not a JSON object";
     } catch (error) {
-      return `not JSON, which its file extension requires: ${maskValues(messageOf(error), [text])}`;
+      return `not JSON, which its file extension requires: ${maskValues(getErrorMessage(error), [text])}`;
     }
   }
   // Parse as leniently as Envoy does: duplicate keys and additional YAML documents are accepted.
   const read = parseBootstrapYaml(text);
   if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
-  return asTree(read.value) ?? "not a YAML map";
+  return asJsonObject(read.value) ?? "not a YAML map";
 }
 
-function findAdminAddress(bootstrap: Tree): AdminLookup {
+function findAdminAddress(bootstrap: JsonObject): AdminLookup {
   const missing = (why: string): AdminLookup => ({ kind: "missing", why });
-  const admin = asTree(bootstrap.admin);
+  const admin = asJsonObject(bootstrap.admin);
   if (admin === undefined) return missing("it has no admin");
-  const address = asTree(admin.address);
+  const address = asJsonObject(admin.address);
   if (address === undefined) return missing("its admin has no address");
-  const pipe = asTree(address.pipe);
+  const pipe = asJsonObject(address.pipe);
   if (pipe !== undefined) {
     if (typeof pipe.path !== "string" || pipe.path === "") return missing("its admin's pipe has no path");
     return pipe.path.startsWith("@")
       ? missing(`its admin listens on the abstract socket ${pipe.path}, which epochd cannot connect to`)
       : { kind: "found", address: { kind: "unix", path: pipe.path } };
   }
-  const socket = asTree(field(address, "socket_address"));
-  const [host, port] = [socket?.address, Number(field(socket ?? {}, "port_value") ?? 0)];
+  const socket = asJsonObject(getProtoField(address, "socket_address"));
+  const [host, port] = [socket?.address, Number(getProtoField(socket ?? {}, "port_value") ?? 0)];
   if (typeof host !== "string" || host === "") {
     return missing("its admin's address has neither socket_address.address nor pipe.path");
   }
@@ -137,7 +140,7 @@ export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Ge
     for (const item of tree) yield* collectInputFiles(item, seen);
     return;
   }
-  for (const [key, value] of Object.entries(asTree(tree) ?? {})) {
+  for (const [key, value] of Object.entries(asJsonObject(tree) ?? {})) {
     if (NON_INPUT_FIELDS.has(key)) continue;
     if (typeof value !== "string") yield* collectInputFiles(value, seen);
     else if (FILE_KEYS.has(key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`))) yield value;
@@ -151,8 +154,8 @@ function* collectGrpcClusterNames(tree: unknown, seen = new Set<unknown>()): Gen
     for (const item of tree) yield* collectGrpcClusterNames(item, seen);
     return;
   }
-  const fields = asTree(tree) ?? {};
-  const name = field(asTree(field(fields, "envoy_grpc")) ?? {}, "cluster_name");
+  const fields = asJsonObject(tree) ?? {};
+  const name = getProtoField(asJsonObject(getProtoField(fields, "envoy_grpc")) ?? {}, "cluster_name");
   if (typeof name === "string") yield name;
   for (const value of Object.values(fields)) yield* collectGrpcClusterNames(value, seen);
 }

@@ -7,8 +7,8 @@ import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { dirname, join } from "node:path";
 import { inlineFileResources } from "../bootstrap/file_resources.ts";
 import { type Bootstrap, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
-import { readContent, sha256, statKey } from "../../base/content.ts";
-import { reason } from "../../base/errors.ts";
+import { buildStatKey, readContent, sha256 } from "../../base/content.ts";
+import { describeError } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
@@ -16,7 +16,7 @@ import type { EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "./snapshots.ts";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 
 /** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
@@ -174,7 +174,7 @@ export class EnvoyPreflight implements Preflight {
         // Envoy parses a file with an unknown extension, such as .tmp, as JSON.
         await Deno.writeTextFile(bootstrapPath, text, { mode: 0o600 });
       } catch (error) {
-        return refusal("snapshot_failed", `write ${bootstrapPath}: ${reason(error)}`);
+        return refusal("snapshot_failed", `write ${bootstrapPath}: ${describeError(error)}`);
       }
       const asked = { ...plan, bootstrapPath, bootstrapDigest: sha256(text) };
       const { refusal: found } = await this.options.checks.validate(asked, this.options.flags(), files, signal);
@@ -305,7 +305,7 @@ export class EnvoyPreflight implements Preflight {
  * tables, which is the slowest step of a preflight.
  */
 function selectAddressesToCheck(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
-  const isHandedOver = admin !== undefined && addressText(admin) === addressText(plan.admin);
+  const isHandedOver = admin !== undefined && formatAddress(admin) === formatAddress(plan.admin);
   return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
 }
 
@@ -318,8 +318,8 @@ function describeAdminMismatch(bootstrap: AdminAddress, given: AdminAddress): st
     ? given.kind === "tcp" && given.port === bootstrap.port
     : given.kind === "unix" && given.path === bootstrap.path;
   if (isSame) return undefined;
-  return `has its admin at ${addressText(bootstrap)}, but --admin-address is ${
-    addressText(given)
+  return `has its admin at ${formatAddress(bootstrap)}, but --admin-address is ${
+    formatAddress(given)
   }; make them match or remove --admin-address`;
 }
 
@@ -332,7 +332,7 @@ async function fingerprintFiles(paths: readonly string[]): Promise<string> {
   const stats = await Promise.all(paths.map(async (path) => {
     try {
       const info = await Deno.stat(path);
-      return info.isFile ? `${path} ${statKey(info)}` : `${path} other`;
+      return info.isFile ? `${path} ${buildStatKey(info)}` : `${path} other`;
     } catch {
       return `${path} absent`;
     }

@@ -15,8 +15,8 @@ import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } fro
 import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
 import { findListenerDescriptors } from "../sockets/listening_sockets.ts";
 import { describeHaltedState, readProcStatSync } from "../processes/proc_stat.ts";
-import { errnoOf, reason } from "../../base/errors.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
+import { describeError, getErrno } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
 
 /**
  * The segment layout for hot restart version 11.104 (Envoy 1.38 to 1.40): size (u64) at offset 0, layout version (u64)
@@ -101,7 +101,7 @@ export class SharedMemory implements Segment {
       return { ...known, header, initializing: ((bytes[FLAGS_OFFSET] ?? 0) & INITIALIZING) !== 0 };
     } catch (error) {
       if (error instanceof Deno.errors.NotFound) return { kind: "absent" };
-      return { kind: "unreadable", why: reason(error) };
+      return { kind: "unreadable", why: describeError(error) };
     }
   }
 
@@ -144,7 +144,7 @@ export class SharedMemory implements Segment {
       await file.write(Uint8Array.of(flags & ~INITIALIZING));
       return { kind: "cleared" };
     } catch (error) {
-      return failed(reason(error));
+      return failed(describeError(error));
     }
   }
 
@@ -185,7 +185,10 @@ export class SharedMemory implements Segment {
       }
       return vitals;
     } catch (error) {
-      return { alive: true, detail: `process ${pid} is running, but the ${name} cannot be checked: ${reason(error)}` };
+      return {
+        alive: true,
+        detail: `process ${pid} is running, but the ${name} cannot be checked: ${describeError(error)}`,
+      };
     }
   }
 
@@ -230,16 +233,18 @@ export class SharedMemory implements Segment {
    */
   async #checkShmWritable(): Promise<Refusal | undefined> {
     const directory = dirname(this.path);
-    const probe = temporaryFor(`${directory}/epochd-room`);
+    const probe = getTemporaryPath(`${directory}/epochd-room`);
     try {
       await Deno.writeFile(probe, new Uint8Array(SEGMENT_BYTES), { createNew: true, mode: 0o600 });
       return undefined;
     } catch (error) {
-      const errno = errnoOf(error);
+      const errno = getErrno(error);
       if (SHM_UNUSABLE_ERRNOS.includes(errno)) {
         return refusal(
           "shared_memory_unusable",
-          `start on base id ${this.baseId}: cannot create a file in ${directory}, which Envoy needs: ${reason(error)}`,
+          `start on base id ${this.baseId}: cannot create a file in ${directory}, which Envoy needs: ${
+            describeError(error)
+          }`,
         );
       }
       if (errno !== ENOSPC) return undefined;

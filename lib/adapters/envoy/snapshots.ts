@@ -1,8 +1,8 @@
 import { Buffer } from "node:buffer";
 import { basename, dirname, extname, join } from "node:path";
-import { temporaryFor } from "../../base/temporary_name.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { type FileContent, readContent } from "../../base/content.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /** The path of a bootstrap snapshot, or the reason why it could not be written. */
@@ -84,7 +84,7 @@ export class Snapshots {
     if (bytes === undefined) return;
     this.#touch(path);
     if (hasContentSync(path, bytes)) return;
-    const temporary = temporaryFor(path);
+    const temporary = getTemporaryPath(path);
     try {
       Deno.mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
       Deno.writeFileSync(temporary, bytes, { mode: 0o600, createNew: true });
@@ -105,7 +105,7 @@ export class Snapshots {
 
   async #writeSnapshot(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
     const path = join(this.#directory, digest + extname(originalPath));
-    const temporary = temporaryFor(path);
+    const temporary = getTemporaryPath(path);
     this.#touch(path);
     try {
       if (await hasContent(path, bytes)) return { kind: "taken", path };
@@ -120,7 +120,7 @@ export class Snapshots {
       return { kind: "taken", path };
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return { kind: "failed", problem: `write the bootstrap snapshot ${path}: ${reason(error)}` };
+      return { kind: "failed", problem: `write the bootstrap snapshot ${path}: ${describeError(error)}` };
     }
   }
 

@@ -1,6 +1,6 @@
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { SocketKind } from "../../runtime/service/ports.ts";
-import { isMissing } from "../../base/errors.ts";
+import { isNotFoundError } from "../../base/errors.ts";
 import { EADDRINUSE } from "../system/libc.ts";
 import { filterBoundSocketFiles, spawnWithReservedSocketName } from "../system/unix_socket_names.ts";
 import {
@@ -123,6 +123,6 @@ function pathExists(path: string): boolean {
   try {
     return Deno.lstatSync(path) !== undefined;
   } catch (error) {
-    return !isMissing(error);
+    return !isNotFoundError(error);
   }
 }

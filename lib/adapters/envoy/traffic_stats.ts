@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asTree, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
 import type { Share, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 
 const HTTP = ["downstream_rq_completed", "downstream_rq_5xx", "no_route"];
@@ -100,10 +100,10 @@ function isBreakdownStat(name: string, stats: ReadonlyMap<string, number>): bool
  */
 export function countSlowRequests(rows: readonly unknown[], boundMs: number): SlowRequests {
   let [all, bad] = [0, 0];
-  const histograms = list(rows).flatMap((row) => list(asTree(row.histograms)?.details));
+  const histograms = asObjectList(rows).flatMap((row) => asObjectList(asJsonObject(row.histograms)?.details));
   for (const { name, totals } of histograms) {
     if (typeof name !== "string" || name.startsWith("http.admin.")) continue;
-    for (const bin of list(totals)) {
+    for (const bin of asObjectList(totals)) {
       const [count, from, width] = [
         getNumberField(bin, "count"),
         getNumberField(bin, "lower_bound"),
@@ -117,7 +117,7 @@ export function countSlowRequests(rows: readonly unknown[], boundMs: number): Sl
   return { boundMs, all, bad };
 }
 
-function getNumberField(tree: Tree, name: string): number {
+function getNumberField(tree: JsonObject, name: string): number {
   const value = tree[name];
   return typeof value === "number" ? value : 0;
 }

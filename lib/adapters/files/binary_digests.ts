@@ -5,9 +5,9 @@
  */
 
 import { createHash } from "node:crypto";
-import { sha256, statKey } from "../../base/content.ts";
+import { buildStatKey, sha256 } from "../../base/content.ts";
 import { ELF_HEADER_BYTES, minimumElfSize } from "../binary_store/elf.ts";
-import { isMissing, reason } from "../../base/errors.ts";
+import { describeError, isNotFoundError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 export type BinaryInspection =
@@ -63,7 +63,7 @@ export class BinaryDigests {
   /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
   hasDigest(path: string, digest: string): boolean {
     try {
-      return this.#findByStat(statKey(Deno.statSync(path)))?.digest === digest;
+      return this.#findByStat(buildStatKey(Deno.statSync(path)))?.digest === digest;
     } catch {
       return false;
     }
@@ -100,7 +100,7 @@ export class BinaryDigests {
       if ((mode & 0o111) === 0) {
         return unusable("not_executable", `is not executable (mode 0${(mode & 0o7777).toString(8)})`);
       }
-      const seen = this.#findByStat(statKey(info));
+      const seen = this.#findByStat(buildStatKey(info));
       if (seen !== undefined) return { kind: "usable", digest: seen.digest };
       file = await Deno.open(path);
       const opened = await file.stat();
@@ -114,14 +114,14 @@ export class BinaryDigests {
       if (content.held === file) file = undefined;
       return { kind: "usable", digest: content.digest };
     } catch (error) {
-      return unusable(isMissing(error) ? "missing" : "unreadable", reason(error));
+      return unusable(isNotFoundError(error) ? "missing" : "unreadable", describeError(error));
     } finally {
       file?.close();
     }
   }
 
   async #identifyContent(file: Deno.FsFile, info: Deno.FileInfo): Promise<KnownBinary> {
-    const stat = statKey(info);
+    const stat = buildStatKey(info);
     const isRacy = this.#isRecentlyModified(info);
     const stats = new Set(isRacy ? [] : [stat]);
     if (!isRacy && !this.#known.some(({ size }) => size === info.size)) {
@@ -175,7 +175,7 @@ export class BinaryDigests {
   async #hashCached(file: Deno.FsFile): Promise<string> {
     this.hashedCount++;
     const info = await file.stat();
-    const stat = statKey(info);
+    const stat = buildStatKey(info);
     const known = hashes.get(stat);
     if (known !== undefined) return await known;
     const hash = this.#computeSha256(file);

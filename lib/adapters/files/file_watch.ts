@@ -6,12 +6,12 @@
 
 import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
-import { readContent, statKey } from "../../base/content.ts";
+import { buildStatKey, readContent } from "../../base/content.ts";
 import type { BinaryDigests } from "./binary_digests.ts";
 import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
 import { findWatchPoints, hasSameDirectories, type WatchPoints } from "./watch_points.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /** Strategy for reading one kind of watched file: a small configuration file or a large binary. */
 interface ReadStrategy {
@@ -197,7 +197,10 @@ class PathWatch {
       this.#watcher = undefined;
       // kubelet may have removed a ConfigMap's old directory after the path was resolved. In that case, retry.
       if (!hasSameDirectories(points, await this.#findWatchPoints())) this.#queuedCheck = "event";
-      else this.#setMode("polling", `cannot watch ${[...points.directories.keys()].join(", ")}: ${reason(error)}`);
+      else {this.#setMode(
+          "polling",
+          `cannot watch ${[...points.directories.keys()].join(", ")}: ${describeError(error)}`,
+        );}
     }
     old?.close();
   }
@@ -246,9 +249,9 @@ class PathWatch {
 
   async #readStatKey(): Promise<string> {
     try {
-      return statKey(await Deno.stat(this.#resolvePath()));
+      return buildStatKey(await Deno.stat(this.#resolvePath()));
     } catch (error) {
-      return reason(error);
+      return describeError(error);
     }
   }
 

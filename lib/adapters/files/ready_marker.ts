@@ -7,8 +7,8 @@
 import { readText } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
 import { type ProcState, readProcessAgeMs, readProcStat } from "../processes/proc_stat.ts";
-import { reason } from "../../base/errors.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
+import { describeError } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
@@ -41,7 +41,7 @@ export class FileReadyMarker implements ReadyMarker {
     this.#pid = options.pid ?? Deno.pid;
     this.#wallMs = options.wallMs ?? Date.now;
     this.#isPodLocal = options.isPodLocal ?? false;
-    this.#temporary = temporaryFor(path);
+    this.#temporary = getTemporaryPath(path);
   }
 
   write(epoch: number): Promise<string | undefined> {
@@ -103,7 +103,7 @@ export class FileReadyMarker implements ReadyMarker {
       } catch (error) {
         if (error instanceof Deno.errors.NotFound && verb !== "write") return undefined;
         await this.#removeTemporary();
-        return `cannot ${verb} ready marker ${this.path}: ${reason(error)}`;
+        return `cannot ${verb} ready marker ${this.path}: ${describeError(error)}`;
       }
     });
   }

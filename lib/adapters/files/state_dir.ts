@@ -1,6 +1,6 @@
 import { dirname, join } from "node:path";
-import { temporaryFor } from "../../base/temporary_name.ts";
-import { reason } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
+import { describeError } from "../../base/errors.ts";
 import { currentTrustContext, findUntrustedParent, formatMode } from "./trusted_path.ts";
 
 /**
@@ -17,7 +17,7 @@ export async function prepareStateDir(path: string, trust = currentTrustContext(
   } catch (error) {
     // The path or one of its parents exists but is not a directory.
     if (error instanceof Deno.errors.AlreadyExists) return problem("is not a directory");
-    return problem(reason(error));
+    return problem(describeError(error));
   }
   // Check the parents again: another user may have created a missing one first.
   const replaced = findUntrustedParent(path, trust);
@@ -38,13 +38,13 @@ export async function prepareStateDir(path: string, trust = currentTrustContext(
       const expected = trust.inPod ? `0700, or a directory below it such as ${join(path, "state")}` : "0700";
       return problem(`has mode ${formatMode(mode)}, others may write to it: expected ${expected}`);
     }
-    const probe = temporaryFor(join(path, ".write"));
+    const probe = getTemporaryPath(join(path, ".write"));
     await Deno.writeTextFile(probe, "");
     await Deno.remove(probe);
     await removeAbandonedTempFiles(path);
     return undefined;
   } catch (error) {
-    return problem(reason(error));
+    return problem(describeError(error));
   }
 }
 

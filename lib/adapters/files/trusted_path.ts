@@ -5,7 +5,7 @@
  */
 
 import { dirname, isAbsolute, join, resolve } from "node:path";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /** The kernel's limit on symlinks in one path resolution (ELOOP). */
 const MAX_LINKS = 40;
@@ -73,7 +73,7 @@ export function findUntrustedLogPath(
         linksLeft - 1,
       );
     } catch (error) {
-      if (!(error instanceof Deno.errors.NotFound)) return `${part}: ${reason(error)}`;
+      if (!(error instanceof Deno.errors.NotFound)) return `${part}: ${describeError(error)}`;
     }
   }
   return undefined;
@@ -123,7 +123,7 @@ function checkPathComponents(
       if ((mode & WRITABLE_BY_OTHERS) !== 0 && !isGuarded) return `${here} ${describeUnsafeMode(mode)}`;
     } catch (error) {
       if (error instanceof Deno.errors.NotFound) return undefined;
-      return `${here}: ${reason(error)}`;
+      return `${here}: ${describeError(error)}`;
     }
     at = here;
     parts = rest;

@@ -7,7 +7,7 @@
 
 import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
 import type { GateResponse } from "../../core/model/gate.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
 /** The FleetLock server and this node's identity on it. */
@@ -67,7 +67,7 @@ export class FleetLock implements GateBackend {
     } catch (error) {
       const why = error instanceof DOMException && error.name === "TimeoutError"
         ? `no response within ${timeoutMs} ms`
-        : reason(error);
+        : describeError(error);
       return { kind: "away", problem: `POST ${target}: ${why}` };
     }
   }

@@ -4,7 +4,7 @@ import { chooseFirstBootstrap, type FirstStart } from "../../core/gate/first_sta
 import type { GateRecord, GateResponse } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { FleetGate } from "../../runtime/service/ports.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import type { SnapshotResult } from "../envoy/snapshots.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
@@ -134,7 +134,7 @@ export class RecordedGate implements FleetGate {
       await replaceFile(this.#path, `${JSON.stringify({ ...await readGateFile(this.#path), ...patch })}\n`);
       return undefined;
     } catch (error) {
-      return `write ${this.#path}: ${reason(error)}`;
+      return `write ${this.#path}: ${describeError(error)}`;
     }
   }
 }

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { addressText } from "../../base/address.ts";
-import { reason } from "../../base/errors.ts";
+import { formatAddress } from "../../base/address.ts";
+import { describeError } from "../../base/errors.ts";
 import { readLimited } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { AdminFailure } from "../../core/model/event.ts";
@@ -44,7 +44,7 @@ const LOCAL_RESOURCE_ERROR = /\(os error (?:12|23|24|99)\)/;
 export async function sendAdminRequest(address: AdminAddress, request: AdminRequest): Promise<AdminResult> {
   const { method, target, timeoutMs, shouldKeepWaiting, maxBytes } = request;
   const failure = (why: AdminFailure, detail: string): AdminResult => {
-    return { kind: "none", why, detail: `${method} ${target} of ${addressText(address)}: ${detail}` };
+    return { kind: "none", why, detail: `${method} ${target} of ${formatAddress(address)}: ${detail}` };
   };
 
   let timer: ReturnType<typeof setTimeout> | undefined;
@@ -73,7 +73,7 @@ export async function sendAdminRequest(address: AdminAddress, request: AdminRequ
       const { status, body } = await connection.send({ method, target });
       return { kind: "reply", status, body: await readLimited(body, maxBytes) };
     } catch (error) {
-      return failure(classifyError(error, connection?.hasReceivedData ?? false), reason(error));
+      return failure(classifyError(error, connection?.hasReceivedData ?? false), describeError(error));
     }
   };
 

@@ -8,7 +8,7 @@
  */
 
 import { Buffer } from "node:buffer";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { encodeChunk, readBody } from "./http_body.ts";
 
@@ -74,7 +74,7 @@ export class HttpConnection {
     const socket = address.kind === "tcp"
       ? await Deno.connect({ hostname: address.host, port: address.port })
       : await Deno.connect({ transport: "unix", path: address.path });
-    return new HttpConnection(socket, host ?? (address.kind === "tcp" ? addressText(address) : "localhost"));
+    return new HttpConnection(socket, host ?? (address.kind === "tcp" ? formatAddress(address) : "localhost"));
   }
 
   /** False once this side has closed the connection. A close by the server is only noticed during a request. */

@@ -2,8 +2,8 @@ import { join } from "node:path";
 import * as z from "zod/mini";
 import { readBytes } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import { reason } from "../../base/errors.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
+import { describeError } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
 import { addressSchema } from "../peers/owner_file.ts";
 
@@ -44,7 +44,7 @@ export class CounterOffsetsFile {
 
   /** Replaces the file atomically. Returns an error message, or undefined on success. */
   async write({ epoch, admin, sums }: SavedCounterOffsets): Promise<string | undefined> {
-    const temporary = temporaryFor(this.#path);
+    const temporary = getTemporaryPath(this.#path);
     try {
       await Deno.writeTextFile(temporary, `${JSON.stringify({ epoch, admin })}\n`, { mode: 0o600 });
       // Append instead of concatenating, to avoid copying the offsets (1.2 MB for 50,000 series).
@@ -53,7 +53,7 @@ export class CounterOffsetsFile {
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return `write ${this.#path}: ${reason(error)}`;
+      return `write ${this.#path}: ${describeError(error)}`;
     }
   }
 

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
 import {
   ContinuedScrape,
@@ -75,7 +75,7 @@ export class EnvoyMetrics {
     } catch (error) {
       return error instanceof HttpStatusError && error.status === 400
         ? { kind: "invalid_filter", problem: error.body.trim() }
-        : { kind: "unavailable", problem: reason(error) };
+        : { kind: "unavailable", problem: describeError(error) };
     }
   }
 
@@ -92,7 +92,7 @@ export class EnvoyMetrics {
         await this.options.file.remove();
         // Epoch 0 has no predecessor, so a counter reset is expected and not reported.
         if (epoch.number > 0) {
-          this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${reason(error)}`);
+          this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${describeError(error)}`);
         }
       } finally {
         closeConnections(before);

@@ -1,7 +1,7 @@
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { runWithTimeout } from "../processes/run_with_timeout.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../binary_store/elf.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 const VERSION_TIMEOUT_MS = 20_000;
 /** Matches the dynamic loader's error for a missing shared library (exit code 127). */
@@ -29,7 +29,7 @@ export async function checkEpochdExecutable(path: string): Promise<EpochdCheckRe
     case "failed":
       return result.error instanceof Deno.errors.PermissionDenied
         ? refuseUpgrade("executable_not_executable", describeNotExecutable(path))
-        : refuseUpgrade("executable_fails", `cannot run ${path}: ${reason(result.error)}`);
+        : refuseUpgrade("executable_fails", `cannot run ${path}: ${describeError(result.error)}`);
     case "ended":
       return parseVersionOutput(path, result.code, result.stdout, result.stderr);
   }
@@ -83,7 +83,7 @@ async function checkExecutableFile(path: string): Promise<Extract<EpochdCheckRes
     if (error instanceof Deno.errors.PermissionDenied) {
       return refuseUpgrade("executable_not_executable", `${path} cannot be read by uid ${Deno.uid()}`);
     }
-    return refuseUpgrade("executable_missing", `cannot access ${path}: ${reason(error)}`);
+    return refuseUpgrade("executable_missing", `cannot access ${path}: ${describeError(error)}`);
   }
 }
 

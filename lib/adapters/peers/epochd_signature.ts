@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { explainWhyUnreadable, readText } from "../../base/content.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { parseSignature, verifySignature } from "../../base/minisign.ts";
 import { signaturePath } from "../../install/executable_upgrade.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
@@ -39,7 +39,7 @@ export async function verifyEpochdSignature(path: string, publicKeys: readonly s
       : await verifySignature(signature, known.keys, await hashForSignature(path));
     return problem === undefined ? undefined : refuseUpgrade("signature_invalid", `${signatureFile} ${problem}`);
   } catch (error) {
-    return refuseUpgrade("signature_invalid", `cannot verify ${path}: ${reason(error)}`);
+    return refuseUpgrade("signature_invalid", `cannot verify ${path}: ${describeError(error)}`);
   }
 }
 

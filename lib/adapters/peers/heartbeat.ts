@@ -8,8 +8,8 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
-import { reason } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
+import { describeError } from "../../base/errors.ts";
 
 /**
  * Timeout for `epoch.lock`, which is normally held for milliseconds. If another process holds it longer, one heartbeat
@@ -52,7 +52,7 @@ export class HeartbeatFile {
     beat: HeartbeatRecord,
     beforeWrite: () => Promise<unknown> = () => Promise.resolve(),
   ): Promise<string | undefined> {
-    const temporary = temporaryFor(this.#path);
+    const temporary = getTemporaryPath(this.#path);
     try {
       if (!await this.#lock.acquire(LOCK_TIMEOUT_MS)) {
         return `cannot write heartbeat ${this.#path}: epoch.lock is held by another process`;
@@ -65,7 +65,7 @@ export class HeartbeatFile {
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return `cannot write heartbeat ${this.#path}: ${reason(error)}`;
+      return `cannot write heartbeat ${this.#path}: ${describeError(error)}`;
     } finally {
       this.#lock.release();
     }

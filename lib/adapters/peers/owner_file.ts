@@ -10,8 +10,8 @@ import * as z from "zod/mini";
 import { readText } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner } from "../../core/model/peer_observation.ts";
-import { temporaryFor } from "../../base/temporary_name.ts";
-import { reason } from "../../base/errors.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
+import { describeError } from "../../base/errors.ts";
 
 // The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
 // memory.
@@ -98,14 +98,14 @@ export class OwnerFile {
   }
 
   async write(owner: Owner): Promise<string | undefined> {
-    const temporary = temporaryFor(this.#path);
+    const temporary = getTemporaryPath(this.#path);
     try {
       await Deno.writeTextFile(temporary, `${JSON.stringify(owner, null, 2)}\n`, { mode: 0o644 });
       await Deno.rename(temporary, this.#path);
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});
-      return `cannot write ${this.#path}: ${reason(error)}`;
+      return `cannot write ${this.#path}: ${describeError(error)}`;
     }
   }
 }

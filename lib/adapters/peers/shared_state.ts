@@ -8,7 +8,7 @@ import { HeartbeatFile } from "./heartbeat.ts";
 import type { LaunchRecords } from "../processes/launch_records.ts";
 import { OwnerFile } from "./owner_file.ts";
 import type { HotRestartSocket } from "../envoy/hot_restart_sockets.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
@@ -154,7 +154,7 @@ export class SharedPodState implements PodState {
     try {
       return { taken: await this.#handoff.acquire(waitMs) };
     } catch (error) {
-      return { taken: false, problem: `cannot lock ${this.#handoff.path}: ${reason(error)}` };
+      return { taken: false, problem: `cannot lock ${this.#handoff.path}: ${describeError(error)}` };
     }
   }
 

@@ -12,7 +12,7 @@ import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_blocker.t
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { isAlive } from "../processes/launch_records.ts";
 import { readProcStatSync } from "../processes/proc_stat.ts";
 import { signalName } from "../system/signals.ts";
@@ -58,7 +58,7 @@ export async function startSuccessorSupervisor(
       ...getDetachedSpawnOptions(),
     }).spawn();
   } catch (error) {
-    return { problem: reason(error) };
+    return { problem: describeError(error) };
   }
   let hasExited = false;
   const exit = wrapper.status.then(({ code }) => {

@@ -16,7 +16,7 @@ import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
-import { errnoOf, reason } from "../../base/errors.ts";
+import { describeError, getErrno } from "../../base/errors.ts";
 
 export interface EnvoyProcessesOptions {
   readonly flagsOf: (plan: Plan) => EpochFlags;
@@ -203,8 +203,8 @@ export function checkBinaryHeader(path: string): Refusal | undefined {
 
 /** Converts an error from spawning `path` into a refusal, based on its errno. */
 export function execErrorToRefusal(path: string, error: unknown): Refusal {
-  const errno = errnoOf(error);
-  const detail = reason(error);
+  const errno = getErrno(error);
+  const detail = describeError(error);
   if (errno === 2 && path.startsWith("/proc/")) {
     return refusal("spawn_failed", `cannot run ${path}: the process that was running this binary has exited`);
   }

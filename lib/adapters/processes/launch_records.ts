@@ -6,7 +6,7 @@
  */
 
 import { join } from "node:path";
-import { readTextNow } from "../../base/content.ts";
+import { readTextSync } from "../../base/content.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Launches } from "../../core/model/peer_observation.ts";
 import { readProcStatSync } from "./proc_stat.ts";
@@ -99,7 +99,7 @@ export class LaunchRecords {
 
   readOne(epoch: number): LaunchRecord | undefined {
     try {
-      const record = parseLaunchRecord(readTextNow(this.recordPath(epoch)));
+      const record = parseLaunchRecord(readTextSync(this.recordPath(epoch)));
       return record?.pidScope === this.options.pidScope ? record : undefined;
     } catch {
       return undefined;

@@ -7,7 +7,7 @@
  */
 
 import { closeSync, fstatSync, openSync } from "node:fs";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 interface OpenBinary {
   readonly fd: number;
@@ -45,7 +45,7 @@ export class OpenBinaries {
       this.#kept.set(digest, { fd, path: fdPath, stat });
       return undefined;
     } catch (error) {
-      return problem(reason(error));
+      return problem(describeError(error));
     }
   }
 

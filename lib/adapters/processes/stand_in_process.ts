@@ -8,7 +8,7 @@
 import type { StandInEnd } from "../../core/model/event.ts";
 import type { StandIn, StandIns } from "../../runtime/service/ports.ts";
 import { exitCodes, readyLine, upLine } from "../../native/stand_in/exit_codes.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /** The program takes no more, and no predecessor has longer. */
 const LONGEST_BOUND_MS = 86_400_000;
@@ -54,7 +54,7 @@ export class NativeStandIns implements StandIns {
     } catch (error) {
       const problem = error instanceof Deno.errors.NotFound
         ? `run ${path}: no such file, expected it beside epochd (epochd install brings both)`
-        : `run ${path}: ${reason(error)}`;
+        : `run ${path}: ${describeError(error)}`;
       return { began: Promise.resolve(undefined), end: Promise.resolve({ kind: "failed", problem }), stop: () => {} };
     }
   }

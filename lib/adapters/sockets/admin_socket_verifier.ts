@@ -6,9 +6,9 @@
  */
 
 import { dirname } from "node:path";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 import { currentTrustContext, findUntrustedComponent } from "../files/trusted_path.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import {
   type InetRow,
@@ -84,7 +84,7 @@ export class AdminSocketVerifier {
       if (pid === undefined || held === undefined) return this.#verifyByUid(admin, rows);
       return this.#verifyByDescriptor(admin, pid, rows, held);
     } catch (error) {
-      return { kind: "unseen", why: reason(error) };
+      return { kind: "unseen", why: describeError(error) };
     }
   }
 
@@ -106,7 +106,7 @@ export class AdminSocketVerifier {
     const seen = this.#verified.get(pid);
     if (seen === undefined) return false;
     try {
-      if (seen.address === addressText(admin) && readDescriptorLink(seen.path) === seen.link) return true;
+      if (seen.address === formatAddress(admin) && readDescriptorLink(seen.path) === seen.link) return true;
     } catch {
       // The descriptor cannot be read any more, so fall back to the full check.
     }
@@ -139,7 +139,7 @@ export class AdminSocketVerifier {
     // Limit the cache size, because entries for exited Envoys are never removed.
     if (this.#verified.size > 16) this.#verified.clear();
     this.#verified.set(pid, {
-      address: addressText(admin),
+      address: formatAddress(admin),
       path: held.get(own.inode)!,
       link: `socket:[${own.inode}]`,
     });
@@ -152,7 +152,7 @@ export class AdminSocketVerifier {
       if (isSymlink) return `${path} is a symbolic link`;
       return uid === null || this.#uids().includes(uid) ? undefined : `${path} belongs to uid ${uid}`;
     } catch (error) {
-      return reason(error);
+      return describeError(error);
     }
   }
 

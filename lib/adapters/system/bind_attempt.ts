@@ -5,7 +5,7 @@
  * @module
  */
 
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import { errno, type Libc, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
 
@@ -50,7 +50,7 @@ export function attemptBind(request: BindRequest): BindResult {
   try {
     calls = libc();
   } catch (error) {
-    return { kind: "unknown", why: `cannot call libc: ${messageOf(error)}` };
+    return { kind: "unknown", why: `cannot call libc: ${getErrorMessage(error)}` };
   }
   const { socket, setsockopt, bind, close } = calls;
   const isTcp = request.protocol === "tcp";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 import { errno, type Libc, libc } from "./libc.ts";
 
 /** Maximum length of a unix socket path: `sun_path` has 108 bytes, including the terminating NUL. */
@@ -39,7 +39,7 @@ export function openNotifySocket(address: string): NotifySocket | { readonly pro
   try {
     calls = libc();
   } catch (error) {
-    return { problem: `cannot call libc: ${messageOf(error)}` };
+    return { problem: `cannot call libc: ${getErrorMessage(error)}` };
   }
   const { socket, sendto, close, clock_gettime } = calls;
   const fd = socket(AF_UNIX, DATAGRAM, 0);

@@ -6,7 +6,7 @@
  */
 
 import { dirname } from "node:path";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { currentTrustContext, findUntrustedComponent } from "../files/trusted_path.ts";
 import { errno, libc } from "./libc.ts";
 
@@ -40,7 +40,7 @@ export function findSocketOwner(socket: string): SocketOwner {
     const why = checkExclusiveControl(uid);
     return why === undefined ? { kind: "other", uid } : { kind: "unknown", why };
   } catch (error) {
-    return { kind: "unknown", why: `${socket}: ${reason(error)}` };
+    return { kind: "unknown", why: `${socket}: ${describeError(error)}` };
   }
 }
 

@@ -7,7 +7,7 @@
 
 import type { Subscription } from "../../core/model/event.ts";
 import { LDS_STAT_PREFIX } from "./subscriptions.ts";
-import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /** Envoy's default `initial_fetch_timeout` (1.38 to 1.40). */
 const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
@@ -33,9 +33,11 @@ export interface InitialFetchState {
 /** Adds to each pending xDS subscription the time left until its `initial_fetch_timeout` expires. */
 export function addFetchDeadlines(state: InitialFetchState): readonly Subscription[] {
   const { subscriptions, updatedAt, startedAt, now } = state;
-  const resources = parseConfigDump(state.sources).map((one) => field(asTree(one.bootstrap), "dynamic_resources"));
+  const resources = parseConfigDump(state.sources).map((one) =>
+    getProtoField(asJsonObject(one.bootstrap), "dynamic_resources")
+  );
   const timeoutOf = (name: string) =>
-    Math.min(...resources.flatMap((tree) => collectFetchTimeoutsMs(field(asTree(tree), name))));
+    Math.min(...resources.flatMap((tree) => collectFetchTimeoutsMs(getProtoField(asJsonObject(tree), name))));
   const clusters = timeoutOf("cds_config");
   const listeners = timeoutOf("lds_config");
   // An RDS or SDS stat name does not identify its config source, so assume the shortest timeout in any listener. If the
@@ -60,9 +62,9 @@ export function addFetchDeadlines(state: InitialFetchState): readonly Subscripti
 
 const CLUSTERS = "cluster_manager.cds";
 
-function parseConfigDump(body: string | undefined): readonly Tree[] {
+function parseConfigDump(body: string | undefined): readonly JsonObject[] {
   try {
-    return list(asTree(JSON.parse(body ?? ""))?.configs);
+    return asObjectList(asJsonObject(JSON.parse(body ?? ""))?.configs);
   } catch {
     return [];
   }
@@ -74,11 +76,11 @@ function parseConfigDump(body: string | undefined): readonly Tree[] {
  */
 function collectFetchTimeoutsMs(value: unknown): readonly number[] {
   if (Array.isArray(value)) return value.flatMap(collectFetchTimeoutsMs);
-  const tree = asTree(value);
+  const tree = asJsonObject(value);
   if (tree === undefined) return [];
-  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => field(tree, kind) !== undefined);
+  const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => getProtoField(tree, kind) !== undefined);
   if (!usesControlPlane) return Object.values(tree).flatMap(collectFetchTimeoutsMs);
-  const given = /^(\d+(?:\.\d+)?)s$/.exec(String(field(tree, "initial_fetch_timeout")))?.[1];
+  const given = /^(\d+(?:\.\d+)?)s$/.exec(String(getProtoField(tree, "initial_fetch_timeout")))?.[1];
   const timeoutMs = given === undefined ? DEFAULT_FETCH_TIMEOUT_MS : Number(given) * 1_000;
   return timeoutMs === 0 ? [] : [timeoutMs];
 }

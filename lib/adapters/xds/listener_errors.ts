@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asTree, field, list, type Tree } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { createSecretMasker } from "../reasons/mask.ts";
 
 const TARGET = "/config_dump?resource=dynamic_listeners&mask=name,error_state";
@@ -26,10 +26,10 @@ const UNKNOWN_TYPE = /^Didn't find a registered implementation for '[^']*' with 
  */
 export function findListenerError(body: string): string | undefined {
   for (const listener of parseConfigDump(body)) {
-    const state = asTree(field(listener, "error_state"));
-    const details = field(state, "details");
+    const state = asJsonObject(getProtoField(listener, "error_state"));
+    const details = getProtoField(state, "details");
     if (typeof details !== "string") continue;
-    const rejected = field(state, "failed_configuration");
+    const rejected = getProtoField(state, "failed_configuration");
     const message = rejected === undefined
       ? UNKNOWN_TYPE.exec(details)?.[0]
       : createSecretMasker([JSON.stringify(rejected)])(details).replaceAll(/\s+/g, " ").trim().slice(0, 300);
@@ -39,9 +39,9 @@ export function findListenerError(body: string): string | undefined {
   return undefined;
 }
 
-function parseConfigDump(body: string): readonly Tree[] {
+function parseConfigDump(body: string): readonly JsonObject[] {
   try {
-    return list(asTree(JSON.parse(body))?.configs);
+    return asObjectList(asJsonObject(JSON.parse(body))?.configs);
   } catch {
     return [];
   }

@@ -7,7 +7,7 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { formatCertificateName, readCertificateNames } from "./certificate.ts";
 import type { Identify, Identity } from "./client_identity.ts";
 import { findKey, type KeyEntry, parseKeys } from "./keys.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /** Authenticates TCP clients against the current keys file and the role rules for client certificates. */
 export class Credentials {
@@ -91,7 +91,7 @@ export class Credentials {
       this.onChange();
       this.log({ kind: "api_credentials_read", what: "keys", count: parsed.entries.length });
     } catch (error) {
-      logFailure(reason(error));
+      logFailure(describeError(error));
     }
   }
 }

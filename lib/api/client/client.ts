@@ -22,7 +22,7 @@ import type { SupervisorStatus } from "../../runtime/control.ts";
 import { createEventParser } from "./event_reader.ts";
 import type { WaitStage } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 
 /** The result of an API call: the parsed response, an error response (`problem`), or a failure to get any response. */
 export type ApiResult<T> =
@@ -315,7 +315,7 @@ async function sendRequest(socketPath: string, request: ApiRequest): Promise<Ope
   } catch (error) {
     const why = error instanceof ResponseTimeout
       ? `the supervisor at ${socketPath} did not respond within ${timeoutMs! / 1000} s`
-      : `request to the supervisor at ${socketPath} failed: ${messageOf(error)}`;
+      : `request to the supervisor at ${socketPath} failed: ${getErrorMessage(error)}`;
     return { kind: "absent", why };
   }
 }
@@ -328,7 +328,7 @@ function describeConnectError(socketPath: string, error: unknown): string {
   }
   if (error instanceof Deno.errors.NotFound) return `no supervisor: ${socketPath} does not exist`;
   if (error instanceof Deno.errors.PermissionDenied) return `${socketPath} belongs to another user`;
-  return `cannot connect to ${socketPath}: ${messageOf(error)}`;
+  return `cannot connect to ${socketPath}: ${getErrorMessage(error)}`;
 }
 
 function isSymlink(path: string): boolean {
@@ -351,7 +351,10 @@ async function readJsonResponse<T>(socket: string, response: OpenResponse): Prom
     if (response.status < 300) return { kind: "ok", value: value as T };
     return { kind: "problem", problem: value as ProblemDetails };
   } catch (error) {
-    return { kind: "absent", why: `reading the response of the supervisor at ${socket} failed: ${messageOf(error)}` };
+    return {
+      kind: "absent",
+      why: `reading the response of the supervisor at ${socket} failed: ${getErrorMessage(error)}`,
+    };
   } finally {
     clearTimeout(timer);
   }

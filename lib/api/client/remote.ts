@@ -5,7 +5,7 @@
  */
 
 import { HttpConnection } from "../../adapters/http/http_client.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 import { readLimited } from "../../base/limited_read.ts";
 
 /** The address of a remote supervisor's API and the credentials for it. */
@@ -50,7 +50,7 @@ export async function getFromRemoteSupervisor(
     timeoutMs,
   );
   getJson(address, name, target, result)
-    .then(resolve, (error) => resolve(toFailure(`request to ${name} failed: ${messageOf(error)}`)));
+    .then(resolve, (error) => resolve(toFailure(`request to ${name} failed: ${getErrorMessage(error)}`)));
   return await result.finally(() => clearTimeout(timer));
 }
 

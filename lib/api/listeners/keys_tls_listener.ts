@@ -8,7 +8,7 @@
  */
 
 import { readText } from "../../base/content.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import { closeQuietly, type Connection, writeAll } from "../../http/connection.ts";
@@ -62,7 +62,7 @@ export function listenWithKeys(
         onConnection: (client, from) => void relay(client, from),
       });
     } catch (error) {
-      log({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
+      log({ kind: "api_credentials_failed", what: "certificates", problem: describeError(error) });
     }
   };
   const relay = async (client: Connection, remoteAddress: string): Promise<void> => {

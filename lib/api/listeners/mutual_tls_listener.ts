@@ -11,7 +11,7 @@ import { readText } from "../../base/content.ts";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { ClientCa } from "../auth/client_ca.ts";
 import { PendingHandshakes } from "./pending_handshakes.ts";
 import { AcceptWatchdog } from "./accept_watchdog.ts";
@@ -51,7 +51,7 @@ export function listenWithClientCertificates(
       options.onCertificatesChanged();
       log({ kind: "api_credentials_read", what: "certificates", count: 1 });
     } catch (error) {
-      log({ kind: "api_credentials_failed", what: "certificates", problem: reason(error) });
+      log({ kind: "api_credentials_failed", what: "certificates", problem: describeError(error) });
     }
   };
   const watches = watchTlsFiles(files, () => void reloadCertificates());

@@ -1,7 +1,7 @@
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { findLinkHolder, moveLink } from "./socket_path.ts";
 import { parseSocketPid, type SocketLocation } from "../../config/api_socket.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 const POLL_MS = 1_000;
 
@@ -75,7 +75,7 @@ export class SocketLink {
     try {
       holder = await findLinkHolder(place, socket);
     } catch (error) {
-      return `cannot read ${place.link}: ${reason(error)}`;
+      return `cannot read ${place.link}: ${describeError(error)}`;
     }
     if (this.#isClosed) return undefined;
     if (holder === undefined || (this.#canTakeOver && holder !== socket)) {

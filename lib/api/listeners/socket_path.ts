@@ -11,7 +11,7 @@ import {
   supervisorSocketPath,
 } from "../../config/api_socket.ts";
 import { currentTrustContext, findUntrustedParent } from "../../adapters/files/trusted_path.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /**
  * Creates the socket directory with mode 0700 if it is missing. Returns an error message unless it belongs to this user
@@ -36,7 +36,7 @@ export function prepareDirectory(place: SocketLocation): string | undefined {
     }
     return undefined;
   } catch (error) {
-    return `cannot use ${place.directory}: ${reason(error)}`;
+    return `cannot use ${place.directory}: ${describeError(error)}`;
   }
 }
 
@@ -56,7 +56,7 @@ export function checkSocketUsable(path: string): string | undefined {
     return undefined;
   } catch (error) {
     // AddrInUse means that a supervisor in another PID namespace has the same PID. The listener will pick another name.
-    return error instanceof Deno.errors.AddrInUse ? undefined : `cannot bind ${socket}: ${reason(error)}`;
+    return error instanceof Deno.errors.AddrInUse ? undefined : `cannot bind ${socket}: ${describeError(error)}`;
   }
 }
 
@@ -88,7 +88,7 @@ export function moveLink(place: SocketLocation, target: string): string | undefi
     Deno.renameSync(fresh, place.link);
     return undefined;
   } catch (error) {
-    return `cannot create ${place.link}: ${reason(error)}`;
+    return `cannot create ${place.link}: ${describeError(error)}`;
   }
 }
 

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { hostPort } from "../../base/address.ts";
-import { reason } from "../../base/errors.ts";
+import { formatHostPort } from "../../base/address.ts";
+import { describeError } from "../../base/errors.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import type { Connection } from "../../http/connection.ts";
 import type { PortLimits } from "../../http/descriptors.ts";
@@ -49,7 +49,7 @@ export function keepListening(
   open: (onLost: (problem: string) => void) => Listening | Promise<Listening>,
   events?: TcpListenerOptions["events"],
 ): Listening {
-  const address = hostPort(host, port);
+  const address = formatHostPort(host, port);
   let listening: Listening | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
   let closed = false;
@@ -66,7 +66,7 @@ export function keepListening(
     try {
       listening = await open(scheduleRetry);
     } catch (error) {
-      return scheduleRetry(reason(error));
+      return scheduleRetry(describeError(error));
     }
     if (closed) return listening.close();
     lastProblem = "";

@@ -4,7 +4,7 @@ import type { Connection } from "../../http/connection.ts";
 import { SocketLink } from "./socket_link.ts";
 import { prepareDirectory, removeStaleSockets } from "./socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { acceptAll, type Listening } from "./accept_loop.ts";
 
 const NAME_ATTEMPTS = 10;
@@ -53,7 +53,7 @@ async function bind(
       listener = listenPrivately(socket);
     } catch (error) {
       if (error instanceof Deno.errors.AddrInUse) continue;
-      return { problem: `cannot bind ${socket}: ${reason(error)}` };
+      return { problem: `cannot bind ${socket}: ${describeError(error)}` };
     }
     const link = new SocketLink({ place, socket, log, takeover });
     const problem = restrictToOwner(socket) ?? await link.start();
@@ -80,7 +80,7 @@ function restrictToOwner(socket: string): string | undefined {
     Deno.chmodSync(socket, 0o600);
     return undefined;
   } catch (error) {
-    return `cannot set the mode of ${socket} to 0600: ${reason(error)}`;
+    return `cannot set the mode of ${socket} to 0600: ${describeError(error)}`;
   }
 }
 

@@ -6,7 +6,7 @@
 
 import type { Operation } from "./operations.ts";
 import { problemResponse } from "../../http/problem_json.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 
 /**
  * A value for every query parameter of an operation. An omitted parameter has its default, or else the empty string.
@@ -63,7 +63,7 @@ export async function readBody(
   try {
     value = JSON.parse(text);
   } catch (error) {
-    return badRequest(`the body is not valid JSON: ${messageOf(error)}`);
+    return badRequest(`the body is not valid JSON: ${getErrorMessage(error)}`);
   }
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     return badRequest("the body is not a JSON object");

@@ -1,6 +1,6 @@
 import { parseBootstrap } from "../../adapters/envoy/bootstrap.ts";
 import { parseBootstrapYaml } from "../../adapters/envoy/bootstrap_yaml.ts";
-import { asTree } from "../../base/proto_json.ts";
+import { asJsonObject } from "../../base/proto_json.ts";
 
 export interface BootstrapTexts {
   /** The bootstrap file given with `--config-path`. */
@@ -23,9 +23,9 @@ export function addAdminAddress({ file, configYaml }: BootstrapTexts, socketPath
     ? { pipe: { path: socketPath, mode: 0o600 } }
     : { socket_address: { address: anyPortOf, port_value: findFreePort(anyPortOf) } };
   const extra = parseBootstrapYaml(configYaml ?? "");
-  const tree = extra.kind === "read" ? asTree(extra.value) : undefined;
+  const tree = extra.kind === "read" ? asJsonObject(extra.value) : undefined;
   // JSON is valid YAML, and its quoted strings cannot be misread as other types.
-  return JSON.stringify({ ...tree, admin: { ...asTree(tree?.admin), address } });
+  return JSON.stringify({ ...tree, admin: { ...asJsonObject(tree?.admin), address } });
 }
 
 function findFreePort(hostname: string): number {

@@ -6,7 +6,7 @@
 
 import { join } from "node:path";
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 export interface DefaultPaths {
   readonly stateDir: string;
@@ -51,7 +51,7 @@ export async function findDefaultPaths(
     }
     await Deno.remove(directory, { recursive: true });
   } catch (error) {
-    problems.push(`create a directory in ${tempDir}: ${reason(error)}`);
+    problems.push(`create a directory in ${tempDir}: ${describeError(error)}`);
   }
   return { ...pathsIn(runDir), warning: `no default directory is usable: cannot ${problems.join("; cannot ")}` };
 }

@@ -7,7 +7,7 @@
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { watchPredecessorSupervisor } from "../../adapters/peers/successor_supervisor.ts";
 import { exec } from "../../adapters/system/libc.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";
 import { chooseBaseId, loadConfigWithBaseId } from "../../cli/run_options.ts";
@@ -112,7 +112,7 @@ async function superviseEnvoy(
   try {
     bootstrap = await buildBootstrapFlags(translated, config, [...translated.passed, ...more], stateDir, onExit);
   } catch (error) {
-    return { where: toVariableName("state-dir"), value: formatProblemValue(stateDir), expected: reason(error) };
+    return { where: toVariableName("state-dir"), value: formatProblemValue(stateDir), expected: describeError(error) };
   }
   const asGiven = await loadConfigWithBaseId({ ...flags, ...bootstrap }, variables, chosen, {
     names: translated.names,

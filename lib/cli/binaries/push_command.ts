@@ -15,7 +15,7 @@ import { waitForRestarts } from "../output/request_progress.ts";
 import { printDrainedRestartImpact } from "../commands/restart_command.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
 import { formatQueueStatus } from "../output/waiting_text.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 export interface SwitchCommandOptions {
   /** The text of --reason, for the audit log. */
@@ -72,7 +72,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
     }, `push ${options.file}`);
   } catch (error) {
     // Only reading the file can throw. The client returns connection errors as results.
-    terminal.err(`error: read ${options.file}: ${oneLine(reason(error))}\n`);
+    terminal.err(`error: read ${options.file}: ${oneLine(describeError(error))}\n`);
     return exitCode.refused;
   } finally {
     source.close();
@@ -174,7 +174,7 @@ async function openUploadSource(options: PushOptions): Promise<UploadSource | st
     file = await Deno.open(path);
     sizeBytes = (await file.stat()).size;
   } catch (error) {
-    return `push ${path}: ${reason(error)}`;
+    return `push ${path}: ${describeError(error)}`;
   }
   if (sizeBytes === 0) {
     file.close();
@@ -185,7 +185,7 @@ async function openUploadSource(options: PushOptions): Promise<UploadSource | st
     return { ...given, sha256: given.sha256 ?? await hashFile(file), sizeBytes, pieces: readChunks(file), close };
   } catch (error) {
     close();
-    return `push ${path}: ${reason(error)}`;
+    return `push ${path}: ${describeError(error)}`;
   }
 }
 
@@ -200,7 +200,7 @@ async function readSignature(
     return { text: await Deno.readTextFile(path) };
   } catch (error) {
     if (signature === undefined && error instanceof Deno.errors.NotFound) return undefined;
-    return `read the signature ${path}: ${reason(error)}`;
+    return `read the signature ${path}: ${describeError(error)}`;
   }
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import {
   createApiClient,
   type History,
@@ -55,7 +55,7 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
   try {
     if (!Deno.statSync(stateDir).isDirectory) throw new Error("is not a directory");
   } catch (error) {
-    const why = error instanceof Deno.errors.NotFound ? "does not exist" : reason(error);
+    const why = error instanceof Deno.errors.NotFound ? "does not exist" : describeError(error);
     terminal.err(`error: read state directory ${stateDir}: ${why}\n`);
     return exitCode.refused;
   }

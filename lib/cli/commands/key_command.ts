@@ -14,7 +14,7 @@ import { oneLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 interface KeyFlags {
   readonly role?: string;
@@ -91,7 +91,7 @@ async function appendKeyEntry(file: string, { id }: KeyEntry, line: string): Pro
       await Deno.writeTextFile(file, `# ID ROLE sha256:HASH NOTE\n${line}\n`, { createNew: true, mode: 0o600 });
       return undefined;
     } catch (error) {
-      return `write ${file}: ${reason(error)}`;
+      return `write ${file}: ${describeError(error)}`;
     }
   }
   if (read.entries.some((entry) => entry.id === id)) {
@@ -143,7 +143,7 @@ async function readKeys(file: string): Promise<KeysFile | { readonly problem: st
     return { text, entries: parsed.entries };
   } catch (error) {
     const isMissing = error instanceof Deno.errors.NotFound;
-    const why = isMissing ? "does not exist" : reason(error);
+    const why = isMissing ? "does not exist" : describeError(error);
     return { problem: `read ${file}: ${why}`, isMissing };
   }
 }

@@ -7,7 +7,7 @@
 
 import { type Command, Option } from "commander";
 import { findExecutable } from "../../config/rules/paths.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 import type { Member, NamedStatus } from "../../fleet/status.ts";
 import { exitCode } from "../exit_code.ts";
 import { formatFleets } from "../output/fleet_text.ts";
@@ -130,7 +130,7 @@ async function runKubectl(args: readonly string[]): Promise<{ readonly text: str
     const text = new TextDecoder().decode(success ? stdout : stderr);
     return success ? { text } : { problem: `kubectl: ${text.trim()}` };
   } catch (error) {
-    return { problem: `kubectl: ${messageOf(error)}` };
+    return { problem: `kubectl: ${getErrorMessage(error)}` };
   }
 }
 

@@ -1,6 +1,6 @@
 import { getFromRemoteSupervisor, type RemoteAddress } from "../../api/client/remote.ts";
-import { readTextNow } from "../../base/content.ts";
-import { messageOf, reason } from "../../base/errors.ts";
+import { readTextSync } from "../../base/content.ts";
+import { describeError, getErrorMessage } from "../../base/errors.ts";
 import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
 import { parseFirstServiceStatus, parseServiceStatuses } from "../../fleet/status_parser.ts";
 import { type Member, slotStatusToMember } from "../../fleet/status.ts";
@@ -44,7 +44,7 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
       certificate: cert === undefined ? undefined : { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) },
     };
   } catch (error) {
-    return { problem: messageOf(error) };
+    return { problem: getErrorMessage(error) };
   }
   const members = new Array<readonly Member[]>(hosts.length);
   const next = hosts.entries();
@@ -88,9 +88,9 @@ function parseHostsFile(text: string): readonly HostEntry[] {
 function readFlagFile(flag: string, path: string, form = /^/, expected = ""): string {
   let text: string;
   try {
-    text = readTextNow(path).trim();
+    text = readTextSync(path).trim();
   } catch (error) {
-    throw new Error(`${flag} ${path}: ${reason(error)}`);
+    throw new Error(`${flag} ${path}: ${describeError(error)}`);
   }
   if (!form.test(text)) throw new Error(`${flag} ${path}: expected ${expected}`);
   return text;

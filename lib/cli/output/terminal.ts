@@ -4,7 +4,7 @@
  * @module
  */
 
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 export interface Terminal {
   readonly interactive: boolean;
@@ -46,7 +46,7 @@ function writeAll(stream: { writeSync(bytes: Uint8Array): number }, text: string
   } catch (error) {
     // A closed pipe, as in `epochd status | head -1`, is not an error.
     if (error instanceof Deno.errors.BrokenPipe) return false;
-    throw new OutputError(reason(error), { cause: error });
+    throw new OutputError(describeError(error), { cause: error });
   }
 }
 

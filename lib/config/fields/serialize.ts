@@ -11,7 +11,7 @@ import type { CrashBudget, Rollback } from "../../settings/scalars.ts";
 import { type ConfigFields, sectionFields } from "./schema.ts";
 import { resolveStateDir } from "../../settings/service_config.ts";
 import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 
 /** A setting's value as it appears in YAML or JSON. */
 export type SerializedValue = string | number | boolean | readonly string[];
@@ -67,7 +67,7 @@ function serializeObject(value: object): SerializedValue {
     return `${restarts} in ${formatDuration(windowMs)}`;
   }
   if ("text" in value) return String(value.text);
-  return addressText(value as AdminAddress);
+  return formatAddress(value as AdminAddress);
 }
 
 function serializeRollback(rule: Rollback): string {

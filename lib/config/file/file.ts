@@ -8,7 +8,7 @@
 import { type Document, isScalar, parseDocument, visit } from "yaml";
 import { sha256 } from "../../base/content.ts";
 import type { Problem } from "../rules/problem.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /**
  * Size limit of epochd.yaml, the same as in the API. Parsing a larger file would block the event loop and delay the
@@ -58,7 +58,7 @@ export function parseConfig(text: string, path: string): ParsedConfig {
   try {
     value = document.toJS({ maxAliasCount: 100 });
   } catch (error) {
-    return refuseFile("--config", path, firstLine(reason(error)));
+    return refuseFile("--config", path, firstLine(describeError(error)));
   }
   if (value === null || value === undefined) return { kind: "parsed", sections: {} };
   if (typeof value !== "object" || Array.isArray(value)) {
@@ -97,7 +97,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return { problem: "does not exist" };
     if (error instanceof Deno.errors.PermissionDenied) return { problem: "cannot be read (permission denied)" };
-    return { problem: reason(error) };
+    return { problem: describeError(error) };
   }
 }
 

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Sections } from "../load.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /** What caused a configuration to be applied. */
@@ -73,7 +73,7 @@ export class ConfigHistory {
       await replaceFile(this.#path, `${JSON.stringify(entries, undefined, 1)}\n`);
       return undefined;
     } catch (error) {
-      return `write ${this.#path}: ${reason(error)}`;
+      return `write ${this.#path}: ${describeError(error)}`;
     }
   }
 }

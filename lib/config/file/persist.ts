@@ -1,6 +1,6 @@
 import { dirname } from "node:path";
 import { readText, sha256 } from "../../base/content.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { writeNewFile } from "../../base/new_file.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
@@ -35,7 +35,7 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
     target = await Deno.realPath(path);
     info = await Deno.stat(target);
   } catch (error) {
-    return refuseAsReadOnly(reason(error));
+    return refuseAsReadOnly(describeError(error));
   }
   // Respect a read-only mode even as root, who could write to the file anyway.
   if (((info.mode ?? 0o200) & 0o222) === 0) {
@@ -56,7 +56,7 @@ export async function replaceConfigFile(path: string, text: string, expectedDige
     await Deno.rename(temporary, target);
   } catch (error) {
     await Deno.remove(temporary).catch(() => {});
-    return refuseAsReadOnly(reason(error));
+    return refuseAsReadOnly(describeError(error));
   }
   // Ignore file systems that cannot sync a directory. The content is already synced, and the rename is atomic.
   await syncDirectory(dirname(target)).catch(() => {});

@@ -16,7 +16,7 @@ import {
   stringify,
 } from "yaml";
 import type { Edit } from "./edits.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 
 /** Parser options that skip the quadratic duplicate key check. file.ts has already rejected duplicates. */
 const PARSE_OPTIONS = { uniqueKeys: false } as const;
@@ -35,7 +35,7 @@ export function editYaml(text: string, edits: readonly Edit[]): { readonly text:
     if (spliced !== undefined && parsesTo(spliced, wanted)) return { text: spliced };
     return { text: document.toString({ lineWidth: 0, ...detectStyle(text) }) };
   } catch (error) {
-    return { why: messageOf(error) };
+    return { why: getErrorMessage(error) };
   }
 }
 

@@ -1,7 +1,7 @@
 import { isLoopback } from "../../settings/address.ts";
 import type { Problem, SourceNamer } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
-import { hostPort } from "../../base/address.ts";
+import { formatHostPort } from "../../base/address.ts";
 
 /**
  * The oldest Deno version that verifies client certificates. In 2.6.10, 2.7.1 and 2.7.6, node:tls silently accepts any
@@ -47,7 +47,7 @@ export function checkApiRules({ api }: ConfigFields, nameOf: SourceNamer, runtim
     return problems;
   }
   const { host, port } = api.listen;
-  const shown = hostPort(host, port);
+  const shown = formatHostPort(host, port);
   if (!isLoopback(api.listen) && api.tls_cert === undefined) {
     addProblem(
       "listen",

@@ -5,8 +5,8 @@
  */
 
 import { formatProblemValue, type Problem } from "./problem.ts";
-import { reason } from "../../base/errors.ts";
-import { readTextNow } from "../../base/content.ts";
+import { describeError } from "../../base/errors.ts";
+import { readTextSync } from "../../base/content.ts";
 import { parsePublicKey } from "../../base/minisign.ts";
 
 /** Searched when PATH is unset or empty. */
@@ -80,7 +80,7 @@ function tryStat(path: string): Deno.FileInfo | string {
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return "does not exist";
     if (error instanceof Deno.errors.PermissionDenied) return "cannot be accessed (permission denied)";
-    return reason(error);
+    return describeError(error);
   }
 }
 
@@ -103,10 +103,10 @@ export function checkPublicKeys(values: readonly string[], where: string): reado
 
 function checkPublicKeyFile(path: string): string | undefined {
   try {
-    return parsePublicKey(readTextNow(path, MAX_KEY_FILE_BYTES)) === undefined
+    return parsePublicKey(readTextSync(path, MAX_KEY_FILE_BYTES)) === undefined
       ? "contains no minisign public key"
       : undefined;
   } catch (error) {
-    return reason(error);
+    return describeError(error);
   }
 }

@@ -30,7 +30,7 @@ import { standInHoldsSocketName, stopStandIn } from "../drain/stand_in.ts";
 import { endService, enterStopping } from "./shutdown.ts";
 import { applyCrashPolicy, decideRecovery } from "./crash_policy.ts";
 import { beginTrial } from "../probation/trial.ts";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
 import { failTakeover } from "../coordination/takeover.ts";
 import { beginVerdict, onJudgedEpochDied, verdictDue } from "../probation/judgement.ts";
@@ -162,7 +162,7 @@ export function continueWithoutParent(
   // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
   if (inferLiveAtMs(b, step, exit) !== undefined) {
     const reason = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
-      addressText(child.plan.admin)
+      formatAddress(child.plan.admin)
     }`;
     becomeThirdGeneration(b);
     reportHandoffFailed(b, phase, refusal("admin_address_differs", reason));

@@ -1,5 +1,5 @@
 import { listenerProblem } from "../envoys/listener_health.ts";
-import { addressText } from "../../base/address.ts";
+import { formatAddress } from "../../base/address.ts";
 import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
 import { inventoryOf } from "../envoys/inventory.ts";
 import type { Content } from "../model/event.ts";
@@ -232,7 +232,7 @@ function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStat
     ...("version" in child ? { version: envoyVersion(child.version), liveForMs: nowMs - child.liveAtMs } : {}),
     bootstrapDigest: plan.bootstrapDigest,
     binaryDigest: plan.binaryDigest,
-    admin: addressText(plan.admin),
+    admin: formatAddress(plan.admin),
     ageMs: nowMs - child.spawnedAtMs,
   };
 }

@@ -4,7 +4,7 @@
 
 import { Buffer } from "node:buffer";
 import { join } from "node:path";
-import { temporaryFor } from "../../base/temporary_name.ts";
+import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { LIBRARY } from "./library.ts";
 
 const NAME = "libepochd-preload.so";
@@ -19,7 +19,7 @@ export function writeLibrary(directories: Iterable<string>, mountInfo = readMoun
   const bytes = Buffer.from(LIBRARY[Deno.build.arch], "base64");
   for (const directory of directories) {
     const path = join(directory, NAME);
-    const temporary = temporaryFor(path);
+    const temporary = getTemporaryPath(path);
     try {
       if (SPLITS.test(path) || isNoExec(Deno.realPathSync(directory), mountInfo)) continue;
       if (holds(path, bytes)) return path;

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { HandoffRecord } from "./handoff_tracker.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 export interface HandoffHistoryFileOptions {
@@ -52,7 +52,7 @@ export class HandoffHistoryFile {
     } catch (error) {
       if (this.#hasReportedError) return;
       this.#hasReportedError = true;
-      this.options.onError(`append to ${this.#path}: ${reason(error)}`);
+      this.options.onError(`append to ${this.#path}: ${describeError(error)}`);
     }
   }
 }

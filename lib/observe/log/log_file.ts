@@ -1,5 +1,5 @@
 import { dirname } from "node:path";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 /** The file that epochd's log is appended to, which can be reopened after rotation. Callers must not overlap writes. */
 export class LogFile {
@@ -21,7 +21,7 @@ export class LogFile {
       this.#file = this.#openFile();
       return undefined;
     } catch (error) {
-      return error instanceof Deno.errors.NotFound ? `${dirname(this.path)} does not exist` : reason(error);
+      return error instanceof Deno.errors.NotFound ? `${dirname(this.path)} does not exist` : describeError(error);
     }
   }
 

@@ -3,7 +3,7 @@ import type { HandoffRecord } from "../handoff_history/handoff_tracker.ts";
 import type { OtelSettings } from "./otel_settings.ts";
 import { buildHandoffSpans, encodeAttribute, type Span } from "./trace.ts";
 import { version } from "../../base/version.ts";
-import { messageOf } from "../../base/errors.ts";
+import { getErrorMessage } from "../../base/errors.ts";
 
 export interface OtlpOptions extends OtelSettings {
   readonly onError: (onError: string) => void;
@@ -80,7 +80,7 @@ export class OtlpExporter {
     } catch (error) {
       const reason = error instanceof Error && error.name === "TimeoutError"
         ? `no response within ${timeoutMs} ms`
-        : messageOf(error);
+        : getErrorMessage(error);
       return { reason, isRetryable: true };
     }
   }

@@ -20,7 +20,7 @@ import type {
 } from "./ports.ts";
 import { performPersistentEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
-import { reason } from "../../base/errors.ts";
+import { describeError } from "../../base/errors.ts";
 
 export interface ServicePorts {
   readonly processes: Processes;
@@ -291,7 +291,7 @@ export class EffectRunner {
     this.ports.preflight.run({ ...request, joining }, abort.signal)
       .catch((error): PreflightOutcome => {
         this.onBug(effect.kind, error);
-        const detail = `preflight threw an exception, see the bug event in the log: ${reason(error)}`;
+        const detail = `preflight threw an exception, see the bug event in the log: ${describeError(error)}`;
         return { kind: "refused", refusal: refusal("internal_error", detail) } satisfies PreflightOutcome;
       })
       .then((outcome) => {

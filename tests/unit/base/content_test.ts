@@ -1,7 +1,7 @@
 import { match, notStrictEqual, strictEqual } from "node:assert/strict";
-import { readContent, sha256, statKey } from "../../../lib/base/content.ts";
+import { buildStatKey, readContent, sha256 } from "../../../lib/base/content.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { reason } from "../../../lib/base/errors.ts";
+import { describeError } from "../../../lib/base/errors.ts";
 
 Deno.test("reading a file returns its bytes and their SHA-256", async () => {
   await using dir = tempDir();
@@ -34,15 +34,15 @@ Deno.test("reading a file distinguishes missing files, directories, empty files 
 Deno.test("a file's stat key changes with its mode, even within the same second", async () => {
   await using dir = tempDir();
   const path = dir.write("file", "x");
-  const before = statKey(Deno.statSync(path));
-  strictEqual(statKey(Deno.statSync(path)), before);
+  const before = buildStatKey(Deno.statSync(path));
+  strictEqual(buildStatKey(Deno.statSync(path)), before);
   Deno.chmodSync(path, 0o700);
-  notStrictEqual(statKey(Deno.statSync(path)), before);
+  notStrictEqual(buildStatKey(Deno.statSync(path)), before);
 });
 
 Deno.test("an OS error is reduced to the operating system's message", async () => {
   const error = await Deno.stat("/nowhere/at/all").catch((error) => error);
-  strictEqual(reason(error), "no such file or directory");
-  strictEqual(reason(new Error("plain: words")), "plain: words");
-  strictEqual(reason("text"), "text");
+  strictEqual(describeError(error), "no such file or directory");
+  strictEqual(describeError(new Error("plain: words")), "plain: words");
+  strictEqual(describeError("text"), "text");
 });

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
-import { temporaryFor } from "../../../../lib/base/temporary_name.ts";
+import { getTemporaryPath } from "../../../../lib/base/temporary_name.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { listStoreEntries, openStore, prepareStore, storeBinary } from "./slots_scene.ts";
 
@@ -117,7 +117,7 @@ Deno.test("a binary switch that cannot be written leaves the links and trial.jso
     const before = await slots.links();
     const readTrialFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
     const trial = readTrialFile();
-    const obstacle = temporaryFor(directory.at("slots/envoy", name));
+    const obstacle = getTemporaryPath(directory.at("slots/envoy", name));
     Deno.mkdirSync(`${obstacle}/full`, { recursive: true });
     const switched = await slots.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });

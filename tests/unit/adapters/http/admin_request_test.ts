@@ -4,7 +4,7 @@ import type { AdminAddress } from "../../../../lib/core/model/epoch.ts";
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
-import { addressText } from "../../../../lib/base/address.ts";
+import { formatAddress } from "../../../../lib/base/address.ts";
 
 const get: AdminRequest = { method: "GET", target: "/x?a=1", timeoutMs: 60_000, maxBytes: 100_000 };
 const encode = (text: string) => new TextEncoder().encode(text);
@@ -226,9 +226,9 @@ Deno.test("a response without a length ends when the connection closes", async (
 });
 
 Deno.test("addresses are formatted as host:port, [IPv6]:port or unix:path", () => {
-  strictEqual(addressText({ kind: "tcp", host: "::1", port: 9 }), "[::1]:9");
-  strictEqual(addressText({ kind: "tcp", host: "10.0.0.1", port: 9 }), "10.0.0.1:9");
-  strictEqual(addressText({ kind: "unix", path: "/a" }), "unix:/a");
+  strictEqual(formatAddress({ kind: "tcp", host: "::1", port: 9 }), "[::1]:9");
+  strictEqual(formatAddress({ kind: "tcp", host: "10.0.0.1", port: 9 }), "10.0.0.1:9");
+  strictEqual(formatAddress({ kind: "unix", path: "/a" }), "unix:/a");
 });
 
 Deno.test("concurrent admin requests do not mix up their responses", async () => {
