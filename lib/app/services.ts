@@ -204,7 +204,7 @@ export class Services implements RunningServices {
     const entry = this.#entries.get(name);
     const newest = entry?.service.newest;
     if (entry === undefined || newest === undefined) return undefined;
-    return (await entry.adapters.ports.admin.connections(newest.plan.admin, newest.pid))?.active;
+    return (await entry.adapters.ports.admin.queryConnections(newest.plan.admin, newest.pid))?.active;
   }
 
   /** Returns the connection counts of the serving and the draining epoch, or undefined if they are unavailable. */

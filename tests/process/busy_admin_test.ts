@@ -10,7 +10,7 @@ Deno.test("an admin whose main thread spins forever times out after the busy tim
   for await (const _ of child.stdout) break;
   const admin = new EnvoyAdmin({ timeoutMs: 200, busyTimeoutMs: 1_500 });
   const startMs = performance.now();
-  const reply = await admin.identity({ kind: "tcp", host: "127.0.0.1", port }, child.pid);
+  const reply = await admin.queryIdentity({ kind: "tcp", host: "127.0.0.1", port }, child.pid);
   child.kill("SIGKILL");
   assert.ok(reply.kind === "silent" && reply.why !== "refused", JSON.stringify(reply));
   assert.ok(performance.now() - startMs >= 1_500, "the request must wait while the thread is busy");

@@ -65,7 +65,7 @@ export class EnvoyAdmin implements Admin {
     this.#pids = options.pids ?? (() => []);
   }
 
-  async identity(admin: AdminAddress, pid?: number): Promise<IdentityResult> {
+  async queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult> {
     const result = await this.request(admin, pid, "GET", "/server_info");
     if (result.kind === "none") {
       const stalled = this.#findBlockedOutput(pid);
@@ -79,7 +79,7 @@ export class EnvoyAdmin implements Admin {
     return { kind: "silent", why: "garbage", detail };
   }
 
-  async inventory(
+  async queryInventory(
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,
@@ -143,12 +143,12 @@ export class EnvoyAdmin implements Admin {
     return result.kind === "reply" && result.status === 200 ? result.body : undefined;
   }
 
-  async connections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
+  async queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
     const stats = await this.#getStats(admin, pid, CONNECTION_STATS_URL);
     return stats === undefined ? undefined : sumConnections(stats);
   }
 
-  async traffic(
+  async queryTraffic(
     admin: AdminAddress,
     pid?: number,
     question: TrafficQuery = {},

@@ -70,7 +70,7 @@ export class SharedMemory implements Segment {
   readonly #exitWaitMs: number;
 
   /**
-   * The last healthy result of `vitals`, with the descriptors that proved it. While those are unchanged, the periodic
+   * The last healthy result of `checkVitals`, with the descriptors that proved it. While those are unchanged, the periodic
    * check can skip the socket tables.
    */
   #lastHealthy: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
@@ -153,7 +153,7 @@ export class SharedMemory implements Segment {
     return readHotRestartSockets(this.baseId, { procDir: this.#procDir, path });
   }
 
-  async vitals(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
+  async checkVitals(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
     const process = readProcStatSync(pid, this.#procDir);
     if (process === undefined) return { alive: false, detail: `process ${pid} is gone` };
     const dead = describeHaltedState(process.state);

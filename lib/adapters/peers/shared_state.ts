@@ -38,7 +38,7 @@ const PREDECESSORS_KEPT = 8;
 export interface SharedPodStateOptions {
   readonly stateDir: string;
   readonly baseId: number;
-  readonly admin: Pick<Admin, "identity">;
+  readonly admin: Pick<Admin, "queryIdentity">;
   readonly sockets: (baseId: number) => Promise<readonly HotRestartSocket[]>;
   /**
    * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
@@ -199,7 +199,7 @@ export class SharedPodState implements PodState {
       const name = JSON.stringify(address);
       if (queried.has(name)) continue;
       queried.add(name);
-      const response = await this.options.admin.identity(address);
+      const response = await this.options.admin.queryIdentity(address);
       if (response.kind !== "answered") continue;
       found = response.identity;
       if (socketIndexes.includes(found.epoch % 3)) return found;

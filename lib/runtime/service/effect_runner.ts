@@ -77,7 +77,7 @@ export class EffectRunner {
         const { attempt } = effect;
         return this.#runCoalesced(`identity ${attempt}`, () => {
           const askedAtMs = this.clock.nowMs();
-          return this.ports.admin.identity(effect.admin, this.#pidOf(attempt)).then((answer) => {
+          return this.ports.admin.queryIdentity(effect.admin, this.#pidOf(attempt)).then((answer) => {
             this.submit({ kind: "identity", attempt, askedAtMs, answer });
           });
         });
@@ -87,7 +87,12 @@ export class EffectRunner {
         // With thousands of listeners, the response is large and slow.
         return this.#runCoalesced(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
-          const inventory = await this.ports.admin.inventory(admin, controlPlaneClusters, this.#pidOf(attempt), ageMs);
+          const inventory = await this.ports.admin.queryInventory(
+            admin,
+            controlPlaneClusters,
+            this.#pidOf(attempt),
+            ageMs,
+          );
           this.submit({ kind: "inventory", attempt, askedAtMs, inventory });
         });
       }
@@ -108,7 +113,7 @@ export class EffectRunner {
         const { attempt, admin } = effect;
         return this.#runCoalesced(`traffic ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
-          const traffic = await this.ports.admin.traffic(admin, this.#pidOf(attempt), effect);
+          const traffic = await this.ports.admin.queryTraffic(admin, this.#pidOf(attempt), effect);
           this.submit({ kind: "traffic", attempt, askedAtMs, traffic });
         });
       }
@@ -116,7 +121,7 @@ export class EffectRunner {
         const { attempt } = effect;
         return this.#submitResult(
           effect.kind,
-          this.ports.admin.connections(effect.admin, this.#pidOf(attempt)),
+          this.ports.admin.queryConnections(effect.admin, this.#pidOf(attempt)),
           (connections) => ({ kind: "connections", attempt, connections }),
         );
       }
@@ -125,7 +130,7 @@ export class EffectRunner {
         return this.#runCoalesced(`vitals ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
           if (pid === undefined) return;
-          this.submit({ kind: "vitals", attempt, ...await this.ports.segment.vitals(pid, epoch, admin) });
+          this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkVitals(pid, epoch, admin) });
         });
       }
       case "drain": {

@@ -84,16 +84,16 @@ export interface Processes {
  * a user that this Envoy may run as.
  */
 export interface Admin {
-  identity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
-  inventory(
+  queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
+  queryInventory(
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,
     /** Age of a starting Envoy. If given, the result includes how much longer it will wait for its control plane. */
     ageMs?: number,
   ): Promise<Inventory | undefined>;
-  connections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
-  traffic(admin: AdminAddress, pid?: number, question?: TrafficQuery): Promise<TrafficCounters | undefined>;
+  queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
+  queryTraffic(admin: AdminAddress, pid?: number, question?: TrafficQuery): Promise<TrafficCounters | undefined>;
   drain(
     admin: AdminAddress,
     form: "fail_health" | "listeners",
@@ -134,7 +134,7 @@ export interface Preflight {
 export interface Segment {
   /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
   repair(): Promise<RepairOutcome>;
-  vitals(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
+  checkVitals(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
 }
 
 /**

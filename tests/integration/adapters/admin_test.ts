@@ -30,12 +30,12 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
     const { admin } = envoy.plan;
-    const response = await envoy.admin.identity(admin);
+    const response = await envoy.admin.queryIdentity(admin);
     if (response.kind === "silent") throw new Error(response.detail);
     const { version: fullVersion, ...identity } = response.identity;
     deepStrictEqual(identity, { epoch: 0, state: "LIVE", hotRestartVersion: "11.104", concurrency: 1 });
     strictEqual(fullVersion.split("/")[1], version);
-    deepStrictEqual(await envoy.admin.inventory(admin), { listeners: 1, clusters: 0 });
+    deepStrictEqual(await envoy.admin.queryInventory(admin), { listeners: 1, clusters: 0 });
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: counts open connections during a drain, excluding admin connections`, async () => {
@@ -43,7 +43,7 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(0);
     const { admin } = envoy.plan;
     if (admin.kind !== "tcp") throw new Error("expected a TCP admin address");
-    const countConnections = () => envoy.admin.connections(admin);
+    const countConnections = () => envoy.admin.queryConnections(admin);
     deepStrictEqual(await countConnections(), { active: 0, total: 0 });
     using scraper = await HttpConnection.open({ port: admin.port });
     await scraper.request({ path: "/ready" });
@@ -76,12 +76,12 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(1);
     await until(
       "the successor reports the parent's connection",
-      async () => (await envoy.admin.connections(envoy.plan.admin))?.active === 1,
+      async () => (await envoy.admin.queryConnections(envoy.plan.admin))?.active === 1,
     );
     deepStrictEqual(await parent.exit, { code: 0 });
     await until(
       "the parent's connection is no longer reported",
-      async () => (await envoy.admin.connections(envoy.plan.admin))?.active === 0,
+      async () => (await envoy.admin.queryConnections(envoy.plan.admin))?.active === 0,
     );
   });
 
@@ -108,11 +108,11 @@ for (const version of ENVOY_VERSIONS) {
       upstreamConnections: { all: 2, bad: 2 },
     };
     await until("the counters have the expected values", async () => {
-      const { requests, handshakes, upstreamConnections } = (await envoy.admin.traffic(admin))!;
+      const { requests, handshakes, upstreamConnections } = (await envoy.admin.queryTraffic(admin))!;
       return isDeepStrictEqual({ requests, handshakes, upstreamConnections }, expected);
     });
-    strictEqual((await envoy.admin.traffic(admin))?.flush, undefined);
-    strictEqual(typeof (await envoy.admin.traffic(admin, undefined, { withFlush: true }))?.flush, "number");
+    strictEqual((await envoy.admin.queryTraffic(admin))?.flush, undefined);
+    strictEqual(typeof (await envoy.admin.queryTraffic(admin, undefined, { withFlush: true }))?.flush, "number");
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: failing health checks keeps the listeners open`, async () => {
@@ -123,17 +123,17 @@ for (const version of ENVOY_VERSIONS) {
       ok: true,
       detail: "POST /healthcheck/fail: 200 OK",
     });
-    const response = await envoy.admin.identity(admin);
+    const response = await envoy.admin.queryIdentity(admin);
     strictEqual(response.kind === "answered" ? response.identity.state : response.detail, "DRAINING");
     // Envoy still serves the request, then closes the connection with `connection: close`.
     using _connection = await openKeepAliveConnection(envoy.listenPort);
-    strictEqual((await envoy.admin.connections(admin))?.total, 1);
+    strictEqual((await envoy.admin.queryConnections(admin))?.total, 1);
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a unix admin socket responds only while Envoy is running`, async () => {
     await using envoy = new RealEnvoy(version, { adminOnUnix: true });
     const probeIdentity = async () => {
-      const response = await envoy.admin.identity(envoy.plan.admin);
+      const response = await envoy.admin.queryIdentity(envoy.plan.admin);
       return response.kind === "silent" ? response.why : response.identity.epoch;
     };
     strictEqual(await probeIdentity(), "refused");
@@ -149,13 +149,13 @@ for (const version of ENVOY_VERSIONS) {
     const child = await envoy.startLive(0);
     const admin = new EnvoyAdmin({ timeoutMs: 150 });
     const probeIdentity = async () => {
-      const response = await admin.identity(envoy.plan.admin);
+      const response = await admin.queryIdentity(envoy.plan.admin);
       return response.kind === "silent" ? response.why : "answered";
     };
     Deno.kill(child.pid, "SIGSTOP");
     strictEqual(await probeIdentity(), "timeout");
-    strictEqual(await admin.inventory(envoy.plan.admin), undefined);
-    strictEqual(await admin.connections(envoy.plan.admin), undefined);
+    strictEqual(await admin.queryInventory(envoy.plan.admin), undefined);
+    strictEqual(await admin.queryConnections(envoy.plan.admin), undefined);
     Deno.kill(child.pid, "SIGCONT");
     await until("the admin responds again", async () => await probeIdentity() === "answered");
     child.signal("SIGKILL");
@@ -171,7 +171,7 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 200 } });
     await envoy.startLive(0);
     // Pass the xDS cluster's name, because Envoy briefly reports itself as connected during each attempt.
-    const { subscriptions = [], ...inventory } = await envoy.admin.inventory(envoy.plan.admin, ["xds"]) ?? {};
+    const { subscriptions = [], ...inventory } = await envoy.admin.queryInventory(envoy.plan.admin, ["xds"]) ?? {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
     deepStrictEqual(subscriptions.map(({ name, isAnswered }) => [name, isAnswered]), [
       ["cluster_manager.cds", false],
@@ -185,7 +185,7 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port, initialFetchTimeoutMs: 0 } });
     const child = envoy.start(0);
     await until("Envoy is PRE_INITIALIZING", async () => {
-      const response = await envoy.admin.identity(envoy.plan.admin);
+      const response = await envoy.admin.queryIdentity(envoy.plan.admin);
       return response.kind === "answered" && response.identity.state === "PRE_INITIALIZING";
     });
     child.signal("SIGKILL");

@@ -78,7 +78,7 @@ export class RealEnvoy implements AsyncDisposable {
 
   async untilLive(epoch: number): Promise<void> {
     await until(`epoch ${epoch} is LIVE`, async () => {
-      const response = await this.admin.identity(this.plan.admin);
+      const response = await this.admin.queryIdentity(this.plan.admin);
       return response.kind === "answered" && response.identity.state === "LIVE" && response.identity.epoch === epoch;
     });
   }

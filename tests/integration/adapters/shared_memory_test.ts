@@ -26,14 +26,14 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: only a running, unpaused process of the given epoch counts as alive`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
-    const isEpochAlive = async (pid: number, epoch: number) => (await envoy.segment.vitals(pid, epoch)).alive;
+    const isEpochAlive = async (pid: number, epoch: number) => (await envoy.segment.checkVitals(pid, epoch)).alive;
     strictEqual(await isEpochAlive(first.pid, 0), true);
     strictEqual(await isEpochAlive(first.pid, 1), false);
     Deno.kill(first.pid, "SIGSTOP");
     const stopped = `process ${first.pid} is stopped`;
     await until(
       "Envoy is reported as stopped",
-      async () => (await envoy.segment.vitals(first.pid, 0)).detail === stopped,
+      async () => (await envoy.segment.checkVitals(first.pid, 0)).detail === stopped,
     );
     strictEqual(await isEpochAlive(first.pid, 0), false);
     Deno.kill(first.pid, "SIGCONT");

@@ -31,7 +31,7 @@ function createPodState(dir: TempDir, instance = "a", world: Partial<FakeHost> =
     stateDir: dir.path,
     baseId,
     admin: {
-      identity(address): Promise<IdentityResult> {
+      queryIdentity(address): Promise<IdentityResult> {
         const port = address.kind === "tcp" ? address.port : 0;
         host.queriedPorts.push(port);
         const epoch = host.epochsByAdminPort.get(port);

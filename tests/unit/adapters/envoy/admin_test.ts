@@ -32,7 +32,10 @@ Deno.test("a /server_info response that takes more than a second is still accept
     return Response.json(info);
   };
   await using server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, respondLate);
-  deepStrictEqual(await new EnvoyAdmin().identity(loopbackAddress(server.addr.port)), { kind: "answered", identity });
+  deepStrictEqual(await new EnvoyAdmin().queryIdentity(loopbackAddress(server.addr.port)), {
+    kind: "answered",
+    identity,
+  });
 });
 
 const loopbackAddress = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port }) as const;
@@ -62,7 +65,7 @@ Deno.test("a body that is not a valid /server_info is rejected", () => {
 Deno.test("a /server_info response from a server that is not Envoy is classified as garbage", async () => {
   const cases: readonly (readonly [string, number])[] = [["<html>", 200], [JSON.stringify(info), 500], ["{}", 200]];
   for (const [body, status] of cases) {
-    const result = await withStubAdmin(body, status, (admin, port) => admin.identity(loopbackAddress(port)));
+    const result = await withStubAdmin(body, status, (admin, port) => admin.queryIdentity(loopbackAddress(port)));
     strictEqual(result.kind === "silent" ? result.why : result.kind, "garbage", body);
   }
 });
@@ -96,7 +99,7 @@ Deno.test("the inventory needs the listener and cluster stats, and omits the con
     JSON.stringify({ stats: Object.entries(stats).map(([name, value]) => ({ name, value })) });
   const both = { "listener_manager.total_listeners_active": 2, "cluster_manager.active_clusters": 5 };
   const fetchInventory = (stats: Record<string, number>) =>
-    withStubAdmin(rows(stats), 200, (admin, port) => admin.inventory(loopbackAddress(port)));
+    withStubAdmin(rows(stats), 200, (admin, port) => admin.queryInventory(loopbackAddress(port)));
   deepStrictEqual(await fetchInventory(both), { listeners: 2, clusters: 5 });
   deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 0 }), {
     listeners: 2,
@@ -121,7 +124,7 @@ Deno.test("the control plane does not count as connected while its cluster is st
     };
     const body = JSON.stringify({ stats: Object.entries(rows).map(([name, value]) => ({ name, value })) });
     return await withStubAdmin(body, 200, async (admin, port) => {
-      return (await admin.inventory(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
+      return (await admin.queryInventory(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
     });
   };
   const [pending, active] = ["cluster.xds_one.upstream_rq_pending_active", "cluster.xds_one.upstream_rq_active"];
@@ -157,10 +160,10 @@ Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to ev
     return new Response('{"stats":[]}');
   });
   try {
-    await new EnvoyAdmin().inventory(loopbackAddress(server.addr.port), ["xds"]);
+    await new EnvoyAdmin().queryInventory(loopbackAddress(server.addr.port), ["xds"]);
     await countConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
     // This query also reads connection totals, which are counters.
-    await new EnvoyAdmin().connections(loopbackAddress(server.addr.port));
+    await new EnvoyAdmin().queryConnections(loopbackAddress(server.addr.port));
   } finally {
     await server.shutdown();
   }
