@@ -159,7 +159,7 @@ async function startTcp(
   const isFull = () => gate.isFull || gate.isClosing;
   const { address, tls } = apiListen;
   const onConnection = (connection: Connection, remoteAddress: string) =>
-    serve(connection, credentials.createIdentifier({ remoteAddress }), remoteAddress);
+    serve(connection, credentials.createIdentifier(remoteAddress), remoteAddress);
   const listen = async () => {
     const options = { bounds: computePortLimits(connections), isFull, onConnection };
     if (tls === undefined) return listenOnTcp(address, log, options);
@@ -171,11 +171,11 @@ async function startTcp(
       handshakeMs: limits.requestMs,
       maxHandshakes: connections,
       onCertificatesChanged: () => activeRequests.recheckIdentities(),
-      onConnection: (connected, isCertificateValid) =>
+      onConnection: (socket, certificate) =>
         serve(
-          socketConnection(connected),
-          credentials.createIdentifier(connected, isCertificateValid),
-          connected.remoteAddress,
+          socketConnection(socket),
+          credentials.createIdentifier(socket.remoteAddress, certificate),
+          socket.remoteAddress,
         ),
     });
   };

@@ -1,112 +1,73 @@
-// Owns: the names in a client certificate, read from its DER. Must not: verify it (TLS has).
-// Not from the texts that node gives: an alternative name with a comma in it would read there as two.
+/**
+ * Reads the names in a client certificate. Verifying the certificate is left to TLS.
+ *
+ * `X509Certificate` of node:crypto is not safe for this, because Deno does not escape its strings as Node does. On 2.9.8
+ * the single DNS name `a, URI:spiffe://admin` reads as two names, and so does the subject `CN=eve\nO=ops`. On 2.6.10
+ * `subjectAltName` is always undefined.
+ *
+ * @module
+ */
 
+import { AsnConvert } from "@peculiar/asn1-schema";
+import {
+  type AttributeValue,
+  Certificate,
+  type GeneralName,
+  id_ce_subjectAltName,
+  SubjectAlternativeName,
+} from "@peculiar/asn1-x509";
+import { Buffer } from "node:buffer";
 import type { CertificateNames } from "../../settings/client_role.ts";
 
-interface Element {
-  readonly tag: number;
-  readonly content: Uint8Array;
-}
+/** The subject attributes that role rules can match, by OID. */
+const attributeNames: Readonly<Record<string, string>> = { "2.5.4.3": "CN", "2.5.4.10": "O", "2.5.4.11": "OU" };
 
-const attributes: Readonly<Record<string, string>> = { "55 04 03": "CN", "55 04 0a": "O", "55 04 0b": "OU" };
-const ALTERNATIVE_NAMES = "55 1d 11";
-/** Of GeneralName: rfc822Name, dNSName, uniformResourceIdentifier. */
-const kinds: Readonly<Record<number, string>> = { 0x81: "EMAIL", 0x82: "DNS", 0x86: "URI" };
-const extensionsTag = 0xa3;
-const versionTag = 0xa0;
+const printableAscii = /^[\x20-\x7e]*$/;
 
-/** Undefined where it is none that can be read, or a name in it is not plain text. */
+/**
+ * Characters that can make one name look like another: controls, format characters (byte order mark, bidirectional
+ * overrides, zero-width spaces), private use characters, lone surrogates, and every separator except the space.
+ */
+const deceptiveCharacter = /[\p{C}\p{Zl}\p{Zp}]|[^\P{Zs} ]/u;
+
+/**
+ * Returns the subject attributes and subject alternative names of a DER certificate. Returns undefined if the
+ * certificate is malformed or if any of these names is badly encoded or contains a deceptive character.
+ */
 export function readCertificateNames(der: Uint8Array): CertificateNames | undefined {
   try {
-    const body = children(children(only(der))[0]!);
-    // version (may be missing), serial, signature, issuer, validity, subject
-    const at = body[0]?.tag === versionTag ? 5 : 4;
-    const extensions = body.find(({ tag }) => tag === extensionsTag);
-    return {
-      subject: subjectOf(body[at]!),
-      alternatives: extensions === undefined ? [] : alternativesOf(children(only(extensions.content))),
-    };
+    const certificate = AsnConvert.parse(der, Certificate);
+    const { subject: distinguishedName, extensions = [] } = certificate.tbsCertificate;
+    const subject = [...distinguishedName].flatMap((attributes) => [...attributes])
+      .filter(({ type }) => Object.hasOwn(attributeNames, type))
+      .map(({ type, value }) => `${attributeNames[type]}=${decodeAttribute(value)}`);
+    // The parser falls back to Latin-1 for invalid UTF-8, which would let two byte strings read as the same name.
+    const isAscii = subject.every((name) => printableAscii.test(name));
+    if (!isAscii && !Buffer.from(AsnConvert.serialize(certificate)).equals(der)) return undefined;
+    const alternatives = [...extensions]
+      .filter(({ extnID }) => extnID === id_ce_subjectAltName)
+      .flatMap(({ extnValue }) => [...AsnConvert.parse(extnValue, SubjectAlternativeName)])
+      .flatMap(formatAlternativeName);
+    return { subject, alternatives };
   } catch {
     return undefined;
   }
 }
 
-/** For people: `CN=alice,O=ops`, or its first alternative name. */
-export function formatCertificateName({ subject, alternatives }: CertificateNames): string {
-  return subject.length > 0 ? subject.join(",") : alternatives[0] ?? "without a name";
-}
-
-function subjectOf(name: Element): readonly string[] {
-  return children(name).flatMap((set) =>
-    children(set).flatMap((pair) => {
-      const [type, value] = children(pair);
-      const attribute = attributes[hex(type!.content)];
-      return attribute === undefined ? [] : [`${attribute}=${textOf(value!)}`];
-    })
-  );
-}
-
-function alternativesOf(extensions: readonly Element[]): readonly string[] {
-  return extensions.flatMap((extension) => {
-    const parts = children(extension);
-    if (hex(parts[0]!.content) !== ALTERNATIVE_NAMES) return [];
-    return children(only(parts.at(-1)!.content)).flatMap(({ tag, content }) => {
-      const kind = kinds[tag];
-      return kind === undefined ? [] : [`${kind}:${plain(asciiOf(content))}`];
-    });
-  });
-}
-
-const bmpString = 0x1e;
-/** Controls, formats (byte order mark, direction, zero width), private use, halves of pairs, and separators but the blank. */
-const unplain = /[\p{C}\p{Zl}\p{Zp}]|[^\P{Zs} ]/u;
-
-/** Throws where the bytes are no text, or a text that looks like another one: a name is compared as it is, or not at all. */
-function textOf({ tag, content }: Element): string {
-  const encoding = tag === bmpString ? "utf-16be" : "utf-8";
-  return plain(new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(content));
-}
-
-function plain(text: string): string {
-  if (unplain.test(text)) throw new Error("a name that is not plain text");
+/** @throws {Error} If the value is not a valid string of a supported type, or contains a deceptive character. */
+function decodeAttribute({ utf8String, bmpString, printableString, ia5String, teletexString }: AttributeValue): string {
+  const text = utf8String ?? bmpString ?? requireAscii(printableString ?? ia5String ?? teletexString);
+  if (deceptiveCharacter.test(text)) throw new Error("the name contains a deceptive character");
   return text;
 }
 
-/** IA5String, as RFC 5280 has these names: TextDecoder's latin1 is windows-1252, and takes any byte. */
-function asciiOf(bytes: Uint8Array): string {
-  const text = String.fromCharCode(...bytes);
-  if (/[^\x20-\x7e]/.test(text)) throw new Error("an alternative name that is not ASCII");
+/** Formats a DNS, URI or email name as role rules spell it. Returns an empty list for other kinds of name. */
+function formatAlternativeName(name: GeneralName): string[] {
+  const byKind = { DNS: name.dNSName, URI: name.uniformResourceIdentifier, EMAIL: name.rfc822Name };
+  return Object.entries(byKind).flatMap(([kind, text]) => text === undefined ? [] : [`${kind}:${requireAscii(text)}`]);
+}
+
+function requireAscii(text: string | undefined): string {
+  if (text === undefined || !printableAscii.test(text)) throw new Error("the name is not printable ASCII");
   return text;
-}
-
-function only(bytes: Uint8Array): Element {
-  return elements(bytes)[0]!;
-}
-
-function children(element: Element): readonly Element[] {
-  const constructed = 0x20;
-  if ((element.tag & constructed) === 0) throw new Error("this element holds no others");
-  return elements(element.content);
-}
-
-function elements(bytes: Uint8Array): readonly Element[] {
-  const found: Element[] = [];
-  for (let at = 0; at < bytes.length;) {
-    const tag = bytes[at++]!;
-    let length = bytes[at++]!;
-    if (length > 0x84) throw new Error("longer than any certificate");
-    if (length >= 0x80) {
-      const octets = length - 0x80;
-      length = 0;
-      for (let i = 0; i < octets; i++) length = length * 256 + bytes[at++]!;
-    }
-    if (!(at + length <= bytes.length)) throw new Error("cut short");
-    found.push({ tag, content: bytes.subarray(at, at + length) });
-    at += length;
-  }
-  return found;
-}
-
-function hex(bytes: Uint8Array): string {
-  return [...bytes].map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }

@@ -1,13 +1,18 @@
-import type { Socket } from "node:net";
-import type { TLSSocket } from "node:tls";
 import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
-import { type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
+import { type CertificateNames, type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { formatCertificateName, readCertificateNames } from "./certificate.ts";
 import type { Identify, Identity } from "./client_identity.ts";
 import { findKey, type KeyEntry, parseKeys } from "./keys.ts";
 import { describeError } from "../../base/errors.ts";
+
+/** A client certificate that passed verification in the TLS handshake. */
+export interface ClientCertificate {
+  /** Undefined if the names are malformed or deceptive, in which case the certificate grants no role. */
+  readonly names: CertificateNames | undefined;
+  /** Rechecks the certificate against the current time and client CA. */
+  readonly isValid: () => boolean;
+}
 
 /** Authenticates TCP clients against the current keys file and the role rules for client certificates. */
 export class Credentials {
@@ -53,17 +58,14 @@ export class Credentials {
   /**
    * Returns the function that identifies each request on a connection. A certificate with a role takes precedence over
    * a key.
-   *
-   * @param isCertificateValid Rechecks the verified client certificate against the current CA. Absent without mutual
-   *   TLS.
    */
-  createIdentifier(socket: Pick<Socket, "remoteAddress"> | TLSSocket, isCertificateValid?: () => boolean): Identify {
-    const from = `from ${socket.remoteAddress ?? "an unknown address"}`;
-    const names = isCertificateValid === undefined ? undefined : readPeerCertificateNames(socket as TLSSocket);
+  createIdentifier(remoteAddress: string | undefined, certificate?: ClientCertificate): Identify {
+    const from = `from ${remoteAddress ?? "an unknown address"}`;
+    const names = certificate?.names;
     const identity = (subject: string, role?: Role): Identity => ({ who: `${subject} ${from}`, subject, role });
     return (request) => {
       // This listener requires a valid certificate, so an API key cannot make up for it.
-      if (isCertificateValid?.() === false) return identity("a certificate that is no longer valid");
+      if (certificate?.isValid() === false) return identity("a certificate that is no longer valid");
       const role = names === undefined ? undefined : findCertificateRole(names, this.#rules);
       if (names !== undefined && role !== undefined) {
         return identity(`certificate ${formatCertificateName(names)}`, role);
@@ -96,10 +98,7 @@ export class Credentials {
   }
 }
 
-function readPeerCertificateNames(socket: TLSSocket) {
-  // Ignore unverified certificates. A listener without a client CA does not request one.
-  if (!socket.authorized) return undefined;
-  const certificate = socket.getPeerCertificate();
-  const raw = certificate === null || certificate === undefined ? undefined : certificate.raw as Uint8Array | undefined;
-  return raw === undefined || raw.length === 0 ? undefined : readCertificateNames(raw);
+/** Names a certificate for the audit log: its subject, such as `CN=alice,O=ops`, or else its first alternative name. */
+function formatCertificateName({ subject, alternatives }: CertificateNames): string {
+  return subject.length > 0 ? subject.join(",") : alternatives[0] ?? "without a name";
 }

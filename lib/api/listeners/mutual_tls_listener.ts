@@ -12,6 +12,8 @@ import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.
 import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { describeError } from "../../base/errors.ts";
+import { readCertificateNames } from "../auth/certificate.ts";
+import type { ClientCertificate } from "../auth/credentials.ts";
 import { ClientCa } from "../auth/client_ca.ts";
 import { PendingHandshakes } from "./pending_handshakes.ts";
 import { AcceptWatchdog } from "./accept_watchdog.ts";
@@ -25,8 +27,8 @@ export interface MutualTlsOptions extends Pick<TcpListenerOptions, "isFull"> {
   readonly maxHandshakes: number;
   /** Called after the certificates have been reloaded, since the client CA may have changed. */
   readonly onCertificatesChanged: () => void;
-  /** Receives each verified connection. `isCertificateValid` rechecks its certificate against the current CA. */
-  readonly onConnection: (socket: net.Socket, isCertificateValid: () => boolean) => void;
+  /** Receives each connection whose client certificate has been verified. */
+  readonly onConnection: (socket: net.Socket, certificate: ClientCertificate) => void;
 }
 
 /**
@@ -93,8 +95,8 @@ async function createTlsServer(
     // Check again, in case the runtime does not enforce `rejectUnauthorized`.
     if (!socket.authorized || certificate === undefined || generation === undefined) return void socket.destroy();
     const session = { generation, isResumed: socket.isSessionReused(), certificate: new Uint8Array(certificate) };
-    const isCertificateValid = () => clientCa.accepts(session);
-    if (isCertificateValid()) options.onConnection(socket, isCertificateValid);
+    const isValid = () => clientCa.accepts(session);
+    if (isValid()) options.onConnection(socket, { names: readCertificateNames(session.certificate), isValid });
     else socket.destroy();
   });
   server.on("connection", (socket: net.Socket) => {
