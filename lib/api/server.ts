@@ -161,7 +161,7 @@ async function startTcp(
   const onConnection = (connection: Connection, remoteAddress: string) =>
     serve(connection, credentials.createIdentifier(remoteAddress), remoteAddress);
   const listen = async () => {
-    const options = { bounds: computePortLimits(connections), isFull, onConnection };
+    const options = { limits: computePortLimits(connections), isFull, onConnection };
     if (tls === undefined) return listenOnTcp(address, log, options);
     const { clientCaPath } = tls;
     if (clientCaPath === undefined) return listenWithKeys(address, tls, log, options);

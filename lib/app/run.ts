@@ -132,7 +132,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   const observatory = new Telemetry({
     control: supervisor,
     pid: Deno.pid,
-    droppedLogLines: () => log.droppedLines(),
+    droppedLogLines: () => log.countDroppedLines(),
     getStateDir: (name) => runningServices.stateDirOf(name),
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.envoyMetrics(name, request),

@@ -9,7 +9,7 @@ import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";
 import { type ConfigFromFlags, getFlagValues, loadConfigFromFlags } from "../cli/run_options.ts";
 import { formatProblem } from "../config/rules/problem.ts";
-import { oneLine } from "../observe/format.ts";
+import { sanitiseLine } from "../observe/format.ts";
 
 export const runExamples = `
 Examples:
@@ -33,7 +33,7 @@ export async function runWithConfig(
   terminal: Terminal,
 ): Promise<number> {
   if (loaded.kind === "refused") {
-    for (const problem of loaded.problems) terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
+    for (const problem of loaded.problems) terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return exitCode.usage;
   }
   const { runSupervisor } = await import("./run.ts");

@@ -1,6 +1,6 @@
 import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { oneLine, plural } from "../observe/format.ts";
+import { formatCount, sanitiseLine } from "../observe/format.ts";
 import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
 
 /**
@@ -13,7 +13,7 @@ export function checkReferencedFiles({ config }: CheckedService): readonly Check
   if (files.length === 0) return [ok("the bootstrap refers to no files")];
   if (watchFiles) {
     return [
-      ok(`epochd watches ${plural(files.length, "file")} and hot restarts for changes that Envoy does not reload`),
+      ok(`epochd watches ${formatCount(files.length, "file")} and hot restarts for changes that Envoy does not reload`),
     ];
   }
   const once = files.filter(({ readAgain }) => readAgain === "never");
@@ -42,7 +42,7 @@ export function checkReferencedFiles({ config }: CheckedService): readonly Check
 const MAX_LISTED_FILES = 5;
 
 function formatFileList(files: readonly ReferencedFile[]): string {
-  const first = files.slice(0, MAX_LISTED_FILES).map(({ path }) => oneLine(path)).join(", ");
+  const first = files.slice(0, MAX_LISTED_FILES).map(({ path }) => sanitiseLine(path)).join(", ");
   return files.length <= MAX_LISTED_FILES ? first : `${first} and ${files.length - MAX_LISTED_FILES} more`;
 }
 

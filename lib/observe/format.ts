@@ -21,7 +21,7 @@ export function shortDigest(digest: string): string {
 }
 
 /** Formats a count with its noun, for example `1 request` or `2 requests`. */
-export function plural(count: number, one: string): string {
+export function formatCount(count: number, one: string): string {
   return `${count} ${one}${count === 1 ? "" : "s"}`;
 }
 
@@ -29,6 +29,6 @@ export function plural(count: number, one: string): string {
  * Replaces control characters, line breaks and bidirectional controls with spaces, so that untrusted text is safe to
  * print on a terminal.
  */
-export function oneLine(text: string): string {
+export function sanitiseLine(text: string): string {
   return text.replaceAll(/[\p{Cc}\p{Bidi_Control}\u2028\u2029]+/gu, " ");
 }

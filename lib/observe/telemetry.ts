@@ -51,7 +51,7 @@ export class Telemetry implements TelemetrySource {
   #metrics: Metrics | undefined;
   #loading: Promise<Metrics> | undefined;
   #connectionCount:
-    | { readonly atMs: number; readonly answer: Promise<Readonly<Record<string, ConnectionCount>>> }
+    | { readonly atMs: number; readonly counts: Promise<Readonly<Record<string, ConnectionCount>>> }
     | undefined;
 
   constructor(private readonly options: TelemetryOptions) {
@@ -86,7 +86,7 @@ export class Telemetry implements TelemetrySource {
   }
 
   async metrics(): Promise<{ readonly text: string; readonly type: string }> {
-    return await (await this.#loadMetrics()).text();
+    return await (await this.#loadMetrics()).render();
   }
 
   get services(): readonly string[] {
@@ -114,9 +114,9 @@ export class Telemetry implements TelemetrySource {
   connections(): Promise<Readonly<Record<string, ConnectionCount>>> {
     const nowMs = performance.now();
     if (this.#connectionCount === undefined || nowMs - this.#connectionCount.atMs >= CONNECTION_COUNT_AGE_MS) {
-      this.#connectionCount = { atMs: nowMs, answer: this.#countConnections() };
+      this.#connectionCount = { atMs: nowMs, counts: this.#countConnections() };
     }
-    return this.#connectionCount.answer;
+    return this.#connectionCount.counts;
   }
 
   /** Resolves when the handoff history is written and pending traces are sent. */

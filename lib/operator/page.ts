@@ -42,28 +42,28 @@ async function refresh() {
     problem = "The operator is unreachable (" + (error.message || error) + "), retrying.";
   }
   byId("problem").hidden = problem === "";
-  byId("problem").textContent = problem + (shownAt ? " Showing data from " + time(shownAt) + "." : "");
-  byId("when").textContent = shownAt ? "as of " + time(shownAt) : "";
+  byId("problem").textContent = problem + (shownAt ? " Showing data from " + formatTime(shownAt) + "." : "");
+  byId("when").textContent = shownAt ? "as of " + formatTime(shownAt) : "";
 }
 
 function draw(fleets) {
   document.title = fleets.map(({ name, status }) => name + " " + (status.phase || "new")).concat("epochd fleets").join(" - ");
   byId("fleets").replaceChildren(...fleets.map(renderCard));
-  if (fleets.length === 0) byId("fleets").append(make("p", "soft", "No EnvoyFleets found."));
+  if (fleets.length === 0) byId("fleets").append(createElement("p", "soft", "No EnvoyFleets found."));
 }
 
 function renderCard({ name, status }) {
   const { phase = "not seen yet", updated = 0, nodes = 0, conditions = [], members = [] } = status;
-  const section = make("section", "card");
-  const head = make("div", "head");
-  head.append(make("h2", "", name), make("span", "badge " + (phaseTones[phase] || "warn"), phase), make("span", "soft", updated + " of " + nodes + " nodes"));
+  const section = createElement("section", "card");
+  const head = createElement("div", "head");
+  head.append(createElement("h2", "", name), createElement("span", "badge " + (phaseTones[phase] || "warn"), phase), createElement("span", "soft", updated + " of " + nodes + " nodes"));
   for (const state of states.slice(0, -1)) {
     const count = members.filter((one) => one.state === state).length;
-    if (count) head.append(make("span", "badge " + tones[state], count + " " + state));
+    if (count) head.append(createElement("span", "badge " + tones[state], count + " " + state));
   }
   section.append(head);
   for (const { type, status, message } of conditions) {
-    if ((type === "Current") !== (status === "True")) section.append(make("p", "notice " + (type === "Stopped" ? "bad" : "warn"), message));
+    if ((type === "Current") !== (status === "True")) section.append(createElement("p", "notice " + (type === "Stopped" ? "bad" : "warn"), message));
   }
   if (members.length) section.append(renderTable(members));
   return section;
@@ -71,22 +71,22 @@ function renderCard({ name, status }) {
 
 function renderTable(members) {
   const usual = { envoy: mostCommonValue(members, "envoy"), bootstrap: mostCommonValue(members, "bootstrap") };
-  const titles = make("tr");
-  titles.append(...Object.values(columns).map((title) => make("th", "", title)));
+  const titles = createElement("tr");
+  titles.append(...Object.values(columns).map((title) => createElement("th", "", title)));
   const rows = members.toSorted((one, other) => states.indexOf(one.state) - states.indexOf(other.state)).map((member) => {
-    const row = make("tr");
+    const row = createElement("tr");
     for (const column of Object.keys(columns)) {
       const text = formatCell(column, member);
       const isOdd = column in usual && member[column] !== undefined && member[column] !== usual[column];
-      const cell = make("td", column === "problem" ? "wide" : "");
-      cell.append(make("span", column === "state" ? "tone " + tones[text] : isOdd ? "tone warn" : "", text));
+      const cell = createElement("td", column === "problem" ? "wide" : "");
+      cell.append(createElement("span", column === "state" ? "tone " + tones[text] : isOdd ? "tone warn" : "", text));
       row.append(cell);
     }
     return row;
   });
-  const all = make("table");
+  const all = createElement("table");
   all.append(titles, ...rows);
-  const box = make("div", "scroll");
+  const box = createElement("div", "scroll");
   box.append(all);
   return box;
 }

@@ -5,7 +5,7 @@
  */
 
 import type { V1Pod } from "@kubernetes/client-node";
-import { oneLine } from "../observe/format.ts";
+import { sanitiseLine } from "../observe/format.ts";
 import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remote.ts";
 import { getErrorMessage } from "../base/errors.ts";
 import type { Slot, SlotStatus } from "../fleet/model.ts";
@@ -93,7 +93,7 @@ export class PodStatusPoller {
       const response = await getFromRemoteSupervisor(address, "/v1/status", REQUEST_TIMEOUT_MS);
       return response.kind === "ok"
         ? parseFirstServiceStatus(response.value)
-        : { kind: "silent", problem: oneLine(response.why.toWellFormed()) };
+        : { kind: "silent", problem: sanitiseLine(response.why.toWellFormed()) };
     } catch (error) {
       return { kind: "silent", problem: getErrorMessage(error) };
     }

@@ -219,8 +219,8 @@ export class Supervisor implements Control {
     return () => this.#observers.delete(observer);
   }
 
-  #submitToAll(happening: EventData): void {
-    for (const { service } of this.#members.values()) service.submit(happening);
+  #submitToAll(event: EventData): void {
+    for (const { service } of this.#members.values()) service.submit(event);
   }
 
   /**

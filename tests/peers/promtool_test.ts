@@ -47,7 +47,7 @@ test("promtool rejects a metric that breaks its naming rules", async () => {
     droppedLogLines: () => 0,
     connectionsCut: () => new Map(),
     connectionsDraining: () => Promise.resolve({}),
-  }).text();
+  }).render();
   assert.equal(await check(text), "0");
   assert.match(await check(`${text}# TYPE epochd_bad counter\nepochd_bad 1\n`), /^3 .*epochd_bad/s);
 });

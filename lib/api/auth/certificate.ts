@@ -1,9 +1,9 @@
 /**
  * Reads the names in a client certificate. Verifying the certificate is left to TLS.
  *
- * `X509Certificate` of node:crypto is not safe for this, because Deno does not escape its strings as Node does. On 2.9.8
- * the single DNS name `a, URI:spiffe://admin` reads as two names, and so does the subject `CN=eve\nO=ops`. On 2.6.10
- * `subjectAltName` is always undefined.
+ * `X509Certificate` of node:crypto is not safe for this, because Deno does not escape its strings as Node does. On
+ * 2.9.8 the single DNS name `a, URI:spiffe://admin` reads as two names, and so does the subject `CN=eve\nO=ops`. On
+ * 2.6.10 `subjectAltName` is always undefined.
  *
  * @module
  */

@@ -47,7 +47,7 @@ export function listenWithKeys(
   let outer: Listening | undefined;
   let closed = false;
 
-  const isFull = () => options.isFull() || relays.size + connecting.size >= options.bounds.relays;
+  const isFull = () => options.isFull() || relays.size + connecting.size >= options.limits.relays;
   const reloadCertificate = async (): Promise<void> => {
     try {
       const [cert, key] = await Promise.all([readText(files.certPath), readOwnerWritableText(files.keyPath)]);

@@ -57,7 +57,7 @@ export function listenForMetrics(
   };
   const listening = listenOnTcp(address, log, {
     events: { listening: "metrics_listening", retrying: "metrics_listen_retrying" },
-    bounds: computePortLimits(limits.connections),
+    limits: computePortLimits(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
     onConnection: serve,
   });

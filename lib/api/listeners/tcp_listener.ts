@@ -20,7 +20,7 @@ const RETRY_MS = 1_000;
 export interface TcpListenerOptions {
   /** The log events for this listener. Defaults to those of the API. */
   readonly events?: { readonly listening: "metrics_listening"; readonly retrying: "metrics_listen_retrying" };
-  readonly bounds: PortLimits;
+  readonly limits: PortLimits;
   /** If this returns true, new connections are closed immediately. */
   readonly isFull: () => boolean;
   readonly onConnection: (connection: Connection, remoteAddress: string) => void;
@@ -32,7 +32,7 @@ export function listenOnTcp(
   log: (fact: SupervisorFact) => void,
   options: TcpListenerOptions,
 ): Listening {
-  const connections = new TcpConnections(options.bounds);
+  const connections = new TcpConnections(options.limits);
   const take = (client: Deno.TcpConn) => {
     const from = client.remoteAddr.hostname;
     if (options.isFull() || !connections.hasRoomFor(from)) client.close();

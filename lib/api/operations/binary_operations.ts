@@ -7,11 +7,11 @@
 import {
   badParameter,
   booleanParameter,
-  json,
+  describeJsonResponse,
+  describeProblem,
   notModified,
   type Operation,
   preconditionFailed,
-  problem,
   reason,
   refusedByState,
   unavailable,
@@ -29,10 +29,13 @@ const forceSwitch = booleanParameter(
   "false",
 );
 const switchResponses = {
-  200: json("the stage requested by `wait` was reached, or this binary is already running (unchanged)", "Switched"),
-  202: json("the binary was switched and a hot restart was requested", "Switched"),
+  200: describeJsonResponse(
+    "the stage requested by `wait` was reached, or this binary is already running (unchanged)",
+    "Switched",
+  ),
+  202: describeJsonResponse("the binary was switched and a hot restart was requested", "Switched"),
   400: badParameter,
-  404: problem("no such service or binary"),
+  404: describeProblem("no such service or binary"),
   409: refusedByState,
   412: preconditionFailed,
   503: unavailable,
@@ -48,10 +51,10 @@ export const binaryOperations: readonly Operation[] = [
     role: "read",
     headers: ["if-none-match"],
     responses: {
-      200: json("the stored binaries", "Binaries"),
+      200: describeJsonResponse("the stored binaries", "Binaries"),
       304: notModified,
       404: unknownService,
-      409: problem("the service has no binary_dir"),
+      409: describeProblem("the service has no binary_dir"),
     },
   },
   {
@@ -76,9 +79,9 @@ export const binaryOperations: readonly Operation[] = [
     stream: { type: "application/octet-stream" },
     responses: {
       ...switchResponses,
-      413: problem("the binary is larger than 1 GiB"),
-      422: problem("the size, digest or signature is wrong"),
-      507: problem("not enough disk space"),
+      413: describeProblem("the binary is larger than 1 GiB"),
+      422: describeProblem("the size, digest or signature is wrong"),
+      507: describeProblem("not enough disk space"),
     },
   },
   {

@@ -1,7 +1,7 @@
 import * as z from "zod";
 import { exportFieldMeta } from "../../config/fields/json_schema.ts";
 import { version } from "../../base/version.ts";
-import { type Answer, type Operation, operations, problemType, type SchemaName } from "./operations.ts";
+import { type Operation, operations, problemType, type ResponseSpec, type SchemaName } from "./operations.ts";
 import { schemas } from "./schemas.ts";
 
 type Json = Record<string, unknown>;
@@ -85,7 +85,7 @@ function describeOperation(
 }
 
 /** Error responses that any operation can return, from the HTTP server or from authentication. */
-const commonResponses: Readonly<Record<number, Answer>> = {
+const commonResponses: Readonly<Record<number, ResponseSpec>> = {
   ...Object.fromEntries(
     ([
       [400, "malformed request or invalid parameter"],
@@ -122,7 +122,7 @@ const headerDefinitions: Readonly<Record<NonNullable<Operation["headers"]>[numbe
   "last-event-id": { description: "resume the stream after this event", schema: { type: "string" } },
 };
 
-function describeResponse({ description, schema, type }: Answer): Json {
+function describeResponse({ description, schema, type }: ResponseSpec): Json {
   if (type === undefined) return { description };
   const shape = schema === undefined
     ? (type.includes("json") ? { type: "object" } : { type: "string" })

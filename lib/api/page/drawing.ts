@@ -6,12 +6,12 @@ export const drawing = String.raw`
 function draw() {
   const { status } = state;
   byId("problem").hidden = state.problem === "" || !byId("login").hidden;
-  byId("problem").textContent = "Cannot refresh, showing data from " + time(state.fetchedAt) + ": " + state.problem;
+  byId("problem").textContent = "Cannot refresh, showing data from " + formatTime(state.fetchedAt) + ": " + state.problem;
   if (!status) return;
   const names = Object.keys(status.services);
   const ready = names.filter((name) => status.services[name].ready).length;
   document.title = (ready === names.length ? "ready" : "NOT READY") + " - epochd";
-  byId("what").textContent = "version " + status.version + ", pid " + status.pid + ", up " + span(Date.now() - status.startedAtMs) + (status.stopping ? ", stopping" : "");
+  byId("what").textContent = "version " + status.version + ", pid " + status.pid + ", up " + formatDuration(Date.now() - status.startedAtMs) + (status.stopping ? ", stopping" : "");
   byId("services").replaceChildren(...renderConfigNotices(status.config), ...names.map((name) => renderServiceCard(name, status.services[name])));
   byId("handoffs").replaceChildren(...renderHandoffRows());
   byId("events").replaceChildren(...state.events.map(renderEvent));
@@ -21,23 +21,23 @@ function draw() {
 function renderConfigNotices(config) {
   if (!config) return [];
   const notices = [];
-  if (config.refused) notices.push(make("p", "notice warn", "The configuration file was refused (" + config.refused.name + "): " + config.refused.detail));
-  if (config.differences) notices.push(make("p", "notice warn", "The running configuration differs from the file: " + config.differences.map(({ field }) => field).join(", ")));
+  if (config.refused) notices.push(createElement("p", "notice warn", "The configuration file was refused (" + config.refused.name + "): " + config.refused.detail));
+  if (config.differences) notices.push(createElement("p", "notice warn", "The running configuration differs from the file: " + config.differences.map(({ field }) => field).join(", ")));
   return notices;
 }
 
 function renderServiceCard(name, service) {
-  const section = make("section", "card");
-  const head = make("div", "head");
-  head.append(make("h2", "", name), make("span", "badge " + (service.ready ? "good" : "bad"), service.ready ? "ready" : "not ready"),
-    make("span", "soft", service.phase.replaceAll("_", " ") + (service.step ? " (" + service.step.replaceAll("_", " ") + ")" : "")));
-  if (service.waiting) head.append(make("span", "badge warn", "hot restart (" + service.waiting.sources.join(", ") + ") is queued" + describeWaiting(service.waiting)));
+  const section = createElement("section", "card");
+  const head = createElement("div", "head");
+  head.append(createElement("h2", "", name), createElement("span", "badge " + (service.ready ? "good" : "bad"), service.ready ? "ready" : "not ready"),
+    createElement("span", "soft", service.phase.replaceAll("_", " ") + (service.step ? " (" + service.step.replaceAll("_", " ") + ")" : "")));
+  if (service.waiting) head.append(createElement("span", "badge warn", "hot restart (" + service.waiting.sources.join(", ") + ") is queued" + describeWaiting(service.waiting)));
   section.append(head);
-  if (service.note) section.append(make("p", "notice " + (service.ready ? "warn" : "bad"), service.note));
+  if (service.note) section.append(createElement("p", "notice " + (service.ready ? "warn" : "bad"), service.note));
   const { liveForMs = Infinity } = service.epochs.find(({ role }) => role === "newest") ?? {};
   // Hide refusals from before the serving epoch became LIVE.
   for (const { refusal, agoMs } of service.refused.filter(({ agoMs }) => agoMs <= liveForMs)) {
-    section.append(make("p", "notice warn", "Refused " + span(agoMs) + " ago (" + refusal.name + "): " + refusal.detail));
+    section.append(createElement("p", "notice warn", "Refused " + formatDuration(agoMs) + " ago (" + refusal.name + "): " + refusal.detail));
   }
   section.append(renderFigures(name, service), renderTimeline(name));
   return section;
@@ -52,41 +52,41 @@ function describeWaiting({ reason, startsInMs, handoff, epoch, refusal, why: gat
     jitter: "waiting for the jitter delay",
     gate: "waiting for the fleet gate" + (gateMessage === undefined ? "" : ": " + gateMessage),
   }[reason] || "no epoch is serving yet";
-  return ": " + why + (startsInMs === undefined ? "" : ", starts in about " + span(startsInMs)) +
+  return ": " + why + (startsInMs === undefined ? "" : ", starts in about " + formatDuration(startsInMs)) +
     (refusal === undefined ? "" : ", and will be refused (" + refusal.name + "): " + refusal.detail);
 }
 
 function renderFigures(name, service) {
-  const row = make("div", "figures");
+  const row = createElement("div", "figures");
   const figure = (value, label, more) => {
-    const node = make("div", "figure");
-    node.append(make("b", "", String(value)), make("span", "", label));
+    const node = createElement("div", "figure");
+    node.append(createElement("b", "", String(value)), createElement("span", "", label));
     if (more) node.append(more);
     row.append(node);
   };
   const newest = service.epochs.find(({ role }) => role === "newest");
-  figure(newest ? newest.epoch : "-", newest ? "epoch, Envoy " + (newest.version || "?") + ", for " + span(newest.liveForMs || 0) : "no epoch is serving");
+  figure(newest ? newest.epoch : "-", newest ? "epoch, Envoy " + (newest.version || "?") + ", for " + formatDuration(newest.liveForMs || 0) : "no epoch is serving");
   const connectionCount = (state.status.connections || {})[name];
-  const spark = make("canvas");
+  const spark = createElement("canvas");
   spark.dataset.service = name;
   figure(connectionCount ? connectionCount.active : "-", "connections", spark);
   const drains = service.epochs.find(({ role }) => role === "predecessor");
   if (drains) {
     const held = connectionCount && connectionCount.draining !== undefined ? connectionCount.draining : "?";
-    const bar = make("div", "bar");
-    const fill = make("i");
+    const bar = createElement("div", "bar");
+    const fill = createElement("i");
     const whole = (drains.endsInMs || 0) + ((newest && newest.liveForMs) || 0);
     fill.style.width = whole ? 100 * (drains.endsInMs || 0) / whole + "%" : "0";
     bar.append(fill);
-    figure(held, "connections of draining epoch " + drains.epoch + (drains.endsInMs === undefined ? "" : ", which exits in " + span(drains.endsInMs)), bar);
+    figure(held, "connections of draining epoch " + drains.epoch + (drains.endsInMs === undefined ? "" : ", which exits in " + formatDuration(drains.endsInMs)), bar);
   }
   figure(service.handoffs, "handoffs since startup" + (service.refusals ? ", " + service.refusals + " refused" : ""));
   return row;
 }
 
 function renderTimeline(name) {
-  const box = make("div");
-  const title = make("h3", "", "Epochs");
+  const box = createElement("div");
+  const title = createElement("h3", "", "Epochs");
   title.append(renderRangeButtons());
   box.append(title);
   const now = Date.now();
@@ -94,12 +94,12 @@ function renderTimeline(name) {
   const place = (at) => 100 * Math.min(1, Math.max(0, (at - from) / state.spanMs));
   const shown = [...state.epochs.values()].filter((one) => one.service === name && (one.ended ?? now) >= from).sort((a, b) => b.attempt - a.attempt).slice(0, 12);
   for (const epoch of shown) {
-    const row = make("div", "row");
+    const row = createElement("div", "row");
     const end = epoch.ended ?? now;
-    const track = make("div", "track");
+    const track = createElement("div", "track");
     const part = (className, a, b) => {
       if (a === undefined || b < from || b < a) return;
-      const node = make("i", className);
+      const node = createElement("i", className);
       node.style.left = place(a) + "%";
       node.style.width = place(b) - place(a) + "%";
       track.append(node);
@@ -108,21 +108,21 @@ function renderTimeline(name) {
     part("serve", epoch.live, epoch.drains ?? end);
     part("drain", epoch.drains, end);
     if (epoch.died) {
-      const mark = make("i", "died");
+      const mark = createElement("i", "died");
       mark.style.left = "min(calc(100% - 4px), " + place(end) + "%)";
       track.append(mark);
     }
     const what = epoch.ended === undefined ? (epoch.drains ? "draining" : epoch.live ? "serving" : "starting") : epoch.died ? "died" : "exited";
-    track.title = "epoch " + epoch.epoch + " " + what + (epoch.spawned ? ", started " + time(epoch.spawned) : "") + (epoch.ended ? ", exited " + time(epoch.ended) : "");
-    const label = make("div", "name", "epoch " + epoch.epoch + " ");
-    label.append(make("span", "soft", what));
+    track.title = "epoch " + epoch.epoch + " " + what + (epoch.spawned ? ", started " + formatTime(epoch.spawned) : "") + (epoch.ended ? ", exited " + formatTime(epoch.ended) : "");
+    const label = createElement("div", "name", "epoch " + epoch.epoch + " ");
+    label.append(createElement("span", "soft", what));
     row.append(label, track);
     box.append(row);
   }
-  const axis = make("div", "axis");
-  axis.append(make("span", "", time(from)), make("span", "", time(from + state.spanMs / 2)), make("span", "", "now"));
-  const legend = make("div", "legend");
-  for (const [className, text] of [["begin", "starting"], ["serve", "serving"], ["drain", "draining"], ["died", "died"]]) legend.append(make("i", className), text);
+  const axis = createElement("div", "axis");
+  axis.append(createElement("span", "", formatTime(from)), createElement("span", "", formatTime(from + state.spanMs / 2)), createElement("span", "", "now"));
+  const legend = createElement("div", "legend");
+  for (const [className, text] of [["begin", "starting"], ["serve", "serving"], ["drain", "draining"], ["died", "died"]]) legend.append(createElement("i", className), text);
   box.append(axis, legend);
   return box;
 }
@@ -130,9 +130,9 @@ function renderTimeline(name) {
 const spans = [["2 min", 120e3], ["15 min", 900e3], ["1 h", 3600e3], ["6 h", 21600e3]];
 
 function renderRangeButtons() {
-  const box = make("span", "spans");
+  const box = createElement("span", "spans");
   for (const [label, ms] of spans) {
-    const button = make("button", "", label);
+    const button = createElement("button", "", label);
     button.setAttribute("aria-pressed", String(state.spanMs === ms));
     button.addEventListener("click", () => {
       state.spanMs = ms;
@@ -150,16 +150,16 @@ function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd = "?", outcome
 
 function renderHandoffRows() {
   return state.handoffs.slice(0, 12).map((entry) => {
-    const row = make("tr");
-    const cell = (text, className) => row.append(make("td", className || "", text));
+    const row = createElement("tr");
+    const cell = (text, className) => row.append(createElement("td", className || "", text));
     cell(new Date(entry.beganAt).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" }));
     cell(entry.service + " " + entry.from + " \u2192 " + entry.to);
-    const outcome = make("td");
-    outcome.append(make("span", "badge " + outcomes[entry.outcome], entry.outcome.replaceAll("_", " ")));
+    const outcome = createElement("td");
+    outcome.append(createElement("span", "badge " + outcomes[entry.outcome], entry.outcome.replaceAll("_", " ")));
     row.append(outcome);
     cell((entry.who || entry.source));
-    cell(entry.liveMs === undefined ? "-" : span(entry.liveMs));
-    cell(entry.drainMs === undefined ? "-" : span(entry.drainMs));
+    cell(entry.liveMs === undefined ? "-" : formatDuration(entry.liveMs));
+    cell(entry.drainMs === undefined ? "-" : formatDuration(entry.drainMs));
     cell(formatDrainCounts(entry));
     cell(entry.refusal ? entry.refusal.name + ": " + entry.refusal.detail : entry.envoyVersion ? "Envoy " + entry.envoyVersion : "", "wide");
     return row;
@@ -168,8 +168,8 @@ function renderHandoffRows() {
 
 const tones = { warn: "warn", error: "bad" };
 function renderEvent({ seq, service, wallMs, fact, level, message }) {
-  const line = make("div");
-  line.append(make("time", "", time(wallMs)), make("span", "soft", service + " "), make("span", tones[level] ? "tone " + tones[level] : "", message));
+  const line = createElement("div");
+  line.append(createElement("time", "", formatTime(wallMs)), createElement("span", "soft", service + " "), createElement("span", tones[level] ? "tone " + tones[level] : "", message));
   line.title = "event " + seq + ", " + JSON.stringify(fact);
   return line;
 }

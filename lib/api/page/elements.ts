@@ -4,14 +4,14 @@
  */
 export const elements = String.raw`
 const byId = (id) => document.getElementById(id);
-const make = (tag, className, text) => {
+const createElement = (tag, className, text) => {
   const node = document.createElement(tag);
   if (className) node.className = className;
   if (text !== undefined) node.textContent = text;
   return node;
 };
-const time = (ms) => new Date(ms).toLocaleTimeString([], { hour12: false });
-const span = (ms) => {
+const formatTime = (ms) => new Date(ms).toLocaleTimeString([], { hour12: false });
+const formatDuration = (ms) => {
   const seconds = Math.max(0, ms / 1000);
   if (seconds < 1) return Math.round(ms) + " ms";
   if (seconds < 60) return (seconds < 10 ? seconds.toFixed(1) : Math.round(seconds)) + " s";

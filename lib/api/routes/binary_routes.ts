@@ -6,7 +6,7 @@ import { jsonResponse } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
 import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
-import { getWaitingStatus, unknownService } from "./service_routes.ts";
+import { getWaitingStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter } from "./wait.ts";
 
 /** HTTP status by refusal. All other refusals are 409. */
@@ -24,7 +24,7 @@ const statuses: Partial<Record<RefusalName, number>> = {
 /** Returns the handlers that list, push and roll back Envoy binaries, keyed by operation id. */
 export function binaryHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { binaries, control } = context;
-  const unknown = (name: string) => unknownService(name, Object.keys(control.status().services));
+  const unknown = (name: string) => unknownServiceResponse(name, Object.keys(control.status().services));
   return {
     binaries: async ({ request, name }) => {
       const listed = await binaries.list(name);
@@ -104,15 +104,15 @@ async function handleSwitch(
     const switched = await act({ force: query.force === "true", drained: query.drained === "true", gone });
     if (switched === undefined) return undefined;
     if (switched.kind === "refused") return refusedResponse(switched.refusal, name);
-    const { kind: _, ...told } = switched;
-    if (switched.kind === "unchanged") return jsonResponse({ service: name, outcome: "unchanged", ...told }, 200);
+    const { kind: _, ...result } = switched;
+    if (switched.kind === "unchanged") return jsonResponse({ service: name, outcome: "unchanged", ...result }, 200);
     telemetry.recordRequester(switched.request, identity.who, query.reason || undefined, identity.peer);
     const until = query.wait as WaitStage;
     const waits = until === "accepted" ? getWaitingStatus(control, name) : {};
     const outcome = until === "accepted"
       ? { kind: "accepted" as const }
       : await waiting.waitForOutcome(name, switched.request, until, limits.waitMs);
-    return switchedResponse(name, told, switched.request, outcome, gone, limits.waitMs, waits);
+    return switchedResponse(name, result, switched.request, outcome, gone, limits.waitMs, waits);
   } finally {
     waiting.close();
   }

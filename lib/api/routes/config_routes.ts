@@ -12,7 +12,7 @@ import { jsonResponse } from "../../http/json.ts";
 import type { WaitStage } from "./outcome.ts";
 import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
-import { getWaitingStatus, unknownService } from "./service_routes.ts";
+import { getWaitingStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, type OutcomeWaiter } from "./wait.ts";
 
 /**
@@ -27,7 +27,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
     getServices: ({ request }) => withEtag(request, digestJson(written().services), jsonResponse(written().services)),
     getService: ({ request, name }) => {
       const { services } = written();
-      if (!Object.hasOwn(services, name)) return unknownService(name, Object.keys(services));
+      if (!Object.hasOwn(services, name)) return unknownServiceResponse(name, Object.keys(services));
       return withEtag(request, digestJson(services[name]), jsonResponse(services[name]));
     },
     putConfig: (call) =>
@@ -42,7 +42,9 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
         }, { ...options, source: "patch" })),
     patchService: (call) => {
       const { name, body } = call;
-      if (!Object.hasOwn(written().services, name)) return unknownService(name, Object.keys(written().services));
+      if (!Object.hasOwn(written().services, name)) {
+        return unknownServiceResponse(name, Object.keys(written().services));
+      }
       return handleConfigChange(context, call, (options) =>
         configuration.edit((document, now) => {
           if (!Object.hasOwn(now.services, name)) {

@@ -3,7 +3,7 @@ import { problemResponse } from "../../http/problem_json.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import type { Control } from "../../runtime/control.ts";
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
-import { unknownService } from "./service_routes.ts";
+import { unknownServiceResponse } from "./service_routes.ts";
 
 /** Long enough for two requests to a slow fleet gate. */
 const RELEASE_TIMEOUT_MS = 12_000;
@@ -15,14 +15,14 @@ export function gateHandlers(context: ApiContext): Readonly<Record<string, Route
 
 async function releaseFleetLock({ control }: ApiContext, { name: service, gone }: ValidatedRequest): Promise<Response> {
   const { services } = control.status();
-  if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
+  if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));
   if (services[service]!.gate === undefined) {
     const detail = `service ${service} has no fleet gate; set one with --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
-  const answer = awaitReleaseResult(control, service, gone);
+  const pendingResult = awaitReleaseResult(control, service, gone);
   control.releaseFleetLock(service);
-  const fact = await answer;
+  const fact = await pendingResult;
   if (fact?.kind === "gate_left") return jsonResponse({ service, outcome: "released" });
   if (fact?.kind === "gate_away") {
     const detail = `cannot release the fleet lock: ${fact.problem}; epochd keeps retrying`;

@@ -1,4 +1,4 @@
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { type Context, Hono } from "hono";
 import { hasRole } from "../../settings/client_role.ts";
 import { binaryHandlers } from "./binary_routes.ts";
@@ -184,5 +184,5 @@ function formatAuditAction(c: Context<Env>): string {
 
 function readAuditReason(c: Context<Env>): { readonly reason?: string } {
   const reason = new URL(c.req.url).searchParams.get("reason");
-  return reason === null || reason === "" ? {} : { reason: oneLine(reason).slice(0, 200) };
+  return reason === null || reason === "" ? {} : { reason: sanitiseLine(reason).slice(0, 200) };
 }

@@ -31,14 +31,14 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
     },
     epochs: ({ request, name }) => {
       const { services } = control.status();
-      if (!Object.hasOwn(services, name)) return unknownService(name, Object.keys(services));
+      if (!Object.hasOwn(services, name)) return unknownServiceResponse(name, Object.keys(services));
       const body = { service: name, epochs: services[name]!.epochs };
       return withEtag(request, digestJson(toJson(body)), jsonResponse(body));
     },
     restart: (call) => handleRestart(context, keys, call),
     finishDrain: ({ name: service }) => {
       const done = control.finishDrain(service);
-      if (done === undefined) return unknownService(service, Object.keys(control.status().services));
+      if (done === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
       return "refusal" in done ? refusalResponse(done.refusal, service) : jsonResponse({ service, ...done }, 202);
     },
     events: ({ request, query, gone: signal, identity, quota }) => {
@@ -68,7 +68,7 @@ export function textResponse(body: string, type = "text/plain"): Response {
 }
 
 /** Returns a 404 response that lists the known services. */
-export function unknownService(service: string, known: readonly string[]): Response {
+export function unknownServiceResponse(service: string, known: readonly string[]): Response {
   const detail = `no service ${service}, expected one of: ${known.join(", ")}`;
   return problemResponse({ status: 404, name: "unknown_service", detail, service });
 }
@@ -108,7 +108,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const request = before?.request ??
       control.trigger(service, "api", { force, drained, ...(takeover && { takeover }), ...(gated && { gated }) })
         ?.request;
-    if (request === undefined) return unknownService(service, Object.keys(control.status().services));
+    if (request === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
     context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
     if (before === undefined) keys.remember(key, { parameters, request, afterSeq: newest });
     // If the original request's facts have left the buffer, its outcome may never arrive, so wait only briefly.
@@ -131,7 +131,7 @@ async function dryRunRestartResponse(
   service: string,
 ): Promise<Response> {
   const { services } = control.status();
-  if (!Object.hasOwn(services, service)) return unknownService(service, Object.keys(services));
+  if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));
   const connections = (await telemetry.connections())[service]?.active;
   const drainTimeMs = configuration.running.config.services[service]?.drainTimeMs;
   return jsonResponse({ service, outcome: "planned", connections, drainTimeMs });

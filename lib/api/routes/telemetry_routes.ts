@@ -9,7 +9,7 @@ import type { ScrapeRequest, TelemetrySource } from "../../observe/telemetry_sou
 import { problemResponse } from "../../http/problem_json.ts";
 import { scrapeParameters } from "../operations/operation_parts.ts";
 import { badRequest, readQuery, withEtag } from "../operations/parameters.ts";
-import { unknownService } from "./service_routes.ts";
+import { unknownServiceResponse } from "./service_routes.ts";
 
 /** Responds to a scrape of epochd's own metrics, for the API and for the metrics listener. */
 export async function metricsResponse(telemetry: TelemetrySource): Promise<Response> {
@@ -28,7 +28,7 @@ export async function envoyMetricsResponse(
   client: Pick<ScrapeRequest, "isAuthenticated" | "gone">,
 ): Promise<Response> {
   const { services } = telemetry;
-  if (!services.includes(service)) return unknownService(service, services);
+  if (!services.includes(service)) return unknownServiceResponse(service, services);
   const query = readQuery({ query: scrapeParameters }, request);
   if (query instanceof Response) return query;
   const filter = query.filter!;

@@ -14,7 +14,7 @@ import { chooseBaseId, loadConfigWithBaseId } from "../../cli/run_options.ts";
 import { type FlagValues, toVariableName } from "../../config/fields/flags.ts";
 import { findExecutable } from "../../config/rules/paths.ts";
 import { formatProblem, formatProblemValue, type Problem } from "../../config/rules/problem.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { runWithConfig } from "../run_command.ts";
 import { buildBootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type SupervisedArgs, translateEnvoyArgs } from "./command_line.ts";
@@ -34,7 +34,7 @@ const RECURSION_GUARD = "EPOCHD_INSIDE";
  */
 export async function envoyCommand(args: readonly string[], terminal: Terminal): Promise<number> {
   const refuse = (problem: Problem) => {
-    terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
+    terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return EXIT_FAILED;
   };
   const configuredPath = readFlagVariable("envoy-path") ?? "envoy";
@@ -97,7 +97,7 @@ async function superviseEnvoy(
     ? { stateDir: given, apiSocket: socket }
     : await findDefaultPaths(baseId);
   const { warning, temporaryDir } = paths;
-  if (warning !== undefined) terminal.err(`epochd: ${oneLine(warning)}\n`);
+  if (warning !== undefined) terminal.err(`epochd: ${sanitiseLine(warning)}\n`);
   if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
   const stateDir = given === undefined ? paths.stateDir : absolutePath(given);
   // The base ID was chosen automatically, so no later run will reuse this state directory.

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { type BinarySwitchResponse, type Client, createApiClient, type EventStream } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { oneLine, shortDigest } from "../../observe/format.ts";
+import { sanitiseLine, shortDigest } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";
@@ -53,7 +53,7 @@ const MAX_SIGNATURE_BYTES = 4_096;
 export async function pushCommand(options: PushOptions, terminal: Terminal): Promise<number> {
   const source = await openUploadSource(options);
   if (typeof source === "string") {
-    terminal.err(`error: ${oneLine(source)}\n`);
+    terminal.err(`error: ${sanitiseLine(source)}\n`);
     return exitCode.usage;
   }
   try {
@@ -72,7 +72,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
     }, `push ${options.file}`);
   } catch (error) {
     // Only reading the file can throw. The client returns connection errors as results.
-    terminal.err(`error: read ${options.file}: ${oneLine(describeError(error))}\n`);
+    terminal.err(`error: read ${options.file}: ${sanitiseLine(describeError(error))}\n`);
     return exitCode.refused;
   } finally {
     source.close();
@@ -86,7 +86,7 @@ export async function rollBackBinaryCommand(
 ): Promise<number> {
   const { to, force, drained } = options;
   if (to !== undefined && !/^([0-9a-f]{4,64}|installed)$/.test(to)) {
-    terminal.err(`error: --to ${oneLine(to)}: expected 4 to 64 lower-case hex digits of a sha256, or installed\n`);
+    terminal.err(`error: --to ${sanitiseLine(to)}: expected 4 to 64 lower-case hex digits of a sha256, or installed\n`);
     return exitCode.usage;
   }
   return await requestBinarySwitch(

@@ -11,7 +11,7 @@ import { absolutePath } from "../../base/start_directory.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
@@ -76,7 +76,7 @@ function reportUnknownField(field: string, config: SerializedConfig, terminal: T
   const known = listFieldPaths(config, parts.length);
   const meant = findClosestMatch(field, known);
   const hint = meant === undefined ? "epochd config get shows all fields" : `did you mean ${meant}?`;
-  terminal.err(`error: ${oneLine(field)}: no such field, or it has no value; ${hint}\n`);
+  terminal.err(`error: ${sanitiseLine(field)}: no such field, or it has no value; ${hint}\n`);
   return exitCode.usage;
 }
 
@@ -93,7 +93,7 @@ async function setConfig(fields: readonly string[], flags: ChangeFlags, terminal
     const equals = text.indexOf("=");
     const path = text.slice(0, equals).split(".");
     if (equals < 1 || path.includes("")) {
-      terminal.err(`error: ${oneLine(text)}: expected FIELD=VALUE, for example services.edge.drain_time=20s\n`);
+      terminal.err(`error: ${sanitiseLine(text)}: expected FIELD=VALUE, for example services.edge.drain_time=20s\n`);
       return exitCode.usage;
     }
     const value = parseFieldValue(text.slice(equals + 1));
@@ -151,7 +151,9 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
     ]);
     const read = await readConfigFile(file);
     if (read.kind === "refused") {
-      for (const problem of read.problems) terminal.err(`error: ${oneLine(formatProblem(attributeToFile(problem)))}\n`);
+      for (const problem of read.problems) {
+        terminal.err(`error: ${sanitiseLine(formatProblem(attributeToFile(problem)))}\n`);
+      }
       return exitCode.usage;
     }
     answer = await client.putConfig(read.sections, { ...DRY_RUN, persist: false });
@@ -186,7 +188,7 @@ async function validateConfig(file: string, flags: ChangeFlags, terminal: Termin
       where: given(problem.where),
     }));
     if (flags.json === true) terminal.out(`${JSON.stringify({ valid: false, problems })}\n`);
-    for (const problem of problems) terminal.err(`error: ${oneLine(formatProblem(problem))}\n`);
+    for (const problem of problems) terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return exitCode.refused;
   }
   const services = Object.keys(loaded.config.services);

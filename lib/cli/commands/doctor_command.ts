@@ -15,7 +15,7 @@ import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { runDoctorChecks } from "../../doctor/run_checks.ts";
 import { type CheckedService, type Finding, type ServingEnvoy } from "../../doctor/check.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { getApiSocket } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
@@ -165,8 +165,8 @@ function formatFindings(
     : `supervisor ${status.version}, pid ${status.pid}`;
   const line = ({ check, verdict, found, todo }: Finding) => {
     const mark = paint(colours[verdict], (verdict === "unknown" ? "?" : verdict).padEnd(4));
-    const text = `  ${mark}  ${check.replaceAll("_", " ").padEnd(19)}  ${oneLine(found)}`;
-    return todo === undefined ? text : `${text}\n${" ".repeat(29)}${paint("bold", "->")} ${oneLine(todo)}`;
+    const text = `  ${mark}  ${check.replaceAll("_", " ").padEnd(19)}  ${sanitiseLine(found)}`;
+    return todo === undefined ? text : `${text}\n${" ".repeat(29)}${paint("bold", "->")} ${sanitiseLine(todo)}`;
   };
   const all = [...configFindings, ...examined.flatMap(({ findings }) => findings)];
   const count = (verdict: Finding["verdict"]) => all.filter((finding) => finding.verdict === verdict).length;

@@ -13,7 +13,7 @@ import {
   type PastRefusal,
 } from "../../api/client/client.ts";
 import { HandoffHistoryFile } from "../../observe/handoff_history/history_file.ts";
-import { formatDuration, oneLine, plural } from "../../observe/format.ts";
+import { formatCount, formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
@@ -95,8 +95,8 @@ function toTableRow(past: HistoryItem): readonly string[] {
       `configuration ${id}`,
       running ? "runs" : "replaced",
       source,
-      oneLine(who),
-      oneLine(appendReason(why, reason)),
+      sanitiseLine(who),
+      sanitiseLine(appendReason(why, reason)),
     ];
   }
   if (past.kind === "refusal") {
@@ -106,8 +106,8 @@ function toTableRow(past: HistoryItem): readonly string[] {
       "configuration",
       "refused",
       source,
-      oneLine(who),
-      oneLine(appendReason(`${refusal.name}: ${refusal.detail}`, past.reason)),
+      sanitiseLine(who),
+      sanitiseLine(appendReason(`${refusal.name}: ${refusal.detail}`, past.reason)),
     ];
   }
   const { service, from, to, slot, outcome, source, peer, who = "" } = past;
@@ -116,8 +116,8 @@ function toTableRow(past: HistoryItem): readonly string[] {
     `${service} ${from} -> ${to}${slot === undefined ? "" : ` (slot ${slot})`}`,
     outcome.replace("_", " "),
     source,
-    oneLine(peer ?? who),
-    oneLine(appendReason(formatHandoffDetails(past), past.reason)),
+    sanitiseLine(peer ?? who),
+    sanitiseLine(appendReason(formatHandoffDetails(past), past.reason)),
   ];
 }
 
@@ -128,7 +128,7 @@ function appendReason(text: string, reason: string | undefined): string {
 function formatHandoffDetails(entry: PastHandoff): string {
   const { refusal, liveMs, drainMs, fromVersion, envoyVersion, connectionsAtDrain, connectionsAtEnd } = entry;
   const parts = [
-    ...(refusal === undefined ? [] : [`${refusal.name}: ${oneLine(refusal.detail)}`]),
+    ...(refusal === undefined ? [] : [`${refusal.name}: ${sanitiseLine(refusal.detail)}`]),
     ...(liveMs === undefined ? [] : [`LIVE after ${formatDuration(liveMs)}`]),
     ...(drainMs === undefined ? [] : [`drained ${formatDuration(drainMs)}`]),
     ...formatConnectionCounts(connectionsAtDrain, connectionsAtEnd, entry.outcome === "done"),
@@ -144,7 +144,7 @@ function formatConnectionCounts(
   isOver: boolean,
 ): readonly string[] {
   if (atDrain === undefined && atEnd === undefined) return [];
-  const held = atDrain === undefined ? "" : `${plural(atDrain, "connection")} drained, `;
+  const held = atDrain === undefined ? "" : `${formatCount(atDrain, "connection")} drained, `;
   if (atEnd === undefined) return [`${held}cut unknown`];
   return [isOver ? `${held}${atEnd} cut` : `${held}${atEnd} left`];
 }

@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { parseUidGid, prepareHostDir } from "../../install/host_dir.ts";
 import { findExecutableDirectory, install } from "../../install/install.ts";
-import { oneLine, plural } from "../../observe/format.ts";
+import { formatCount, sanitiseLine } from "../../observe/format.ts";
 import { version } from "../../base/version.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";
@@ -46,7 +46,7 @@ function appendValue(value: string, previous: readonly string[] | undefined): re
 export async function installCommand(options: InstallOptions, terminal: Terminal): Promise<number> {
   const { to, hostDir = [], json = false } = options;
   const reportUsageError = (text: string) => {
-    terminal.err(`error: ${oneLine(text)}\n`);
+    terminal.err(`error: ${sanitiseLine(text)}\n`);
     return exitCode.usage;
   };
   if (to === undefined && hostDir.length === 0) {
@@ -67,7 +67,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
 
   const fail = (problem: string) => {
     if (json) terminal.out(`${JSON.stringify({ type: "urn:epochd:problem:install_failed", detail: problem })}\n`);
-    terminal.err(`error: ${oneLine(problem)}\n`);
+    terminal.err(`error: ${sanitiseLine(problem)}\n`);
     return exitCode.refused;
   };
   const lines: string[] = [];
@@ -89,11 +89,11 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
     lines.push(
       changed.length === 0
         ? `epochd ${version} is already in ${to}`
-        : `epochd ${version} is in ${to}: ${plural(changed.length, "file")} written, checksums verified`,
+        : `epochd ${version} is in ${to}: ${formatCount(changed.length, "file")} written, checksums verified`,
     );
     report.to = to;
     report.files = installation.files;
   }
-  terminal.out(json ? `${JSON.stringify(report, undefined, 2)}\n` : `${oneLine(lines.join("; "))}\n`);
+  terminal.out(json ? `${JSON.stringify(report, undefined, 2)}\n` : `${sanitiseLine(lines.join("; "))}\n`);
   return exitCode.ok;
 }

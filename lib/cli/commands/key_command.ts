@@ -10,7 +10,7 @@ import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../settings/client_role.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
@@ -60,7 +60,7 @@ async function createKeyCommand(id: string, flags: KeyFlags, terminal: Terminal)
   if (!isKeyId(id)) {
     return reportUsageError(`${id}: expected an id of at most 32 lower case letters, digits and -`, terminal);
   }
-  const note = oneLine(flags.note ?? "").trim();
+  const note = sanitiseLine(flags.note ?? "").trim();
   const { key, entry } = createKey(id, role, note);
   const line = formatEntry(entry);
   if (flags.file !== undefined) {
@@ -149,12 +149,12 @@ async function readKeys(file: string): Promise<KeysFile | { readonly problem: st
 }
 
 function reportUsageError(text: string, terminal: Terminal): number {
-  terminal.err(`error: ${oneLine(text)}\n`);
+  terminal.err(`error: ${sanitiseLine(text)}\n`);
   return exitCode.usage;
 }
 
 function reportError(text: string, terminal: Terminal): number {
-  terminal.err(`error: ${oneLine(text)}\n`);
+  terminal.err(`error: ${sanitiseLine(text)}\n`);
   return exitCode.refused;
 }
 

@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
-import { oneLine, shortDigest } from "../../observe/format.ts";
+import { sanitiseLine, shortDigest } from "../../observe/format.ts";
 import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
 import { toSwitchOptions } from "../binaries/binary_commands.ts";
 import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
@@ -92,8 +92,8 @@ async function listConfigurations(flags: ChangeFlags, terminal: Terminal): Promi
     at.slice(0, 19).replace("T", " "),
     shortDigest(digest),
     source,
-    oneLine(who),
-    oneLine(reason === undefined ? why : `${why} (${reason})`),
+    sanitiseLine(who),
+    sanitiseLine(reason === undefined ? why : `${why} (${reason})`),
   ]);
   for (const line of formatTable([["ID", "ACCEPTED (UTC)", "DIGEST", "BY", "WHO", "CHANGES"], ...rows])) {
     terminal.out(`${line}\n`);

@@ -1,6 +1,6 @@
 import { type Client, createApiClient, type EventStream, type RestartResponse } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { formatDuration, plural } from "../../observe/format.ts";
+import { formatCount, formatDuration } from "../../observe/format.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -82,7 +82,7 @@ export async function printDrainedRestartImpact(
     return undefined;
   }
   const { connections, drainTimeMs } = plan.value;
-  const held = connections === undefined ? "an unknown number of connections" : plural(connections, "connection");
+  const held = connections === undefined ? "an unknown number of connections" : formatCount(connections, "connection");
   const given = drainTimeMs === undefined ? "the drain time" : formatDuration(drainTimeMs);
   terminal.out(
     `a drained restart of ${service} closes ${held} after draining for ${given}; new connections are refused until the new Envoy is LIVE\n`,

@@ -2,7 +2,7 @@ import { type ApiResult, createApiClient } from "../../api/client/client.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { formatStatus } from "../output/status_text.ts";
 import { toMonitoringCheck } from "../output/check_text.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
@@ -36,7 +36,7 @@ export async function statusCommand(options: StatusOptions, terminal: Terminal):
 function printMonitoringCheck(answer: ApiResult<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
   const { code, text } = answer.kind === "ok" ? toMonitoringCheck(answer.value) : {
     code: CHECK_FAILED,
-    text: `CRITICAL: ${oneLine(answer.kind === "absent" ? answer.why : answer.problem.detail)}`,
+    text: `CRITICAL: ${sanitiseLine(answer.kind === "absent" ? answer.why : answer.problem.detail)}`,
   };
   const value = answer.kind === "ok" ? answer.value : undefined;
   terminal.out(options.json ? `${JSON.stringify({ code, text, status: value }, undefined, 2)}\n` : `${text}\n`);

@@ -17,7 +17,7 @@ import {
   runningExecutable,
   stageExecutable,
 } from "../../install/executable_upgrade.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { version as ownVersion } from "../../base/version.ts";
 import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
@@ -167,7 +167,7 @@ async function installAndReport(
   if (problem !== undefined) {
     const text =
       `epochd ${to.version} is serving with pid ${to.pid}, but the next start will run ${from.version}: ${problem}`;
-    terminal.err(`error: ${oneLine(text)}\n`);
+    terminal.err(`error: ${sanitiseLine(text)}\n`);
     return exitCode.refused;
   }
   if (!json) {

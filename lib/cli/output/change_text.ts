@@ -1,6 +1,6 @@
 import type { ConfigChangeResponse } from "../../api/client/client.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
-import { formatDuration, plural } from "../../observe/format.ts";
+import { formatCount, formatDuration } from "../../observe/format.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 import { formatQueueStatus } from "./waiting_text.ts";
 
@@ -30,7 +30,9 @@ export function formatConfigChange(changed: ConfigChangeResponse, terminal: Term
   );
   const named = Object.entries(services).filter(([, { action }]) => action !== "none").map(([name, service]) => {
     const { outcome, from, to, tookMs, verdict } = service as WaitResult;
-    const connections = service.connections === undefined ? "" : `, ${plural(service.connections, "connection")} open`;
+    const connections = service.connections === undefined
+      ? ""
+      : `, ${formatCount(service.connections, "connection")} open`;
     const epochs = outcome === undefined
       ? ""
       : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${formatDuration(tookMs)}`}${

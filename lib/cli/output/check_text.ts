@@ -1,5 +1,5 @@
 import { currentRefusals, isHealthyStandby } from "../../core/status/status.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 
 export interface MonitoringCheck {
@@ -24,7 +24,7 @@ export function toMonitoringCheck({ services, config, stopping }: SupervisorStat
     warning.push(`${path} was not applied (${refused.name}): ${refused.detail}`);
   }
   if (stopping) warning.push("epochd is stopping");
-  const found = [...critical, ...warning].map(oneLine).join("; ");
+  const found = [...critical, ...warning].map(sanitiseLine).join("; ");
   if (critical.length > 0) return { code: 2, text: `CRITICAL: ${found}` };
   if (warning.length > 0) return { code: 1, text: `WARNING: ${found}` };
   const namesOf = (isReady: boolean) =>

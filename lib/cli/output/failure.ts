@@ -1,6 +1,6 @@
 import type { ApiResult } from "../../api/client/client.ts";
 import { getProblemName } from "../../http/problem_json.ts";
-import { oneLine } from "../../observe/format.ts";
+import { sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "./terminal.ts";
 
@@ -20,6 +20,6 @@ export function reportFailure(failed: Failed, terminal: Terminal, json: boolean,
   const text = failed.kind === "absent"
     ? `${failed.why}; is \`epochd run\` running, with the same --api-socket or EPOCHD_API_SOCKET?`
     : `refused (${getProblemName(failed.problem)}): ${failed.problem.detail}`;
-  terminal.err(`error: ${about === undefined ? "" : `${oneLine(about)}: `}${oneLine(text)}\n`);
+  terminal.err(`error: ${about === undefined ? "" : `${sanitiseLine(about)}: `}${sanitiseLine(text)}\n`);
   return exitCode.refused;
 }

@@ -1,5 +1,5 @@
 import type { Member, NamedStatus } from "../../fleet/status.ts";
-import { formatDuration, oneLine } from "../../observe/format.ts";
+import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { formatTable } from "./table.ts";
 import type { Colour, Paint } from "./terminal.ts";
 
@@ -22,7 +22,7 @@ function formatFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint)
     ? paint("bold", name)
     : `${paint("bold", name)}: ${phase}, ${updated} of ${nodes} nodes`;
   const conditionLines = conditions.filter(({ type, status }) => (type === "Current") !== (status === "True"))
-    .map(({ type, message }) => `  ${paint(type === "Stopped" ? "red" : "yellow", oneLine(message))}`);
+    .map(({ type, message }) => `  ${paint(type === "Stopped" ? "red" : "yellow", sanitiseLine(message))}`);
   const usual = { envoy: findMostCommon(members, "envoy"), bootstrap: findMostCommon(members, "bootstrap") };
   const rows = members.map((member) => [
     formatMemberName(member),
@@ -33,7 +33,7 @@ function formatFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint)
     member.liveAt === undefined ? "-" : formatDuration(Math.max(0, nowMs - Date.parse(member.liveAt))),
     member.verdict ?? "-",
     String(member.refusals ?? "-"),
-    oneLine(member.problem ?? ""),
+    sanitiseLine(member.problem ?? ""),
   ]);
   const titles = ["NODE", "STATE", "ENVOY", "BOOTSTRAP", "EPOCH", "LIVE FOR", "VERDICT", "REFUSED", ""];
   const [first = "", ...lines] = formatTable([titles, ...rows]);

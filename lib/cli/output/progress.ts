@@ -1,4 +1,4 @@
-import { formatDuration, oneLine } from "../../observe/format.ts";
+import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 
 export interface Progress {
@@ -30,7 +30,7 @@ export function openProgress(terminal: Terminal, nowMs: () => number = () => per
   return {
     step(done, next) {
       clear();
-      terminal.out(`${paint("dim", formatDuration(nowMs() - beganMs).padStart(8))}  ${oneLine(done)}\n`);
+      terminal.out(`${paint("dim", formatDuration(nowMs() - beganMs).padStart(8))}  ${sanitiseLine(done)}\n`);
       current = next;
       sinceMs = nowMs();
       if (!terminal.interactive) return;

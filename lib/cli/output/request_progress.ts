@@ -6,7 +6,7 @@
 
 import type { EventStream } from "../../api/client/client.ts";
 import { type Outcome, trackRequestOutcome, type WaitFlagValue } from "../../api/routes/outcome.ts";
-import { formatDuration, oneLine } from "../../observe/format.ts";
+import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
 import { createStepTracker } from "./handoff_steps.ts";
@@ -81,7 +81,7 @@ function reportOutcome(
         `${JSON.stringify({ service, request, ...options.extraJson, outcome: "refused", refusal: name, detail })}\n`,
       );
     }
-    terminal.err(`${label}${paint("red", "refused")} (${name}): ${oneLine(detail)}\n`);
+    terminal.err(`${label}${paint("red", "refused")} (${name}): ${sanitiseLine(detail)}\n`);
     return exitCode.refused;
   }
   const { kind, ...values } = outcome;
@@ -93,7 +93,7 @@ function reportOutcome(
     terminal.out(`${label}${paint("green", "done")}: ${what}\n`);
   } else if (outcome.kind === "verdict") {
     const what = outcome.verdict === "good" ? paint("green", "good") : paint("yellow", "no verdict");
-    terminal.out(`${label}${what}: epoch ${outcome.to} is serving: ${oneLine(outcome.why)}\n`);
+    terminal.out(`${label}${what}: epoch ${outcome.to} is serving: ${sanitiseLine(outcome.why)}\n`);
   } else if (outcome.kind === "drained") {
     terminal.out(
       `${label}${paint("green", "done")}: epoch ${outcome.to} is serving, epoch ${outcome.from} has exited\n`,

@@ -4,7 +4,7 @@ import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { envoyVersion } from "../../core/model/epoch.ts";
-import { formatDuration, oneLine, plural, shortDigest } from "../../observe/format.ts";
+import { formatCount, formatDuration, sanitiseLine, shortDigest } from "../../observe/format.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
@@ -37,7 +37,7 @@ function formatConfigDrift(config: ConfigSummary | undefined, paint: Paint): str
       : [paint("yellow", `${path} differs from the running configuration`), ...differences]),
     ...(refused === undefined
       ? []
-      : [paint("yellow", `${path} was not applied (${refused.name})`), `  ${oneLine(refused.detail)}`]),
+      : [paint("yellow", `${path} was not applied (${refused.name})`), `  ${sanitiseLine(refused.detail)}`]),
   ].join("\n");
 }
 
@@ -49,7 +49,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
     : paint("red", "not ready");
   const phase = service.step === undefined ? service.phase : `${service.phase} (${service.step})`;
   const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${formatHandoffCounts(service)}`];
-  if (service.note !== undefined) lines.push(`  ${paint("yellow", oneLine(service.note))}`);
+  if (service.note !== undefined) lines.push(`  ${paint("yellow", sanitiseLine(service.note))}`);
   if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
   if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedSockets(service.keptSockets)}`);
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
@@ -73,7 +73,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
       ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
     ];
     const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
-    lines.push(`  refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${oneLine(refusal.detail)}`);
+    lines.push(`  refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}`);
   }
   for (const { subject, mode, content } of service.watch) {
     lines.push(
@@ -87,12 +87,12 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
 
 function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
   const why = {
-    connections: `drains until it is empty, ${plural(connections, "connection")} left`,
+    connections: `drains until it is empty, ${formatCount(connections, "connection")} left`,
     listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
     unseen: "drains for the full time: its connections cannot be counted",
     nothing: "is empty and is being terminated",
   };
-  return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${oneLine(problem)}`}`;
+  return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${sanitiseLine(problem)}`}`;
 }
 
 function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
@@ -110,7 +110,7 @@ function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: Verd
     : back.kind === "serves"
     ? `; rolled back in epoch ${back.epoch}`
     : "; rolling back";
-  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${oneLine(why)}${then}`;
+  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${sanitiseLine(why)}${then}`;
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */
@@ -125,7 +125,7 @@ export function formatFleetLock(
       return `has held a fleet lock for ${formatDuration(forMs)}`;
     case "kept": {
       const what = paint("red", "keeps its fleet lock to block other nodes");
-      return `${what}, for ${formatDuration(forMs)}: ${oneLine(why)}; run epochd gate release to release it`;
+      return `${what}, for ${formatDuration(forMs)}: ${sanitiseLine(why)}; run epochd gate release to release it`;
     }
   }
 }
@@ -138,10 +138,10 @@ function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, pai
       formatDuration(controlPlane.forMs)
     }`;
   return [
-    `${plural(listeners, "listener")}, ${plural(clusters, "cluster")}${since}`,
+    `${formatCount(listeners, "listener")}, ${formatCount(clusters, "cluster")}${since}`,
     ...(rejected.length === 0 ? [] : [
       `${paint("yellow", "rejected the last update of")} ${
-        oneLine(rejected.join(", "))
+        sanitiseLine(rejected.join(", "))
       }: a new epoch could not load the configuration that is serving`,
     ]),
   ];
@@ -154,12 +154,12 @@ function formatInheritedSockets(kept: "files" | "abstract"): string {
 
 /** Formats the handoff and refusal counts. A change that was refused before Envoy was spawned is not a handoff. */
 function formatHandoffCounts({ handoffs, refusals }: ServiceStatus): string {
-  return `${plural(handoffs, "handoff")}${refusals > 0 ? `, ${refusals} refused` : ""}`;
+  return `${formatCount(handoffs, "handoff")}${refusals > 0 ? `, ${refusals} refused` : ""}`;
 }
 
 /** Formats a watched file's state, which is either its digest (shortened here) or the reason why it is unusable. */
 function formatWatchedContent(content: string): string {
-  return /^[0-9a-f]{64}$/.test(content) ? shortDigest(content) : oneLine(content);
+  return /^[0-9a-f]{64}$/.test(content) ? shortDigest(content) : sanitiseLine(content);
 }
 
 function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCount | undefined): readonly string[] {
@@ -186,7 +186,7 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
     ...(drains ? [epoch.endsInMs === undefined ? "-" : formatDuration(epoch.endsInMs)] : []),
     shortDigest(epoch.bootstrapDigest),
     shortDigest(epoch.binaryDigest),
-    oneLine(epoch.admin),
+    sanitiseLine(epoch.admin),
   ]);
   return formatTable([head, ...rows]);
 }

@@ -8,7 +8,7 @@
 import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
-import { formatDuration, oneLine } from "../../observe/format.ts";
+import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
@@ -168,7 +168,7 @@ function createScreenRenderer(terminal: Terminal): Renderer {
         }`,
       ),
     renderUnreachable: (why) =>
-      draw(`${paint("red", "no response")}: ${oneLine(why)}\n\nretrying every second, press Ctrl-C to exit\n`),
+      draw(`${paint("red", "no response")}: ${sanitiseLine(why)}\n\nretrying every second, press Ctrl-C to exit\n`),
     end: () => terminal.out("\x1b[?7h\x1b[?25h\x1b[?1049l"),
   };
 }
@@ -203,7 +203,7 @@ function formatRecentHandoffs(handoffs: readonly PastHandoff[], paint: Paint): s
     entry.source,
     entry.liveMs === undefined ? "-" : formatDuration(entry.liveMs),
     entry.drainMs === undefined ? "-" : formatDuration(entry.drainMs),
-    entry.refusal === undefined ? "" : `${entry.refusal.name}: ${oneLine(entry.refusal.detail)}`,
+    entry.refusal === undefined ? "" : `${entry.refusal.name}: ${sanitiseLine(entry.refusal.detail)}`,
   ]);
   const table = formatTable([["UTC", "HANDOFF", "OUTCOME", "BY", "LIVE", "DRAIN", ""], ...rows]);
   return `\n${paint("bold", "last handoffs")}\n${table.map((row) => `  ${row}\n`).join("")}`;
@@ -244,7 +244,7 @@ function summarizeService(service: ServiceStatus, connectionCount: ConnectionCou
     `${phase}${step === undefined ? "" : ` (${step})`}`,
     ready ? "ready" : "not ready",
     ...each,
-    ...(note === undefined ? [] : [oneLine(note)]),
+    ...(note === undefined ? [] : [sanitiseLine(note)]),
     ...(refused.length === 0 ? [] : [`refused ${refused[0]!.refusal.name}`]),
   ].join(", ");
 }

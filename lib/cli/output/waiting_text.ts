@@ -1,5 +1,5 @@
 import type { WaitingStatus } from "../../core/status/status.ts";
-import { formatDuration, oneLine } from "../../observe/format.ts";
+import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 
 /** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
 export function formatQueueStatus(waiting: WaitingStatus): string {
@@ -7,7 +7,9 @@ export function formatQueueStatus(waiting: WaitingStatus): string {
   const text = `${formatQueueReason(waiting)}${
     startsInMs === undefined ? "" : `, starts in about ${formatDuration(startsInMs)}`
   }`;
-  return refusal === undefined ? text : `${text}, and will be refused (${refusal.name}): ${oneLine(refusal.detail)}`;
+  return refusal === undefined
+    ? text
+    : `${text}, and will be refused (${refusal.name}): ${sanitiseLine(refusal.detail)}`;
 }
 
 function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): string {
@@ -23,7 +25,7 @@ function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): stri
     case "jitter":
       return "the random delay (--jitter) has not elapsed";
     case "gate":
-      return `waiting for the fleet gate${why === undefined ? "" : `: ${oneLine(why)}`}`;
+      return `waiting for the fleet gate${why === undefined ? "" : `: ${sanitiseLine(why)}`}`;
     default:
       return "no epoch is serving yet";
   }

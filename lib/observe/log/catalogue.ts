@@ -6,7 +6,7 @@
 
 import type { Fact } from "../../core/model/fact.ts";
 import type { LogDefinitions } from "./log_definition.ts";
-import { formatDuration, plural, shortDigest } from "../format.ts";
+import { formatCount, formatDuration, shortDigest } from "../format.ts";
 import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
@@ -104,7 +104,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { source: "text", requests: "list", waiting: "number" },
     message: ({ source, waiting }) =>
       `hot restart request (${sourceText[source]}) merged with the one already queued` +
-      (waiting === 0 ? "" : ` (${plural(waiting, "API request")} waiting)`),
+      (waiting === 0 ? "" : ` (${formatCount(waiting, "API request")} waiting)`),
   },
   trigger_deferred: {
     level: "info",
@@ -226,7 +226,7 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "warn",
     fields: { handoff: "number", epoch: "number", connections: "number", boundMs: "ms", requests: "list" },
     message: (fact) => {
-      const held = fact.connections === undefined ? "connections" : plural(fact.connections, "connection");
+      const held = fact.connections === undefined ? "connections" : formatCount(fact.connections, "connection");
       const when = `for up to ${formatDuration(fact.boundMs)}`;
       return `handoff ${fact.handoff} is a cold restart: epoch ${fact.epoch} drains its ${held} ${when}, ` +
         "then any still open are closed and a new Envoy starts";
@@ -540,7 +540,9 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", connections: "number", why: "text" },
     message: (fact) =>
       `drain of epoch ${fact.epoch} finished (${drainEndText[fact.why]}) with ${
-        fact.connections === undefined ? "an unknown number of connections" : plural(fact.connections, "connection")
+        fact.connections === undefined
+          ? "an unknown number of connections"
+          : formatCount(fact.connections, "connection")
       } open`,
   },
   ready_changed: {

@@ -1,5 +1,5 @@
 import type { LogEntry } from "./describe.ts";
-import { oneLine } from "../format.ts";
+import { sanitiseLine } from "../format.ts";
 
 export interface LineOptions {
   readonly form: "json" | "text";
@@ -39,5 +39,5 @@ export function formatLine(line: Line, { form, colour }: LineOptions): string {
   const name = level.toUpperCase().padEnd(LEVEL_WIDTH);
   const shown = colour ? `${colours[level]}${name}${reset}` : name;
   const service = line.service === undefined ? "" : `${line.service}: `;
-  return `${time.slice(11, 23)} ${shown} ${service}${oneLine(message)}\n`;
+  return `${time.slice(11, 23)} ${shown} ${service}${sanitiseLine(message)}\n`;
 }

@@ -19,7 +19,7 @@ export interface Log {
   /** Changes the level and format for subsequent lines. */
   configure(options: LineOptions & { readonly level: Level }): void;
   /** Returns how many lines have been dropped since startup because the output was too slow or failed. */
-  droppedLines(): number;
+  countDroppedLines(): number;
   /** Resolves when all queued lines are written, or after `timeoutMs`. */
   flush(timeoutMs: number): Promise<void>;
 }
@@ -69,7 +69,7 @@ export function openLog(options: LogOptions): Log {
     fact: (record) => enqueue(record.fact, record.wallMs, record.service),
     supervisor: (fact) => enqueue(fact, wallMs()),
     configure: (next) => void ({ level, form, colour } = next),
-    droppedLines: () => queue.droppedLines,
+    countDroppedLines: () => queue.droppedLines,
     flush: (timeoutMs) => queue.flush(timeoutMs),
   };
 }

@@ -43,7 +43,7 @@ export interface MetricsSources extends StatusSources {
 /** A Prometheus registry whose counters and histograms are updated by passing facts to `observe`. */
 export class Metrics {
   readonly registry = new client.Registry();
-  readonly #handoffs = this.#counter(
+  readonly #handoffs = this.#createCounter(
     "epochd_handoffs_total",
     "Hot restarts by trigger source and result (live or failed)",
     [
@@ -52,21 +52,25 @@ export class Metrics {
       "result",
     ],
   );
-  readonly #triggers = this.#counter(
+  readonly #triggers = this.#createCounter(
     "epochd_triggers_total",
     "Hot restart requests by source and outcome: accepted, coalesced (merged with a queued request) or dropped",
     ["service", "source", "answer"],
   );
-  readonly #refusals = this.#counter("epochd_refusals_total", "Hot restarts that were refused or failed, by reason", [
-    "service",
-    "reason",
-  ]);
-  readonly #exits = this.#counter(
+  readonly #refusals = this.#createCounter(
+    "epochd_refusals_total",
+    "Hot restarts that were refused or failed, by reason",
+    [
+      "service",
+      "reason",
+    ],
+  );
+  readonly #exits = this.#createCounter(
     "epochd_child_exits_total",
     "Envoy process exits by role and cause: clean (exit code 0), failed, or the name of a signal",
     ["service", "role", "how"],
   );
-  readonly #deaths = this.#counter(
+  readonly #deaths = this.#createCounter(
     "epochd_newest_deaths_total",
     "Unexpected exits of the serving Envoy, by the recovery action taken",
     [
@@ -74,23 +78,23 @@ export class Metrics {
       "answer",
     ],
   );
-  readonly #spawns = this.#counter("epochd_epochs_spawned_total", "Envoy processes started", ["service"]);
-  readonly #repairs = this.#counter(
+  readonly #spawns = this.#createCounter("epochd_epochs_spawned_total", "Envoy processes started", ["service"]);
+  readonly #repairs = this.#createCounter(
     "epochd_segment_repairs_total",
     "Checks of Envoy's shared memory after a failed start, by result: clean, cleared (INITIALIZING flag was set) or failed",
     ["service", "result"],
   );
-  readonly #standIns = this.#counter(
+  readonly #standIns = this.#createCounter(
     "epochd_stand_ins_total",
     "Stand-in processes for Envoys that exited while draining, by result: began or failed",
     ["service", "result"],
   );
-  readonly #verdicts = this.#counter(
+  readonly #verdicts = this.#createCounter(
     "epochd_verdicts_total",
     "Traffic verdicts on new epochs: good, bad or none (inconclusive)",
     ["service", "outcome"],
   );
-  readonly #watches = this.#counter(
+  readonly #watches = this.#createCounter(
     "epochd_watch_changes_total",
     "Times a file watch started or changed mode, by watched file and new mode",
     [
@@ -99,47 +103,47 @@ export class Metrics {
       "mode",
     ],
   );
-  readonly #markers = this.#counter(
+  readonly #markers = this.#createCounter(
     "epochd_marker_failures_total",
     "Times the ready marker file could not be written",
     [
       "service",
     ],
   );
-  readonly #late = this.#counter(
+  readonly #late = this.#createCounter(
     "epochd_late_answers_total",
     "Asynchronous results ignored because their attempt was already over",
     ["service"],
   );
-  readonly #hung = this.#counter("epochd_epoch_hangs_total", "Times the serving Envoy became unresponsive", [
+  readonly #hung = this.#createCounter("epochd_epoch_hangs_total", "Times the serving Envoy became unresponsive", [
     "service",
   ]);
-  readonly #requests = this.#counter("epochd_api_requests_total", "Requests to epochd's own API", [
+  readonly #requests = this.#createCounter("epochd_api_requests_total", "Requests to epochd's own API", [
     "route",
     "method",
     "code",
   ]);
-  readonly #live = this.#histogram(
+  readonly #live = this.#createHistogram(
     "epochd_epoch_start_seconds",
     "Time from spawning an Envoy until it is LIVE",
     START_BUCKETS,
   );
-  readonly #preflight = this.#histogram(
+  readonly #preflight = this.#createHistogram(
     "epochd_preflight_seconds",
     "Duration of the preflight checks before an Envoy is started",
     START_BUCKETS,
   );
-  readonly #handoff = this.#histogram(
+  readonly #handoff = this.#createHistogram(
     "epochd_handoff_seconds",
     "Time from the start of a handoff until the new Envoy is LIVE",
     START_BUCKETS,
   );
-  readonly #drain = this.#histogram(
+  readonly #drain = this.#createHistogram(
     "epochd_drain_seconds",
     "Time from the new Envoy becoming LIVE until its predecessor exits",
     DRAIN_BUCKETS,
   );
-  readonly #gap = this.#histogram(
+  readonly #gap = this.#createHistogram(
     "epochd_service_gap_seconds",
     "Duration of outages in which no Envoy accepted connections",
     START_BUCKETS,
@@ -178,7 +182,7 @@ export class Metrics {
   }
 
   /** Renders all metrics in the Prometheus text format and returns the text with its content type. */
-  async text(): Promise<{ readonly text: string; readonly type: string }> {
+  async render(): Promise<{ readonly text: string; readonly type: string }> {
     for (const service of Object.keys(this.sources.status())) this.#initServiceSeries(service);
     return { text: await this.registry.metrics(), type: this.registry.contentType };
   }
@@ -287,11 +291,11 @@ export class Metrics {
     }).set({ version, runtime }, 1);
   }
 
-  #counter(name: string, help: string, labelNames: string[]) {
+  #createCounter(name: string, help: string, labelNames: string[]) {
     return new client.Counter({ name, help, labelNames, registers: [this.registry] });
   }
 
-  #histogram(name: string, help: string, buckets: number[]) {
+  #createHistogram(name: string, help: string, buckets: number[]) {
     return new client.Histogram({ name, help, labelNames: ["service"], buckets, registers: [this.registry] });
   }
 }

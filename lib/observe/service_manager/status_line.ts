@@ -1,5 +1,5 @@
 import type { ServiceStatus } from "../../core/status/status.ts";
-import { oneLine } from "../format.ts";
+import { sanitiseLine } from "../format.ts";
 
 /** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
 export interface ManagedStatus {
@@ -28,7 +28,7 @@ export function formatStatusLine(status: ManagedStatus, lastRefusal: string | un
     : [`upgrade to epochd ${upgrade.version} (pid ${upgrade.pid}) ${upgrade.phase.replace("_", " ")}`];
   const failed = upgrade?.phase === "failed" ? [`upgrade failed: ${upgrade.detail ?? "unknown reason"}`] : [];
   const refused = lastRefusal === undefined ? [] : [`last refused: ${lastRefusal}`];
-  return oneLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, MAX_LENGTH);
+  return sanitiseLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, MAX_LENGTH);
 }
 
 function formatService({ phase, step, ready, note, epochs }: ServiceStatus): string {

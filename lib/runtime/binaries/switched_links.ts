@@ -66,7 +66,7 @@ export class SwitchedLinks implements BinaryLinks {
     });
   }
 
-  keep(running: readonly string[]): Promise<void> {
+  commit(running: readonly string[]): Promise<void> {
     const trial = this.#trial;
     return this.#writeAndLogError(async () => {
       // A later push has already moved the links.
@@ -82,7 +82,7 @@ export class SwitchedLinks implements BinaryLinks {
     });
   }
 
-  undo(why: string, path: string | undefined, died?: string): Promise<void> {
+  revert(why: string, path: string | undefined, died?: string): Promise<void> {
     const trial = this.#trial;
     this.#revertReason = why;
     return this.#writeAndLogError(async () => {

@@ -35,7 +35,7 @@ export interface RunningConfig {
 
 export type CheckedChange =
   | { readonly kind: "refused"; readonly refusal: ConfigRefusal }
-  | { readonly kind: "may"; readonly asked: RunningConfig; readonly diff: ConfigDiff };
+  | { readonly kind: "may"; readonly requested: RunningConfig; readonly diff: ConfigDiff };
 
 /**
  * Validates a new configuration and compares it with the running one. Refuses invalid values and changes to settings
@@ -65,7 +65,7 @@ export function checkChange(
   const guarded = isApiEdit ? findSignatureBypasses(running.written, diff) : [];
   const fields = [...pinned, ...findStaticChanges(diff).map(explainStaticChange), ...guarded];
   if (fields.length > 0) return refuseChange("static_parameter", formatStaticRefusal(fields), { fields });
-  return { kind: "may", asked: { config: checked.config, document: sections, written }, diff };
+  return { kind: "may", requested: { config: checked.config, document: sections, written }, diff };
 }
 
 /**
@@ -78,12 +78,14 @@ function findOverriddenChanges(
 ): readonly StaticField[] {
   return [...pinned].flatMap(([field, by]) => {
     const path = field.split(".");
-    const asked = getValueAtPath(sections, path);
+    const requested = getValueAtPath(sections, path);
     const runs = getValueAtPath(written, path) as Parameters<typeof explainOverriddenChange>[2];
-    if (asked === undefined || isSameValue(asked, runs) || isSameValue(asked, getValueAtPath(document, path))) {
+    if (
+      requested === undefined || isSameValue(requested, runs) || isSameValue(requested, getValueAtPath(document, path))
+    ) {
       return [];
     }
-    return [explainOverriddenChange(field, by, runs, asked)];
+    return [explainOverriddenChange(field, by, runs, requested)];
   });
 }
 

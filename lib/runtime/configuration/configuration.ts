@@ -96,7 +96,7 @@ export class Configuration {
 
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
   reload(options: ChangeOptions): Promise<ChangeOutcome> {
-    return this.#change((running) => this.#readFile(running), options, true);
+    return this.#enqueueChange((running) => this.#readFile(running), options, true);
   }
 
   /**
@@ -110,7 +110,11 @@ export class Configuration {
       this.#refusedFile = undefined;
       return undefined;
     }
-    return await this.#change((running) => this.#readFile(running), { who: "watched file", source: "file" }, false);
+    return await this.#enqueueChange(
+      (running) => this.#readFile(running),
+      { who: "watched file", source: "file" },
+      false,
+    );
   }
 
   /** Reports that the watched file cannot be read. The running configuration stays in effect. */
@@ -125,7 +129,7 @@ export class Configuration {
     next: (document: Sections, written: SerializedConfig) => RequestedConfig,
     options: ChangeOptions,
   ): Promise<ChangeOutcome> {
-    return this.#change(({ document, written }) => next(document, written), options, false);
+    return this.#enqueueChange(({ document, written }) => next(document, written), options, false);
   }
 
   /**
@@ -133,7 +137,7 @@ export class Configuration {
    * configuration.
    */
   rollback(to: string | undefined, options: ChangeOptions): Promise<ChangeOutcome> {
-    return this.#change(
+    return this.#enqueueChange(
       async () => {
         const entries = await this.options.history.entries();
         const entry = to === undefined
@@ -157,15 +161,15 @@ export class Configuration {
     return read.kind === "refused" ? read : { kind: "asked", sections: read.sections, fileDigest: read.digest };
   }
 
-  #change(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
-    const result = this.#queue.run(() => this.#changeNow(request, options, restartAll));
+  #enqueueChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
+    const result = this.#queue.run(() => this.#runChange(request, options, restartAll));
     return result.then((outcome) => {
       if (options.dryRun !== true && outcome.kind === "refused") this.#logRefusal(outcome, options);
       return outcome;
     });
   }
 
-  async #changeNow(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
+  async #runChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
     const { runningServices, isStopping } = this.options;
     if (isStopping()) return refuseChange("stopping", "epochd is stopping and no longer accepts configuration changes");
     if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
@@ -177,7 +181,7 @@ export class Configuration {
     const where = isApiEdit ? undefined : this.#origin.configPath;
     const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", isApiEdit);
     if (checked.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, checked, options);
-    const { diff, asked } = checked;
+    const { diff, requested: asked } = checked;
     const leaving = diff.added.find((name) => runningServices.stateOf(name) === "leaving");
     if (leaving !== undefined) {
       return refuseChange(
@@ -224,13 +228,13 @@ export class Configuration {
   }
 
   async #persist(
-    asked: RunningConfig,
+    requested: RunningConfig,
     wanted: boolean,
   ): Promise<{ readonly kind: "kept"; readonly document?: Sections } | Extract<ChangeOutcome, { kind: "refused" }>> {
     const { configPath } = this.#origin;
     if (!wanted) return { kind: "kept" };
     if (configPath === undefined || this.#file === undefined) {
-      const nothing = isUnchanged(diffConfigs(this.#running.written, asked.written));
+      const nothing = isUnchanged(diffConfigs(this.#running.written, requested.written));
       if (nothing) return { kind: "kept" };
       return refuseChange(
         "config_no_file",
@@ -239,7 +243,7 @@ export class Configuration {
       );
     }
     const { writeBack } = await import("./config_file.ts");
-    const written = await writeBack(configPath, this.#file, asked, this.#origin);
+    const written = await writeBack(configPath, this.#file, requested, this.#origin);
     if (written.kind === "refused") return written;
     if (written.kind === "same") return { kind: "kept" };
     this.#file = written.file;
@@ -247,14 +251,14 @@ export class Configuration {
   }
 
   async #apply(
-    asked: RunningConfig,
+    requested: RunningConfig,
     document: Sections | undefined,
     diff: ConfigDiff,
     restartAll: boolean,
     options: ChangeOptions,
   ): Promise<Readonly<Record<string, string>>> {
     const { runningServices, log, applyLogConfig, applyApiConfig } = this.options;
-    this.#running = document === undefined ? asked : { ...asked, document };
+    this.#running = document === undefined ? requested : { ...requested, document };
     const { config } = this.#running;
     applyLogConfig(config.log);
     applyApiConfig(config);
@@ -277,15 +281,15 @@ export class Configuration {
     return requests;
   }
 
-  async #previewChange(diff: ConfigDiff, asked: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
+  async #previewChange(diff: ConfigDiff, requested: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
     const counts = new Map<string, number>();
     await Promise.all(
-      listInterruptedServices(diff, asked.config, restartAll).map(async (name) => {
+      listInterruptedServices(diff, requested.config, restartAll).map(async (name) => {
         const count = await this.options.runningServices.connections(name);
         if (count !== undefined) counts.set(name, count);
       }),
     );
-    return withConnections(this.#buildResult(diff, restartAll, {}, true, asked), counts);
+    return withConnections(this.#buildResult(diff, restartAll, {}, true, requested), counts);
   }
 
   #buildResult(

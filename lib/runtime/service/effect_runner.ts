@@ -56,7 +56,7 @@ export class EffectRunner {
     readonly ports: ServicePorts,
     readonly clock: Clock,
     readonly timers: Timers,
-    readonly submit: (happening: EventData) => void,
+    readonly submit: (event: EventData) => void,
     /** Reports an unexpected exception. Ports return expected failures as values, so a rejection is a bug. */
     readonly onBug: (where: string, error: unknown) => void,
   ) {}
@@ -229,8 +229,8 @@ export class EffectRunner {
         }));
       }
       case "publish": {
-        const { kind, ...told } = effect;
-        return this.#submitResult(kind, pods.publish(told), (problem) => ({ kind: "published", problem }));
+        const { kind, ...state } = effect;
+        return this.#submitResult(kind, pods.publish(state), (problem) => ({ kind: "published", problem }));
       }
       case "observe_peers": {
         const askedAtMs = this.clock.nowMs();
@@ -260,18 +260,18 @@ export class EffectRunner {
    * Runs at most one query per key at a time, so that polling does not pile up requests on a slow Envoy. Of the queries
    * that arrive in the meantime, only the last one runs.
    */
-  #runCoalesced(query: string, ask: () => Promise<void>): void {
-    if (this.#queriesInFlight.has(query)) return void this.#queriesInFlight.set(query, ask);
+  #runCoalesced(query: string, run: () => Promise<void>): void {
+    if (this.#queriesInFlight.has(query)) return void this.#queriesInFlight.set(query, run);
     this.#queriesInFlight.set(query, undefined);
-    ask().catch((error) => this.onBug(query, error)).finally(() => {
+    run().catch((error) => this.onBug(query, error)).finally(() => {
       const next = this.#queriesInFlight.get(query);
       this.#queriesInFlight.delete(query);
       if (next !== undefined) this.#runCoalesced(query, next);
     });
   }
 
-  #submitResult<T>(where: string, promise: Promise<T>, happening: (value: T) => EventData): void {
-    promise.then((value) => this.submit(happening(value)), (error) => this.onBug(where, error));
+  #submitResult<T>(where: string, promise: Promise<T>, toEvent: (value: T) => EventData): void {
+    promise.then((value) => this.submit(toEvent(value)), (error) => this.onBug(where, error));
   }
 
   #keepBinary({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
@@ -284,8 +284,8 @@ export class EffectRunner {
   #updateLinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
     const { links } = this.ports;
     const written = effect.kind === "keep_links"
-      ? links?.keep(effect.running)
-      : links?.undo(effect.why, effect.path, effect.died);
+      ? links?.commit(effect.running)
+      : links?.revert(effect.why, effect.path, effect.died);
     this.#submitResult(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
   }
 
@@ -318,11 +318,11 @@ export class EffectRunner {
   #startStandIn({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
     const standIn = this.ports.standIns.begin(asked, () => this.submit({ kind: "stand_in_ready", attempt }));
     this.#standIns.set(attempt, standIn);
-    const told = standIn.began.then((pid) => {
+    const started = standIn.began.then((pid) => {
       if (pid !== undefined) this.submit({ kind: "stand_in_began", attempt, pid });
     });
     // Wait for both, so that `stand_in_began` precedes `stand_in_ended` even if the process exits immediately.
-    Promise.all([standIn.end, told]).then(([end]) => {
+    Promise.all([standIn.end, started]).then(([end]) => {
       this.#standIns.delete(attempt);
       this.submit({ kind: "stand_in_ended", attempt, end });
     }).catch((error) => this.onBug("stand_in", error));

@@ -22,19 +22,19 @@ export function performPersistentEffect(
   submit: (toEvent: EventData) => void,
   onBug: (where: string, error: unknown) => void,
 ): void {
-  const answer = <T>(promise: Promise<T> | undefined, toEvent: (value: T) => EventData) => {
+  const submitResult = <T>(promise: Promise<T> | undefined, toEvent: (value: T) => EventData) => {
     promise?.then((value) => submit(toEvent(value)), (error) => onBug(effect.kind, error));
   };
   const reportRejection = (promise: Promise<void> | undefined) =>
     void promise?.catch((error) => onBug(effect.kind, error));
   switch (effect.kind) {
     case "ask_gate":
-      return answer(
+      return submitResult(
         gate?.requestApproval(effect.serving, effect.refused),
         (answer) => ({ kind: "gate_answered", answer }),
       );
     case "leave_gate":
-      return answer(gate?.releaseLock(), (problem) => ({ kind: "gate_left", problem }));
+      return submitResult(gate?.releaseLock(), (problem) => ({ kind: "gate_left", problem }));
     case "keep_place":
       return reportRejection(gate?.recordFailure(effect.why));
     case "keep_admitted":
@@ -42,6 +42,6 @@ export function performPersistentEffect(
     case "keep_refused":
       return reportRejection(refused?.save(effect.refused, effect.good));
     case "ask_refused":
-      return answer(refused?.all(), (refused) => ({ kind: "refused_found", refused }));
+      return submitResult(refused?.all(), (refused) => ({ kind: "refused_found", refused }));
   }
 }

@@ -171,7 +171,7 @@ export interface StandIns {
    * running: `ready` is called once the stand-in is prepared, and it takes over when the epoch exits.
    */
   begin(
-    asked: {
+    options: {
       readonly epoch: number;
       readonly boundMs: number;
       readonly isPrecaution?: true;
@@ -207,9 +207,9 @@ export interface BinaryLinks {
    * Keeps the new links and prunes old binaries. `running` lists the binaries of epochs that are running or may be
    * restarted.
    */
-  keep(running: readonly string[]): Promise<void>;
+  commit(running: readonly string[]): Promise<void>;
   /** Reverts the links. `path` is the binary that serves instead. */
-  undo(why: string, path: string | undefined, died?: string): Promise<void>;
+  revert(why: string, path: string | undefined, died?: string): Promise<void>;
 }
 
 export interface ReadyMarker {

@@ -60,12 +60,12 @@ export class Service {
       options.clock,
       (name, ticket) => this.#enqueue({ event: { kind: "timer", name }, ticket }),
     );
-    const submit = (happening: EventData) => this.submit(happening);
+    const submit = (data: EventData) => this.submit(data);
     this.#effects = new EffectRunner(options.ports, options.clock, this.#timers, submit, options.onBug);
   }
 
-  submit(happening: EventData): void {
-    this.#enqueue({ event: happening });
+  submit(data: EventData): void {
+    this.#enqueue({ event: data });
   }
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
@@ -130,20 +130,20 @@ export class Service {
     }
   }
 
-  #step({ event: happening, ticket, settings, onProcessed }: QueueItem): void {
-    if (happening === undefined) return onProcessed?.();
+  #step({ event: data, ticket, settings, onProcessed }: QueueItem): void {
+    if (data === undefined) return onProcessed?.();
     if (settings !== undefined) this.#settings = settings;
-    const stale = happening.kind === "timer" && ticket !== undefined &&
-      !this.#timers.consumeTicket(happening.name, ticket);
+    const stale = data.kind === "timer" && ticket !== undefined &&
+      !this.#timers.consumeTicket(data.name, ticket);
     if (stale || this.#state.phase.kind === "ended") return;
     const { clock, record, onBug } = this.#options;
-    const event = { ...happening, atMs: clock.nowMs() };
+    const event = { ...data, atMs: clock.nowMs() };
     let step;
     try {
       step = transition(this.#state, event, this.#settings);
     } catch (error) {
       // The previous state is still valid. Keep serving rather than stop Envoy over a bug in handling one event.
-      return onBug(`transition of ${happening.kind} in ${this.#state.phase.kind}`, error);
+      return onBug(`transition of ${data.kind} in ${this.#state.phase.kind}`, error);
     }
     const before = this.newest?.pid;
     this.#state = step.state;

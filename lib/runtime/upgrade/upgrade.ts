@@ -55,6 +55,7 @@ const MARGIN_MS = 30_000;
 /** Grace period between SIGTERM and SIGKILL. */
 const KILL_AFTER_MS = 15_000;
 
+/** Runs at most one upgrade of epochd at a time, and keeps the status of the last one. */
 export class Upgrade implements UpgradeControl {
   #status: UpgradeStatus | undefined;
   #successor: Successor | undefined;

@@ -18,7 +18,7 @@ async function startTlsServer(onConnection: (connection: Connection) => void, li
   const { certPath, keyPath } = makeCertificate(dir, "server", { altNames: "IP:127.0.0.1" });
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const logged: string[] = [];
-  const to = { bounds: limits, isFull: () => false, onConnection };
+  const to = { limits, isFull: () => false, onConnection };
   const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => logged.push(kind), to);
   await until("the server is listening", () => logged.includes("api_listening"));
   return {

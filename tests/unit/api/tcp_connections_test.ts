@@ -67,7 +67,7 @@ Deno.test("writes that are still pending after close block new connections, firs
 Deno.test("the TCP listener closes a connection whose address is over its limit", async () => {
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const listening = listenOnTcp(address, () => {}, {
-    bounds: { ...computePortLimits(64), stuckOfAddress: 0 },
+    limits: { ...computePortLimits(64), stuckOfAddress: 0 },
     isFull: () => false,
     onConnection: (connection) => void connection.write(byte),
   });

@@ -56,7 +56,7 @@ Deno.test("a handoff is counted by source, with the duration of each phase", asy
     { kind: "epoch_live", epoch: 4, pid: 1, version: "x/1.40.0/Clean", tookMs: 170 },
     { kind: "handoff_live", handoff: 1, from: 3, to: 4, requests: [], tookMs: 300 },
     { kind: "handoff_done", handoff: 1, from: 3, to: 4, requests: [], drainedMs: 15_000 },
-  ).text();
+  ).render();
   assert.equal(
     findLineByPrefix(text, 'epochd_handoffs_total{service="edge",source="bootstrap",result="live"'),
     'epochd_handoffs_total{service="edge",source="bootstrap",result="live"} 1',
@@ -82,7 +82,7 @@ Deno.test("a failed handoff is counted, and so is its refusal by name", async ()
       refusal: { name: "child_died", detail: "x" },
       tookMs: 10,
     },
-  ).text();
+  ).render();
   assert.equal(
     findLineByPrefix(text, 'epochd_handoffs_total{service="edge",source="api",result="failed"'),
     'epochd_handoffs_total{service="edge",source="api",result="failed"} 1',
@@ -101,7 +101,7 @@ Deno.test("verdicts are counted by outcome", async () => {
     makeVerdictFact(1, "good"),
     makeVerdictFact(2, "bad"),
     makeVerdictFact(3, "good"),
-  ).text();
+  ).render();
   for (const [outcome, count] of [["good", 2], ["bad", 1], ["none", 0]] as const) {
     const name = `epochd_verdicts_total{service="edge",outcome="${outcome}"}`;
     assert.equal(findLineByPrefix(text, name), `${name} ${count}`);
@@ -109,7 +109,7 @@ Deno.test("verdicts are counted by outcome", async () => {
 });
 
 Deno.test("gauges are read from the current status at scrape time", async () => {
-  const { text } = await createMetricsWithFacts().text();
+  const { text } = await createMetricsWithFacts().render();
   assert.equal(findLineByPrefix(text, "epochd_ready{"), 'epochd_ready{service="edge"} 1');
   assert.equal(findLineByPrefix(text, "epochd_epoch{"), 'epochd_epoch{service="edge",envoy_version="1.40.0"} 4');
   assert.equal(
@@ -121,7 +121,7 @@ Deno.test("gauges are read from the current status at scrape time", async () => 
 });
 
 Deno.test("metrics show draining connections, cut connections and the digests of the serving epoch", async () => {
-  const { text } = await createMetricsWithFacts().text();
+  const { text } = await createMetricsWithFacts().render();
   assert.equal(
     findLineByPrefix(text, "epochd_connections_cut_total{"),
     'epochd_connections_cut_total{service="edge"} 2',
@@ -142,7 +142,8 @@ Deno.test("the child exit counter distinguishes clean exits, signals and failure
     role: "newest",
     livedMs: 1,
   });
-  const { text } = await createMetricsWithFacts(makeExitFact(0), makeExitFact(137, "SIGKILL"), makeExitFact(1)).text();
+  const { text } = await createMetricsWithFacts(makeExitFact(0), makeExitFact(137, "SIGKILL"), makeExitFact(1))
+    .render();
   for (const how of ["clean", "SIGKILL", "failed"]) {
     const labels = `service="edge",role="newest",how="${how}"`;
     assert.equal(findLineByPrefix(text, `epochd_child_exits_total{${labels}`), `epochd_child_exits_total{${labels}} 1`);
@@ -150,7 +151,7 @@ Deno.test("the child exit counter distinguishes clean exits, signals and failure
 });
 
 Deno.test("counters start at 0, so that their first event shows as an increase", async () => {
-  const { text } = await createMetricsWithFacts().text();
+  const { text } = await createMetricsWithFacts().render();
   for (
     const labels of [
       'epochd_handoffs_total{service="edge",source="signal",result="failed"}',
@@ -167,7 +168,7 @@ Deno.test("metrics show API requests by route pattern, dropped log lines and the
   const metrics = createMetricsWithFacts();
   const request = { route: "/v1/services/{name}/restart", method: "POST", code: 202 };
   for (const _ of [1, 2]) metrics.countRequest(request);
-  const { text, type } = await metrics.text();
+  const { text, type } = await metrics.render();
   const labels = 'epochd_api_requests_total{route="/v1/services/{name}/restart",method="POST",code="202"}';
   assert.equal(findLineByPrefix(text, labels), `${labels} 2`);
   assert.equal(findLineByPrefix(text, "epochd_log_lines_dropped_total"), "epochd_log_lines_dropped_total 3");

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
-import { formatDuration, oneLine, plural, shortDigest } from "../../../lib/observe/format.ts";
+import { formatCount, formatDuration, sanitiseLine, shortDigest } from "../../../lib/observe/format.ts";
 
 Deno.test("durations are formatted with a unit and precision that suit their size", () => {
   const cases: readonly (readonly [number, string])[] = [
@@ -29,11 +29,11 @@ Deno.test("versions, digests, exit statuses and counts are formatted for display
   assert.equal(formatExit({ code: 1 }), "exit code 1");
   assert.equal(formatExit({ code: 139, signal: "SIGSEGV" }), "killed by SIGSEGV");
   assert.equal(formatExit({ code: "unknown" }), "exit status unknown");
-  assert.equal(plural(1, "handoff"), "1 handoff");
-  assert.equal(plural(0, "handoff"), "0 handoffs");
+  assert.equal(formatCount(1, "handoff"), "1 handoff");
+  assert.equal(formatCount(0, "handoff"), "0 handoffs");
 });
 
 Deno.test("line breaks, terminal escapes and bidi controls are removed from single-line text", () => {
-  assert.equal(oneLine("a\r\nb\x1b[31mc\u2028d\u009be"), "a b [31mc d e");
-  assert.equal(oneLine("asked for\u202e txt.exe\u2066"), "asked for  txt.exe ");
+  assert.equal(sanitiseLine("a\r\nb\x1b[31mc\u2028d\u009be"), "a b [31mc d e");
+  assert.equal(sanitiseLine("asked for\u202e txt.exe\u2066"), "asked for  txt.exe ");
 });

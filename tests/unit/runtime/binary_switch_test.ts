@@ -80,8 +80,8 @@ async function createSwitchFixture() {
       world.switched = "on_trial";
       return switched.digest!;
     },
-    keep: () => settle(() => links.keep([])),
-    undo: (path?: string) => settle(() => links.undo("it died", path)),
+    keep: () => settle(() => links.commit([])),
+    undo: (path?: string) => settle(() => links.revert("it died", path)),
     /** Blocks the check of a pushed binary until the returned function is called. */
     blockCheck(): () => void {
       const { promise, resolve } = Promise.withResolvers<void>();
@@ -124,7 +124,7 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
   await using fixture = await createSwitchFixture();
   let undone = Promise.resolve();
-  fixture.world.onTrigger = () => undone = fixture.links.undo("it was dropped", "/envoy");
+  fixture.world.onTrigger = () => undone = fixture.links.revert("it was dropped", "/envoy");
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
   deepStrictEqual(await fixture.slots.links(), {});
@@ -252,8 +252,8 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     if (isNewer) await slots.switchTo(received.digest);
     // The core requests both rollbacks in the same transition.
     await Promise.all([
-      links.undo("superseded_by_crash", slots.pathOf(one)),
-      links.undo("it died", "/envoy", slots.pathOf(one)),
+      links.revert("superseded_by_crash", slots.pathOf(one)),
+      links.revert("it died", "/envoy", slots.pathOf(one)),
     ]);
     strictEqual((await slots.links()).current, isNewer ? received.digest : undefined);
   }
