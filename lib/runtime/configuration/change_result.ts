@@ -68,7 +68,7 @@ export function listInterruptedServices(
 export function withConnections(done: ChangeDone, counts: ReadonlyMap<string, number>): ChangeDone {
   const services = Object.entries(done.services).map(([name, outcome]): [string, ServiceOutcome] => {
     const connections = counts.get(name);
-    return [name, { ...outcome, connections }];
+    return [name, connections === undefined ? outcome : { ...outcome, connections }];
   });
   return { ...done, services: Object.fromEntries(services) };
 }

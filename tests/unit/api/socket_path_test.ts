@@ -133,7 +133,7 @@ Deno.test("the socket check explains why a path is unusable and leaves no files 
   assert.deepEqual([...Deno.readDirSync(dir.at("run"))], []);
   dir.write("file.sock", "precious");
   assert.match(checkSocketUsable(dir.at("file.sock")) ?? "", /exists and is not a symlink created by epochd/);
-  assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /file\.sock can't be used: /);
+  assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /cannot use .*file\.sock: /);
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);
   assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /others may write to it/);
