@@ -136,7 +136,7 @@ Deno.test("the socket check explains why a path is unusable and leaves no files 
   assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /cannot use .*file\.sock: /);
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);
-  assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /others may write to it/);
+  assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /is writable by other users/);
   assert.match(checkSocketUsable(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
   const expected = Deno.uid() === 0 ? /\/proc\/api-\d+\.sock can't be bound: / : /\/proc belongs to uid 0/;
   assert.match(checkSocketUsable("/proc/api.sock") ?? "", expected);
