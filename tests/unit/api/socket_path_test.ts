@@ -138,7 +138,7 @@ Deno.test("the socket check explains why a path is unusable and leaves no files 
   Deno.chmodSync(dir.at("open"), 0o777);
   assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /is writable by other users/);
   assert.match(checkSocketUsable(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
-  const expected = Deno.uid() === 0 ? /\/proc\/api-\d+\.sock can't be bound: / : /\/proc belongs to uid 0/;
+  const expected = Deno.uid() === 0 ? /cannot bind \/proc\/api-\d+\.sock: / : /\/proc belongs to uid 0/;
   assert.match(checkSocketUsable("/proc/api.sock") ?? "", expected);
   const other = Deno.listen({
     transport: "unix",
