@@ -93,7 +93,7 @@ Deno.test("push and rollback --binary exit with 2 on invalid arguments without c
     [["push", fixture.directory.at("big")], /expected a minisign signature file/],
     [["rollback", "--to", "abcd"], /--to: requires --binary/],
     [["rollback", "--binary", "abcd"], /expected --to abcd/],
-    [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 digits/],
+    [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 lower-case hex digits/],
     [["rollback", "--binary", "--list"], /--list/],
   ];
   for (const [args, stderrPattern] of cases) {
