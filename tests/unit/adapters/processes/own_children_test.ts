@@ -4,8 +4,8 @@ import { resetInheritedSignals } from "../../../../lib/adapters/system/inherited
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
-const sh = (script: string) => directChildStarter.start("/bin/sh", ["-c", script], {}, 0);
-const endOf = (script: string) => within("its end", sh(script).exit);
+const startShell = (script: string) => directChildStarter.start("/bin/sh", ["-c", script], {}, 0);
+const runUntilExit = (script: string) => within("the child to exit", startShell(script).exit);
 
 Deno.test("a child gets its arguments and environment, its own session and default signal handling", async () => {
   // As main.ts does at startup: a child inherits the signal mask of the thread that spawns it.
@@ -17,31 +17,35 @@ Deno.test("a child gets its arguments and environment, its own session and defau
     "pwd",
     "readlink /proc/self/fd/0",
     '[ "$(cut -d" " -f6 /proc/$$/stat)" = $$ ] && echo its own session',
-    // Its own, since a shell blocks signals while it forks; the last digits, since 32 and 33 are glibc's own.
+    // Read sed's own status, because the shell blocks signals while it forks. Keep only the low digits of each mask,
+    // because glibc reserves signals 32 and 33.
     "sed -nE 's/^(SigIgn|SigBlk).*(.{7})$/\\1 \\2/p' /proc/self/status",
   ].join("\n");
   const args = (name: string) => ["-c", script, "sh", dir.at(name), "two words", ""];
   const env = { MINE: "a=b c" };
-  assert.deepEqual(await within("its end", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), {
+  assert.deepEqual(await within("the child to exit", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), {
     code: 0,
   });
-  const said = Deno.readTextFileSync(dir.at("ours"));
-  assert.match(said, /^3:two words:a=b c:path\n[^]*\nits own session\nSigBlk 0000000\nSigIgn 0000000\n$/);
+  const output = Deno.readTextFileSync(dir.at("ours"));
+  assert.match(output, /^3:two words:a=b c:path\n[^]*\nits own session\nSigBlk 0000000\nSigIgn 0000000\n$/);
 });
 
-Deno.test("ownChildren + each end as it was, also of many at once; a signal reaches a living one alone", async () => {
-  assert.deepEqual(await endOf("exit 3"), { code: 3 });
-  assert.deepEqual(await endOf("kill -ABRT $$"), { code: 134, signal: "SIGABRT" });
+Deno.test("each child's exit status is reported, and only a running child can be signalled", async () => {
+  assert.deepEqual(await runUntilExit("exit 3"), { code: 3 });
+  assert.deepEqual(await runUntilExit("kill -ABRT $$"), { code: 134, signal: "SIGABRT" });
   const codes = Array.from({ length: 40 }, (_, code) => code);
-  assert.deepEqual(await Promise.all(codes.map((code) => endOf(`exit ${code}`))), codes.map((code) => ({ code })));
-  const child = sh("exec sleep 600");
-  await until("it sleeps", () => Deno.readTextFileSync(`/proc/${child.pid}/comm`) === "sleep\n");
+  assert.deepEqual(
+    await Promise.all(codes.map((code) => runUntilExit(`exit ${code}`))),
+    codes.map((code) => ({ code })),
+  );
+  const child = startShell("exec sleep 600");
+  await until("sleep is running", () => Deno.readTextFileSync(`/proc/${child.pid}/comm`) === "sleep\n");
   assert.equal(child.signal("SIGTERM"), true);
-  assert.deepEqual(await within("its end", child.exit), { code: 143, signal: "SIGTERM" });
+  assert.deepEqual(await within("the child to exit", child.exit), { code: 143, signal: "SIGTERM" });
   assert.equal(child.signal("SIGTERM"), false);
 });
 
-Deno.test("ownChildren + what can't be executed is thrown with its number", () => {
+Deno.test("starting a missing or non-executable program throws with the errno", () => {
   assert.throws(() => directChildStarter.start("/no/such/envoy", [], {}, 0), /os error 2\b/);
   assert.throws(() => directChildStarter.start("/etc/passwd", [], {}, 0), /os error 13\b/);
 });
