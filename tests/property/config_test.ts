@@ -12,7 +12,7 @@ import { mergePatch } from "../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../lib/config/load.ts";
 import { configSchema } from "../../lib/config/fields/schema.ts";
 import { serializeConfig } from "../../lib/config/fields/serialize.ts";
-import { type ConfigFixture, createConfigFixture } from "../unit/runtime/config_scene.ts";
+import { type ConfigFixture, createConfigFixture } from "../unit/runtime/config_fixture.ts";
 
 const duration = fc.constantFrom("0s", "1s", "4s", "9s", "90s", "soon", null);
 const fields = fc.record({

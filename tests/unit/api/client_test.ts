@@ -3,7 +3,7 @@ import { type ApiResult, createApiClient } from "../../../lib/api/client/client.
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { within } from "../../support/until.ts";
 import { FakeControl, makeHandoffFacts } from "./support/fake_control.ts";
-import { startTestApi } from "./support/serving.ts";
+import { startTestApi } from "./support/test_server.ts";
 
 function expectUnreachableReason(result: ApiResult<unknown>): string {
   return result.kind === "absent" ? result.why : assert.fail(JSON.stringify(result));

@@ -4,7 +4,7 @@ import type { EnvoyScrape } from "../../../lib/observe/telemetry_source.ts";
 import { freePort } from "../../support/ports.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
-import { FakeObserved } from "./support/fake_observed.ts";
+import { FakeObserved } from "./support/fake_telemetry.ts";
 
 Deno.test("scrapes that are blocked on Envoy leave connections free for epochd's own metrics", async () => {
   const observed = new FakeObserved();

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { startApi } from "../../../lib/api/server.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
-import { createConfigFixture } from "../runtime/config_scene.ts";
+import { createConfigFixture } from "../runtime/config_fixture.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 import { FakeControl } from "./support/fake_control.ts";
 import { FakeBinaries } from "./support/fake_binaries.ts";
-import { FakeObserved } from "./support/fake_observed.ts";
-import { sendRaw, sendRequest, startTestApi } from "./support/serving.ts";
+import { FakeObserved } from "./support/fake_telemetry.ts";
+import { sendRaw, sendRequest, startTestApi } from "./support/test_server.ts";
 
 function parseStatusCode(response: string): number {
   return Number(response.split(" ")[1]);

@@ -15,7 +15,7 @@ import { freePorts } from "../../support/ports.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 import { FakeControl } from "./support/fake_control.ts";
-import { sendRequest as onSocket, startTestApi, type TestApiServer } from "./support/serving.ts";
+import { sendRequest as onSocket, startTestApi, type TestApiServer } from "./support/test_server.ts";
 
 const noTls = !hasOpenssl || isOlderVersion(Deno.version.deno, minDenoForClientCerts);
 

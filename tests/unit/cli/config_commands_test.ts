@@ -3,8 +3,8 @@ import { main } from "../../../lib/app/main.ts";
 import { parseKeys } from "../../../lib/api/auth/keys.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeControl, makeHandoffFacts } from "../api/support/fake_control.ts";
-import { startTestApi, type TestApiServer } from "../api/support/serving.ts";
-import { makeTwoServicesYaml } from "../runtime/config_scene.ts";
+import { startTestApi, type TestApiServer } from "../api/support/test_server.ts";
+import { makeTwoServicesYaml } from "../runtime/config_fixture.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 async function runCli(...args: readonly string[]) {

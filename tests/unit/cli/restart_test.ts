@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { restartCommand, type RestartOptions } from "../../../lib/cli/commands/restart_command.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
-import { startTestApi, type TestApiServer } from "../api/support/serving.ts";
+import { startTestApi, type TestApiServer } from "../api/support/test_server.ts";
 import { within } from "../../support/until.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 

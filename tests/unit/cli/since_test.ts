@@ -4,7 +4,7 @@ import { historyCommand } from "../../../lib/cli/commands/history_command.ts";
 import { parseSince } from "../../../lib/cli/options.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeControl, makeHandoffFacts } from "../api/support/fake_control.ts";
-import { startTestApi } from "../api/support/serving.ts";
+import { startTestApi } from "../api/support/test_server.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 Deno.test("--since accepts a duration, a date or a time with a zone, and rejects a time without a zone", () => {

@@ -7,7 +7,7 @@ import { formatQueueStatus } from "../../../lib/cli/output/waiting_text.ts";
 import type { ServiceStatus, WaitingStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
-import { startTestApi } from "../api/support/serving.ts";
+import { startTestApi } from "../api/support/test_server.ts";
 import { FakeTerminal } from "./fake_terminal.ts";
 
 const service: ServiceStatus = {

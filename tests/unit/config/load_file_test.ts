@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { tempDir } from "../../support/tempdir.ts";
-import { loadConfigErrors, loadValidConfig, writeEnvoyFiles } from "./loading.ts";
+import { loadConfigErrors, loadValidConfig, writeEnvoyFiles } from "./load_helpers.ts";
 
 Deno.test("loading epochd.yaml reports every invalid field with the file, the value and a suggestion", async () => {
   await using dir = tempDir();

@@ -3,7 +3,7 @@ import { findMistypedVariables, runFlags, toVariableName } from "../../../lib/co
 import { chooseHotRestartSockets, MAX_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { loadConfigErrors, loadValidConfig, withEnvoyFlags, writeEnvoyFiles } from "./loading.ts";
+import { loadConfigErrors, loadValidConfig, withEnvoyFlags, writeEnvoyFiles } from "./load_helpers.ts";
 
 Deno.test("flags alone configure one service without an epochd.yaml", async () => {
   await using dir = tempDir();

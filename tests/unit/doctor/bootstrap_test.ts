@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { checkBootstrap } from "../../../lib/doctor/bootstrap.ts";
 import type { Finding } from "../../../lib/doctor/check.ts";
-import { createFakeMachine } from "./machine.ts";
+import { createFakeMachine } from "./fake_machine.ts";
 
 async function runBootstrapChecks(bootstrap: unknown, version = "x/1.39.3/y", config: Record<string, unknown> = {}) {
   await using host = createFakeMachine();

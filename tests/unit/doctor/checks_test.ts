@@ -16,7 +16,7 @@ import {
   makeEpochStatus,
   makeProcNetUnixLine,
   makeSegmentBytes,
-} from "./machine.ts";
+} from "./fake_machine.ts";
 
 /** Asserts the result and message of a doctor check, and that it suggests a remedy exactly if it warns or fails. */
 function assertFinding(checkBootstrapText: CheckResult, verdict: CheckResult["verdict"], text: RegExp): void {

@@ -4,7 +4,7 @@ import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../../lib/config/load.ts";
 import type { ChangeOptions } from "../../../lib/runtime/configuration/configuration.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { type ConfigFixture, createConfigFixture } from "./config_scene.ts";
+import { type ConfigFixture, createConfigFixture } from "./config_fixture.ts";
 
 const apiCaller: ChangeOptions = { who: "unix socket", source: "patch" };
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until, within } from "../../../support/until.ts";
 import { FakeControl, makeHandoffFacts } from "../support/fake_control.ts";
-import { type RawHttpResponse, sendRequest, startTestApi, type TestApiServer } from "../support/serving.ts";
+import { type RawHttpResponse, sendRequest, startTestApi, type TestApiServer } from "../support/test_server.ts";
 
 function parseJsonBody(response: RawHttpResponse): Record<string, unknown> {
   return JSON.parse(response.body) as Record<string, unknown>;

@@ -4,7 +4,7 @@ import { createEventStream, parseLastEventId } from "../../../../lib/api/routes/
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { until, within } from "../../../support/until.ts";
 import { FakeControl } from "../support/fake_control.ts";
-import { sendRaw, sendRequest, startTestApi } from "../support/serving.ts";
+import { sendRaw, sendRequest, startTestApi } from "../support/test_server.ts";
 
 const SAMPLE_FACT: Fact = { kind: "marker_back" };
 

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { FakeControl, servingStatus } from "../support/fake_control.ts";
-import { sendRequest, startTestApi } from "../support/serving.ts";
+import { sendRequest, startTestApi } from "../support/test_server.ts";
 
 const PATH = "/v1/services/edge/gate/release";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { startTestApi, type TestApiServer } from "../support/serving.ts";
+import { startTestApi, type TestApiServer } from "../support/test_server.ts";
 import { until } from "../../../support/until.ts";
 
 const digest = "ab".repeat(32);

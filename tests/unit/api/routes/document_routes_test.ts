@@ -11,7 +11,7 @@ import { serviceHandlers } from "../../../../lib/api/routes/service_routes.ts";
 import { upgradeHandlers } from "../../../../lib/api/routes/upgrade_routes.ts";
 import { configJsonSchema } from "../../../../lib/config/fields/json_schema.ts";
 import { configFieldRows } from "../../../../lib/config/fields/schema.ts";
-import { sendRequest, startTestApi } from "../support/serving.ts";
+import { sendRequest, startTestApi } from "../support/test_server.ts";
 
 type Json = Record<string, Record<string, unknown>>;
 

@@ -7,9 +7,9 @@
 import { type ApiLimits, startApi } from "../../../../lib/api/server.ts";
 import type { SupervisorFact } from "../../../../lib/observe/log/supervisor_fact.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { type ConfigFixture, type ConfigFixtureOptions, createConfigFixture } from "../../runtime/config_scene.ts";
+import { type ConfigFixture, type ConfigFixtureOptions, createConfigFixture } from "../../runtime/config_fixture.ts";
 import { FakeBinaries } from "./fake_binaries.ts";
-import { FakeObserved } from "./fake_observed.ts";
+import { FakeObserved } from "./fake_telemetry.ts";
 import { FakeControl } from "./fake_control.ts";
 
 export interface TestApiServer extends AsyncDisposable {

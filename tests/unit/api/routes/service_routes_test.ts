@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until, within } from "../../../support/until.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../support/fake_control.ts";
-import { sendRequest, startTestApi } from "../support/serving.ts";
+import { sendRequest, startTestApi } from "../support/test_server.ts";
 
 function parseJsonBody(body: string): Record<string, unknown> {
   return JSON.parse(body) as Record<string, unknown>;

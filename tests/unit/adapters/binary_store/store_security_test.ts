@@ -8,7 +8,7 @@ import { StoreLayout } from "../../../../lib/adapters/binary_store/store_layout.
 import { mountSmallFileSystem } from "../../../integration/faults/support/small_file_system.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { encodeUtf8, listStoreEntries, makeUpload, openStore, prepareStore, storeBinary } from "./slots_scene.ts";
+import { encodeUtf8, listStoreEntries, makeUpload, openStore, prepareStore, storeBinary } from "./store_fixture.ts";
 
 Deno.test("with a public key, a stored binary is rejected if its signature is missing, wrong or a symlink", async () => {
   await using directory = tempDir();

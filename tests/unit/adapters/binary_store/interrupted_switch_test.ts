@@ -6,7 +6,7 @@
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import { getTemporaryPath } from "../../../../lib/base/temporary_name.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { listStoreEntries, openStore, prepareStore, storeBinary } from "./slots_scene.ts";
+import { listStoreEntries, openStore, prepareStore, storeBinary } from "./store_fixture.ts";
 
 Deno.test("at startup the binary store removes temporary files, rolls back an unfinished probation and repairs dangling links", async () => {
   await using directory = tempDir();

@@ -10,7 +10,7 @@ import { FileBinaryStore } from "../../../../lib/adapters/binary_store/binary_st
 import type { Upload } from "../../../../lib/runtime/binaries/binaries.ts";
 import { createSigner } from "../../../support/minisign.ts";
 import { tempDir } from "../../../support/tempdir.ts";
-import { encodeUtf8, listStoreEntries, makeUpload, prepareStore, sha256, storeBinary } from "./slots_scene.ts";
+import { encodeUtf8, listStoreEntries, makeUpload, prepareStore, sha256, storeBinary } from "./store_fixture.ts";
 
 Deno.test("an uploaded binary is stored under its digest and is used once `current` links to it", async () => {
   await using directory = tempDir();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { HandoffRecord } from "../../../../lib/observe/handoff_history/handoff_tracker.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
-import { sendRaw, sendRequest, startTestApi } from "../support/serving.ts";
+import { sendRaw, sendRequest, startTestApi } from "../support/test_server.ts";
 
 const entry: HandoffRecord = {
   service: "edge",
