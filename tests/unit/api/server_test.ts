@@ -6,7 +6,7 @@ import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 import { FakeControl } from "./support/fake_control.ts";
 import { FakeBinaries } from "./support/fake_binaries.ts";
-import { FakeObserved } from "./support/fake_telemetry.ts";
+import { FakeTelemetry } from "./support/fake_telemetry.ts";
 import { sendRaw, sendRequest, startTestApi } from "./support/test_server.ts";
 
 function parseStatusCode(response: string): number {
@@ -46,7 +46,7 @@ Deno.test("a closing API server removes only its own socket, and the next server
   const secondApi = await startApi({
     path: first.path,
     control: new FakeControl(),
-    telemetry: new FakeObserved(),
+    telemetry: new FakeTelemetry(),
     binaries: new FakeBinaries(),
     configuration: first.configFixture.configuration,
     log: { supervisor: (fact) => void logged.push(fact) },
@@ -77,9 +77,9 @@ Deno.test("the API server logs why it cannot listen instead of throwing", async 
     const logged: SupervisorFact[] = [];
     const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
     const { configuration } = fixture;
-    const observed = new FakeObserved();
+    const telemetry = new FakeTelemetry();
     const binaries = new FakeBinaries();
-    await (await startApi({ path, control: new FakeControl(), telemetry: observed, binaries, configuration, log }))
+    await (await startApi({ path, control: new FakeControl(), telemetry, binaries, configuration, log }))
       .close();
     assert.equal(logged.length, 1);
     assert.ok(logged[0]?.kind === "api_failed" && expected.test(logged[0].problem), JSON.stringify(logged));
@@ -100,7 +100,7 @@ Deno.test("the API server removes and logs the stale socket of a killed supervis
   const api = await startApi({
     path: dir.at("api.sock"),
     control: new FakeControl(),
-    telemetry: new FakeObserved(),
+    telemetry: new FakeTelemetry(),
     binaries: new FakeBinaries(),
     configuration: fixture.configuration,
     log: { supervisor: (fact) => void logged.push(fact) },

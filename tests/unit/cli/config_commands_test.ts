@@ -239,7 +239,7 @@ Deno.test("--reason is recorded in the audit log, the handoff history, the confi
     audited.every(({ action }) => !action.includes("reason")),
     "the reason must be a separate field, not part of the action",
   );
-  assert.deepEqual([...api.observed.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
+  assert.deepEqual([...api.telemetry.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
   const { stdout } = await cli("history", "--kind", "configuration");
   assert.ok(stdout.includes(`watchdog 3s to 5s (reason: ${userReason})`), stdout);
   assert.match(stdout, /refused +patch +uid .*, pid .* static_parameter: .* \(reason: no\)/);

@@ -77,7 +77,7 @@ Deno.test("restart --drained first prints how many connections it will close, an
     const handoffFields = { handoff: 1, from: 0, to: 0, requests: [request] };
     return [accepted, began, { kind: "handoff_live", ...handoffFields, tookMs: 2_000, drainedFirst: true }];
   });
-  api.observed.connectionCount = { edge: { active: 3 } };
+  api.telemetry.connectionCount = { edge: { active: 3 } };
   const expectedWarning =
     "a drained restart of edge closes 3 connections after draining for 10 s; new connections are refused until the new Envoy is LIVE\n";
   const plan = await runRestart(api, { drained: true, dryRun: true });

@@ -16,7 +16,11 @@ const CLOSED = { admin: false, traffic: false };
 const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 2_001 };
 
 /** Returns the kinds of facts logged after a successor died with INITIALIZING set and its parent's sockets were read. */
-function runSuccessorDeath(tookAdmin: boolean, intake: ListenerHealth, listens: Vitals["listens"]): readonly string[] {
+function runSuccessorDeath(
+  tookAdmin: boolean,
+  listenerHealth: ListenerHealth,
+  listens: Vitals["listens"],
+): readonly string[] {
   const reaped: State = makeState({
     kind: "replacing",
     from: makeEpoch(2, 0),
@@ -31,7 +35,7 @@ function runSuccessorDeath(tookAdmin: boolean, intake: ListenerHealth, listens: 
       sinceMs: 2_000,
       exit: { code: 137, signal: "SIGKILL" },
     },
-  }, { attempts: 3, listenerHealth: intake });
+  }, { attempts: 3, listenerHealth });
   const repaired = transition(reaped, REPAIRED, settings);
   const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", listens, atMs: 2_002 };
   const isQueried = repaired.effects.some(({ kind }) => kind === "ask_vitals");
@@ -54,8 +58,8 @@ Deno.test("a parent that still listens, or whose sockets are unreadable, has onl
 });
 
 Deno.test("closed listeners are no evidence that the successor was LIVE if the parent was not listening before the handoff", () => {
-  for (const intake of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
-    const facts = runSuccessorDeath(true, intake, CLOSED);
+  for (const listenerHealth of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
+    const facts = runSuccessorDeath(true, listenerHealth, CLOSED);
     assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
   }
 });

@@ -83,11 +83,11 @@ for (const [sockets, adminResponse, heartbeat, expected, epoch] of CASES) {
 }
 
 Deno.test("epoch 0 is never started while a parent socket exists", () => {
-  for (const slots of [[0], [1], [2], [0, 1], [0, 2], [1, 2], [0, 1, 2]]) {
+  for (const socketIndexes of [[0], [1], [2], [0, 1], [0, 2], [1, 2], [0, 1, 2]]) {
     for (const answer of Object.values(ADMIN_RESPONSES)) {
       for (const heartbeat of Object.values(HEARTBEATS)) {
         for (const sameBoot of [true, false]) {
-          const observation = makeObservation({ socketIndexes: slots, heartbeat, sameBoot, ...answer });
+          const observation = makeObservation({ socketIndexes, heartbeat, sameBoot, ...answer });
           assert.notEqual(decideJoin(observation), "fresh_start");
           assert.equal(typeof epochToJoin(observation, decideJoin(observation)), "number");
         }

@@ -104,14 +104,14 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
 });
 
 Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
-  const foreign = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
-  const withPeer = statusAsJson(makeServingState({}, { peerEpoch: foreign }), 2_000);
+  const peerEpoch = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
+  const withPeer = statusAsJson(makeServingState({}, { peerEpoch }), 2_000);
   assert.deepEqual([withPeer.ready, withPeer.step, withPeer.note], [
     false,
     "predecessor_drains",
     "epoch 1 of another supervisor is draining; ready when it has exited",
   ]);
-  const takenOver = statusAsJson(makeServingState({}, { peerEpoch: { ...foreign, orphanPid: 7 } }), 2_000);
+  const takenOver = statusAsJson(makeServingState({}, { peerEpoch: { ...peerEpoch, orphanPid: 7 } }), 2_000);
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 

@@ -96,11 +96,15 @@ Deno.test("an unresponsive node is shown in the fleet status and not counted as 
 Deno.test("an unusable fleet shows the reason in a stable status and keeps the persisted state", () => {
   const proven = { bootstrap: "one" };
   const before = { phase: "Current", nodes: 3, updated: 3, failed: 0, proven };
-  const status = buildUnusableStatus("it is away", 2, 0, before);
+  const status = buildUnusableStatus("the workload does not exist", 2, 0, before);
   assert.deepEqual(statusSchema.parse(status), status);
-  assert.deepEqual([status.phase, status.proven, status.conditions?.[0]?.message], ["Unusable", proven, "it is away"]);
-  assert.deepEqual(buildUnusableStatus("it is away", 2, 60_000, status), status);
-  assert.equal(buildUnusableStatus("it is away", 2, 0, undefined).nodes, 0);
+  assert.deepEqual([status.phase, status.proven, status.conditions?.[0]?.message], [
+    "Unusable",
+    proven,
+    "the workload does not exist",
+  ]);
+  assert.deepEqual(buildUnusableStatus("the workload does not exist", 2, 60_000, status), status);
+  assert.equal(buildUnusableStatus("the workload does not exist", 2, 0, undefined).nodes, 0);
 });
 
 Deno.test("a pod whose status has an invalid value counts as unresponsive", () => {

@@ -11,7 +11,7 @@ const done: Fact = { kind: "handoff_done", handoff: 1, from: 0, to: 1, requests:
 
 function createHistoryRecorder(directory: string, connectionCount: () => Promise<ConnectionCount | undefined>) {
   const problems: string[] = [];
-  const keeper = new HandoffHistory({
+  const history = new HandoffHistory({
     pid: 42,
     getDirectory: () => directory,
     connectionCount,
@@ -20,19 +20,19 @@ function createHistoryRecorder(directory: string, connectionCount: () => Promise
   });
   let seq = 0;
   const emit = (...facts: Fact[]) =>
-    facts.forEach((fact) => keeper.observe({ seq: ++seq, service: "edge", wallMs: 0, fact }));
-  return { keeper, emit, problems };
+    facts.forEach((fact) => history.observe({ seq: ++seq, service: "edge", wallMs: 0, fact }));
+  return { history, emit, problems };
 }
 
 Deno.test("a handoff history entry records the caller and the predecessor's connections at the start and end of the drain", async () => {
   await using dir = tempDir();
   let draining = 9;
   let polls = 0;
-  const { keeper, emit } = createHistoryRecorder(dir.path, () => {
+  const { history, emit } = createHistoryRecorder(dir.path, () => {
     polls++;
     return Promise.resolve({ active: 12, draining });
   });
-  keeper.recordRequester("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
+  history.recordRequester("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
   emit(began, live);
   await until("the connection count is polled", () => polls >= 1);
   draining = 3;
@@ -41,8 +41,8 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
   // count.
   draining = 0;
   emit(done);
-  await keeper.close();
-  const [entry] = await keeper.recent(["edge"], 5);
+  await history.close();
+  const [entry] = await history.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.reason, entry?.peer], [
     "key ci from 10.0.0.7",
     "CVE-2026-1",
@@ -53,20 +53,20 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
 
 Deno.test("a handoff is recorded without connection counts if Envoy is unreachable, with its source as the caller", async () => {
   await using dir = tempDir();
-  const { keeper, emit, problems } = createHistoryRecorder(dir.path, () => Promise.reject(new Error("gone")));
+  const { history, emit, problems } = createHistoryRecorder(dir.path, () => Promise.reject(new Error("gone")));
   emit({ ...began, source: "signal", requests: [] }, live, done);
-  await keeper.close();
-  const [entry] = await keeper.recent(["edge"], 5);
+  await history.close();
+  const [entry] = await history.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.outcome, entry?.connectionsAtEnd], ["SIGHUP", "done", undefined]);
   assert.deepEqual(problems, []);
 });
 
 Deno.test("a handoff in progress is listed first and recorded as cut_short on shutdown", async () => {
   await using dir = tempDir();
-  const { keeper, emit } = createHistoryRecorder(dir.path, () => Promise.resolve(undefined));
+  const { history, emit } = createHistoryRecorder(dir.path, () => Promise.resolve(undefined));
   emit(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
-  await until("both handoffs are listed", async () => (await keeper.recent(["edge"], 5)).length === 2);
-  assert.deepEqual((await keeper.recent(["edge"], 5)).map(({ outcome }) => outcome), ["under_way", "done"]);
-  await keeper.close();
-  assert.deepEqual((await keeper.recent(["edge"], 5)).map(({ outcome }) => outcome).sort(), ["cut_short", "done"]);
+  await until("both handoffs are listed", async () => (await history.recent(["edge"], 5)).length === 2);
+  assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome), ["under_way", "done"]);
+  await history.close();
+  assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome).sort(), ["cut_short", "done"]);
 });

@@ -5,10 +5,10 @@ import { type HandoffRecord, HandoffTracker } from "../../../lib/observe/handoff
 const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source: "signal", requests: ["r1"] };
 const first: Fact = { kind: "epoch_live", epoch: 0, pid: 8, version: "x/1.39.3/y", tookMs: 200 };
 
-function recordHandoffs(...facts: Fact[]): { readonly book: HandoffTracker; readonly entries: HandoffRecord[] } {
-  const book = new HandoffTracker();
-  const taken = facts.flatMap((fact, seq) => book.apply({ seq, service: "edge", wallMs: 1_000, fact }));
-  return { book, entries: taken.filter(({ kind }) => kind === "ended").map(({ entry }) => entry) };
+function recordHandoffs(...facts: Fact[]): { readonly tracker: HandoffTracker; readonly entries: HandoffRecord[] } {
+  const tracker = new HandoffTracker();
+  const taken = facts.flatMap((fact, seq) => tracker.apply({ seq, service: "edge", wallMs: 1_000, fact }));
+  return { tracker, entries: taken.filter(({ kind }) => kind === "ended").map(({ entry }) => entry) };
 }
 
 Deno.test("a handoff becomes one history entry with its digests, versions and durations", () => {
@@ -55,8 +55,8 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from u
   });
   assert.equal(failed.entries[0]?.outcome, "failed");
   assert.deepEqual(failed.entries[0]?.refusal, refusal);
-  assert.deepEqual(failed.book.closeAll(), []);
-  const open = recordHandoffs(began).book;
+  assert.deepEqual(failed.tracker.closeAll(), []);
+  const open = recordHandoffs(began).tracker;
   assert.equal(open.inProgress()[0]?.outcome, "under_way");
   assert.equal(open.closeAll()[0]?.outcome, "cut_short");
   assert.deepEqual(open.inProgress(), []);
@@ -80,14 +80,14 @@ Deno.test("joining a peer's epoch is recorded as a handoff that ends when that e
 });
 
 Deno.test("a first start is not recorded as a handoff, and each join attempt gets its own entry", () => {
-  const { entries, book } = recordHandoffs(
+  const { entries, tracker } = recordHandoffs(
     { kind: "start_began", epoch: 0, cause: "first" },
     { kind: "start_began", epoch: 5, cause: "join" },
     { kind: "epoch_exited", epoch: 5, attempt: 1, exit: { code: 1 }, role: "child", livedMs: 5 },
     { kind: "start_began", epoch: 5, cause: "join" },
   );
   assert.deepEqual(entries.map(({ outcome, refusal }) => [outcome, refusal?.name]), [["failed", "child_died"]]);
-  assert.equal(book.inProgress().length, 1);
+  assert.equal(tracker.inProgress().length, 1);
 });
 
 Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {

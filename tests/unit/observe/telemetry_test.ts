@@ -29,62 +29,62 @@ function observeFakeSupervisor(
 Deno.test("metrics include events from before the first scrape, even those evicted from the event buffer", async () => {
   await using dir = tempDir();
   const control = new FakeControl(1_000);
-  const observatory = observeFakeSupervisor(control, dir.path);
-  observatory.countRequest({ route: "/v1/status", method: "GET", code: 200 });
+  const telemetry = observeFakeSupervisor(control, dir.path);
+  telemetry.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
     control.emit({ kind: "late_answer", of: "identity", attempt: i });
     // The first subscriber is the object under test. The second is its metrics registry, which is loaded lazily.
     if (i === 550) await until("the metrics registry has subscribed", () => control.observers === 2);
   }
   for (let i = 0; i < 900; i++) control.emit({ kind: "late_answer", of: "identity", attempt: i });
-  const { text } = await observatory.metrics();
+  const { text } = await telemetry.metrics();
   assert.match(text, /^epochd_late_answers_total\{service="edge"\} 1500$/m);
   assert.match(text, /^epochd_api_requests_total\{route="\/v1\/status",method="GET",code="200"\} 1$/m);
-  await observatory.close();
+  await telemetry.close();
 });
 
 Deno.test("connection counts are cached for a second and include the predecessor's only while it drains", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
   let polls = 0;
-  const observatory = observeFakeSupervisor(control, dir.path, () => {
+  const telemetry = observeFakeSupervisor(control, dir.path, () => {
     polls++;
     return Promise.resolve({ active: 5, draining: 2 });
   });
   control.services = {
     edge: { ...servingStatus, epochs: [makeEpochStatus("newest"), makeEpochStatus("predecessor")] },
   };
-  const results = await Promise.all([1, 2, 3].map(() => observatory.connections()));
+  const results = await Promise.all([1, 2, 3].map(() => telemetry.connections()));
   assert.deepEqual(results[0], { edge: { active: 5, draining: 2 } });
   assert.equal(polls, 1);
   await new Promise((resolve) => setTimeout(resolve, 1_050));
   control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
-  assert.deepEqual(await observatory.connections(), { edge: { active: 5 } });
+  assert.deepEqual(await telemetry.connections(), { edge: { active: 5 } });
   assert.equal(polls, 2);
 });
 
 Deno.test("a handoff appears in the history with its caller, both while in progress and afterwards", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
-  const observatory = observeFakeSupervisor(control, dir.path);
+  const telemetry = observeFakeSupervisor(control, dir.path);
   const facts = makeHandoffFacts("r1");
-  observatory.recordRequester("r1", "unix socket");
+  telemetry.recordRequester("r1", "unix socket");
   control.emit(facts.began);
-  const [open] = await observatory.handoffs(5);
+  const [open] = await telemetry.handoffs(5);
   assert.deepEqual([open?.outcome, open?.who], ["under_way", "unix socket"]);
   control.emit(facts.live);
   control.emit(facts.done);
-  await observatory.close();
-  assert.deepEqual((await observatory.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
+  await telemetry.close();
+  assert.deepEqual((await telemetry.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
 });
 
 Deno.test("a predecessor's connections are a gauge while it drains and are counted as cut when it exits", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
   let draining = 3;
-  const observatory = observeFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
+  const telemetry = observeFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
   const readMetric = async (name: string) =>
-    new RegExp(`^${name}\\{service="edge"\\} (\\d+)$`, "m").exec((await observatory.metrics()).text)?.[1];
+    new RegExp(`^${name}\\{service="edge"\\} (\\d+)$`, "m").exec((await telemetry.metrics()).text)?.[1];
   assert.equal(await readMetric("epochd_connections_cut_total"), "0");
   assert.equal(await readMetric("epochd_connections_draining"), "0");
   const facts = makeHandoffFacts("r1");
@@ -96,7 +96,7 @@ Deno.test("a predecessor's connections are a gauge while it drains and are count
   draining = 2;
   control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
   control.emit(facts.done);
-  await observatory.close();
+  await telemetry.close();
   assert.equal(await readMetric("epochd_connections_cut_total"), "2");
   assert.equal(await readMetric("epochd_connections_draining"), "0");
 });

@@ -19,11 +19,11 @@ Deno.test("the operator polls a pod again as soon as it becomes Ready, and then 
   const key = () => {
     throw new Error(`request ${reads.length}`);
   };
-  const epochds = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
+  const poller = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (
     const one of [makePod(false), makePod(false, "127.0.0.1"), makePod(true, "127.0.0.1"), makePod(true, "127.0.0.1")]
   ) {
-    const { a } = (await epochds.read([one], () => false))(one);
+    const { a } = (await poller.read([one], () => false))(one);
     reads.push(a?.kind === "silent" ? a.problem : "the pod responded");
   }
   assert.deepEqual(reads, ["the pod has no IP address yet", "the pod has no IP address yet", "request 2", "request 2"]);
@@ -34,9 +34,9 @@ Deno.test("polling one fleet keeps the cached results of another", async () => {
   const key = () => {
     throw new Error(`request ${++requests}`);
   };
-  const epochds = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
+  const poller = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (const uid of ["a", "b", "a", "b"]) {
-    await epochds.read([{ ...makePod(true, "127.0.0.1"), metadata: { uid } }], () => false);
+    await poller.read([{ ...makePod(true, "127.0.0.1"), metadata: { uid } }], () => false);
   }
   assert.equal(requests, 2);
 });

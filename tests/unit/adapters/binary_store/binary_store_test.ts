@@ -14,56 +14,56 @@ import { encodeUtf8, listStoreEntries, makeUpload, prepareStore, sha256, storeBi
 
 Deno.test("an uploaded binary is stored under its digest and is used once `current` links to it", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
-  const digest = await storeBinary(slots, "one");
+  const store = await prepareStore(directory);
+  deepStrictEqual(await store.resolveExecutable(), { kind: "found", path: "/usr/bin/envoy" });
+  const digest = await storeBinary(store, "one");
   strictEqual(digest, sha256(encodeUtf8("one")));
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   strictEqual(Deno.readTextFileSync(path), "one");
   strictEqual(Deno.statSync(path).mode! & 0o7777, 0o755);
   strictEqual(Deno.statSync(directory.at(`slots/envoy/${digest}`)).mode! & 0o7777, 0o755);
-  await slots.switchTo(digest);
-  deepStrictEqual(await slots.resolveExecutable(), { kind: "found", path });
+  await store.switchTo(digest);
+  deepStrictEqual(await store.resolveExecutable(), { kind: "found", path });
   deepStrictEqual(listStoreEntries(directory), [digest, "current", "trial.json"].sort());
-  await slots.commitSwitch();
+  await store.commitSwitch();
   deepStrictEqual(listStoreEntries(directory), [digest, "current"].sort());
 });
 
 Deno.test("a binary switch moves `current` to `previous`, and a rollback restores both links", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
-  await slots.switchTo(one);
-  deepStrictEqual(await slots.links(), { current: one });
-  await slots.commitSwitch();
-  const trial = await slots.switchTo(two);
-  deepStrictEqual(await slots.links(), { current: two, previous: one });
+  const store = await prepareStore(directory);
+  const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
+  await store.switchTo(one);
+  deepStrictEqual(await store.links(), { current: one });
+  await store.commitSwitch();
+  const trial = await store.switchTo(two);
+  deepStrictEqual(await store.links(), { current: two, previous: one });
   ok("before" in trial);
-  strictEqual(await slots.revertSwitch(trial), true);
-  deepStrictEqual(await slots.links(), { current: one });
-  const installed = await slots.switchTo(undefined);
-  deepStrictEqual(await slots.links(), { previous: one });
+  strictEqual(await store.revertSwitch(trial), true);
+  deepStrictEqual(await store.links(), { current: one });
+  const installed = await store.switchTo(undefined);
+  deepStrictEqual(await store.links(), { previous: one });
   ok("before" in installed);
-  await slots.revertSwitch(installed);
-  deepStrictEqual(await slots.links(), { current: one });
+  await store.revertSwitch(installed);
+  deepStrictEqual(await store.links(), { current: one });
 });
 
 Deno.test("a rollback leaves `current` alone if another tool has changed it", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
+  const store = await prepareStore(directory);
   const [one, two, three] = [
-    await storeBinary(slots, "one"),
-    await storeBinary(slots, "two"),
-    await storeBinary(slots, "three"),
+    await storeBinary(store, "one"),
+    await storeBinary(store, "two"),
+    await storeBinary(store, "three"),
   ];
-  await slots.switchTo(one);
-  await slots.commitSwitch();
-  const trial = await slots.switchTo(two);
+  await store.switchTo(one);
+  await store.commitSwitch();
+  const trial = await store.switchTo(two);
   Deno.removeSync(directory.at("slots/envoy/current"));
   Deno.symlinkSync(three, directory.at("slots/envoy/current"));
   ok("before" in trial);
-  strictEqual(await slots.revertSwitch(trial), false);
-  strictEqual((await slots.links()).current, three);
+  strictEqual(await store.revertSwitch(trial), false);
+  strictEqual((await store.links()).current, three);
 });
 
 Deno.test("an upload that is invalid, too large or interrupted leaves no files in the binary store", async () => {
@@ -90,8 +90,8 @@ Deno.test("an upload that is invalid, too large or interrupted leaves no files i
       })(),
     }],
   ];
-  for (const [name, slots, candidate] of cases) {
-    const received = await slots.receive(candidate);
+  for (const [name, store, candidate] of cases) {
+    const received = await store.receive(candidate);
     strictEqual(received.kind === "refused" ? received.refusal.name : received.kind, name);
     deepStrictEqual(listStoreEntries(directory), [], name);
   }
@@ -101,19 +101,19 @@ Deno.test("an upload that is invalid, too large or interrupted leaves no files i
 
 Deno.test("pruning the binary store keeps the current, previous and running binaries and the three newest", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
+  const store = await prepareStore(directory);
   const digests: string[] = [];
   for (let at = 0; at < 8; at++) {
-    const digest = await storeBinary(slots, `binary ${at}`);
+    const digest = await storeBinary(store, `binary ${at}`);
     Deno.utimeSync(directory.at(`slots/envoy/${digest}/envoy`), at + 1, at + 1);
     digests.push(digest);
   }
   for (const digest of [digests[0]!, digests[1]!]) {
-    await slots.switchTo(digest);
-    await slots.commitSwitch();
+    await store.switchTo(digest);
+    await store.commitSwitch();
   }
-  await slots.prune([slots.pathOf(digests[3])]);
-  const listed = await slots.list(slots.pathOf(digests[3]));
+  await store.prune([store.pathOf(digests[3])]);
+  const listed = await store.list(store.pathOf(digests[3]));
   deepStrictEqual(listed.map(({ digest }) => digests.indexOf(digest)), [7, 6, 5, 3, 1, 0]);
   deepStrictEqual(listed.filter(({ running }) => running).map(({ digest }) => digest), [digests[3]]);
   deepStrictEqual(listStoreEntries(directory).length, 6 + 2);
@@ -121,14 +121,14 @@ Deno.test("pruning the binary store keeps the current, previous and running bina
 
 Deno.test("identical content is stored once, and a corrupt copy is replaced", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const digest = await storeBinary(slots, "one");
+  const store = await prepareStore(directory);
+  const digest = await storeBinary(store, "one");
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   const before = Deno.statSync(path).ino;
-  await storeBinary(slots, "one");
+  await storeBinary(store, "one");
   strictEqual(Deno.statSync(path).ino, before);
   Deno.writeTextFileSync(path, "rotten");
-  await storeBinary(slots, "one");
+  await storeBinary(store, "one");
   strictEqual(Deno.readTextFileSync(path), "one");
   deepStrictEqual(listStoreEntries(directory), [digest]);
 });

@@ -10,11 +10,11 @@ import { listStoreEntries, openStore, prepareStore, storeBinary } from "./store_
 
 Deno.test("at startup the binary store removes temporary files, rolls back an unfinished probation and repairs dangling links", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
-  await slots.switchTo(one);
-  await slots.commitSwitch();
-  await slots.switchTo(two);
+  const store = await prepareStore(directory);
+  const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
+  await store.switchTo(one);
+  await store.commitSwitch();
+  await store.switchTo(two);
   Deno.mkdirSync(directory.at("slots/envoy/.incoming-x"));
   Deno.writeTextFileSync(directory.at("slots/envoy/.incoming-x/envoy"), "half");
   Deno.symlinkSync(two, directory.at("slots/envoy/current.0123abcd.tmp"));
@@ -22,29 +22,29 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   ok("repairs" in result);
   strictEqual(result.repairs.length, 3, result.repairs.join("\n"));
   deepStrictEqual(listStoreEntries(directory), ["current", one, two].sort());
-  deepStrictEqual(await slots.links(), { current: one });
-  await slots.switchTo(two);
-  await slots.commitSwitch();
+  deepStrictEqual(await store.links(), { current: one });
+  await store.switchTo(two);
+  await store.commitSwitch();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
   ok("repairs" in await openStore(directory).prepare());
-  deepStrictEqual(await slots.links(), { current: one });
+  deepStrictEqual(await store.links(), { current: one });
   Deno.writeTextFileSync(directory.at(`slots/envoy/${one}/envoy`), "rotten");
   ok("repairs" in await openStore(directory).prepare());
-  deepStrictEqual(await slots.links(), {});
+  deepStrictEqual(await store.links(), {});
   deepStrictEqual(await openStore(directory).prepare(), { repairs: [] });
 });
 
 Deno.test("a binary switch that is killed between any two steps is rolled back completely", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
+  const store = await prepareStore(directory);
   const [zero, one, two] = [
-    await storeBinary(slots, "zero"),
-    await storeBinary(slots, "one"),
-    await storeBinary(slots, "two"),
+    await storeBinary(store, "zero"),
+    await storeBinary(store, "one"),
+    await storeBinary(store, "two"),
   ];
   for (const digest of [zero, one]) {
-    await slots.switchTo(digest);
-    await slots.commitSwitch();
+    await store.switchTo(digest);
+    await store.commitSwitch();
   }
   const before = { current: one, previous: zero };
   const replaceLink = (name: string, digest: string) => {
@@ -61,84 +61,84 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
   for (let count = 1; count <= steps.length; count++) {
     for (const step of steps.slice(0, count)) step();
     ok("repairs" in await openStore(directory).prepare());
-    deepStrictEqual(await slots.links(), before, `after ${count} steps`);
+    deepStrictEqual(await store.links(), before, `after ${count} steps`);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
 });
 
 Deno.test("a kill during a second binary switch rolls back to the last proven binary, not to the one on probation", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
+  const store = await prepareStore(directory);
   const [zero, one, two] = [
-    await storeBinary(slots, "zero"),
-    await storeBinary(slots, "one"),
-    await storeBinary(slots, "two"),
+    await storeBinary(store, "zero"),
+    await storeBinary(store, "one"),
+    await storeBinary(store, "two"),
   ];
-  await slots.switchTo(zero);
-  await slots.commitSwitch();
+  await store.switchTo(zero);
+  await store.commitSwitch();
   for (const second of [two, zero, undefined]) {
-    await slots.switchTo(one);
-    await slots.switchTo(second);
+    await store.switchTo(one);
+    await store.switchTo(second);
     ok("repairs" in await openStore(directory).prepare());
-    deepStrictEqual(await slots.links(), { current: zero }, second);
+    deepStrictEqual(await store.links(), { current: zero }, second);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
   // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
-  await slots.switchTo(one);
-  const trial = await slots.switchTo(two);
-  ok("before" in trial && await slots.revertSwitch(trial));
-  deepStrictEqual(await slots.links(), { current: one, previous: zero });
+  await store.switchTo(one);
+  const trial = await store.switchTo(two);
+  ok("before" in trial && await store.revertSwitch(trial));
+  deepStrictEqual(await store.links(), { current: one, previous: zero });
 });
 
 Deno.test("an invalid trial.json leaves the binary store's links unchanged", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  for (const digest of [await storeBinary(slots, "one"), await storeBinary(slots, "two")]) {
-    await slots.switchTo(digest);
-    await slots.commitSwitch();
+  const store = await prepareStore(directory);
+  for (const digest of [await storeBinary(store, "one"), await storeBinary(store, "two")]) {
+    await store.switchTo(digest);
+    await store.commitSwitch();
   }
-  await slots.switchTo(undefined);
-  await slots.commitSwitch();
-  const before = await slots.links();
+  await store.switchTo(undefined);
+  await store.commitSwitch();
+  const before = await store.links();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
     deepStrictEqual(await openStore(directory).prepare(), { repairs: [] }, text);
-    deepStrictEqual(await slots.links(), before, text);
+    deepStrictEqual(await store.links(), before, text);
   }
 });
 
 Deno.test("a binary switch that cannot be written leaves the links and trial.json unchanged", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const [one, two] = [await storeBinary(slots, "one"), await storeBinary(slots, "two")];
+  const store = await prepareStore(directory);
+  const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
   // Make each of the three writes fail in turn, by putting a non-empty directory at the path of its temporary file.
   for (const name of ["trial.json", "previous", "current"]) {
-    await slots.switchTo(one);
-    const before = await slots.links();
+    await store.switchTo(one);
+    const before = await store.links();
     const readTrialFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
     const trial = readTrialFile();
     const obstacle = getTemporaryPath(directory.at("slots/envoy", name));
     Deno.mkdirSync(`${obstacle}/full`, { recursive: true });
-    const switched = await slots.switchTo(two);
+    const switched = await store.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });
     deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
-    deepStrictEqual(await slots.links(), before, name);
+    deepStrictEqual(await store.links(), before, name);
     deepStrictEqual(readTrialFile(), trial, name);
-    strictEqual(await slots.revertSwitch(trial), true);
+    strictEqual(await store.revertSwitch(trial), true);
   }
 });
 
 Deno.test("while one supervisor holds the binary store's lock, another neither repairs the store nor acquires the lock", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const digest = await storeBinary(slots, "one");
-  strictEqual(await slots.lock(), undefined);
-  await slots.switchTo(digest);
+  const store = await prepareStore(directory);
+  const digest = await storeBinary(store, "one");
+  strictEqual(await store.lock(), undefined);
+  await store.switchTo(digest);
   const other = openStore(directory);
   deepStrictEqual(await other.prepare(), { repairs: [] });
   strictEqual((await other.links()).current, digest);
   ok((await other.lock())?.startsWith("another supervisor holds"));
-  slots.unlock();
+  store.unlock();
   strictEqual(await other.lock(), undefined);
   other.unlock();
 });

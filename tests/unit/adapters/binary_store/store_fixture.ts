@@ -31,10 +31,10 @@ export function openStore(directory: TempDir, more: Partial<BinaryStoreSettings>
 }
 
 /** Stores a binary with the content `text` and returns its digest. Throws if the store refuses it. */
-export async function storeBinary(slots: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
-  const received = await slots.receive(makeUpload(encodeUtf8(text), more));
+export async function storeBinary(store: FileBinaryStore, text: string, more: Partial<Upload> = {}): Promise<string> {
+  const received = await store.receive(makeUpload(encodeUtf8(text), more));
   if (received.kind === "refused") throw new Error(received.refusal.detail);
-  strictEqual(await slots.add(received, "1.0"), undefined);
+  strictEqual(await store.add(received, "1.0"), undefined);
   return received.digest;
 }
 
@@ -48,7 +48,7 @@ export async function prepareStore(
   directory: TempDir,
   more: Partial<BinaryStoreSettings> = {},
 ): Promise<FileBinaryStore> {
-  const slots = openStore(directory, more);
-  deepStrictEqual(await slots.prepare(), { repairs: [] });
-  return slots;
+  const store = openStore(directory, more);
+  deepStrictEqual(await store.prepare(), { repairs: [] });
+  return store;
 }

@@ -13,10 +13,10 @@ import { encodeUtf8, listStoreEntries, makeUpload, openStore, prepareStore, stor
 Deno.test("with a public key, a stored binary is rejected if its signature is missing, wrong or a symlink", async () => {
   await using directory = tempDir();
   const mine = createSigner();
-  const slots = await prepareStore(directory, { publicKeys: [mine.publicKey] });
-  const good = await storeBinary(slots, "good", { signature: mine.sign(encodeUtf8("good")) });
-  await slots.switchTo(good);
-  strictEqual((await slots.resolveExecutable()).kind, "found");
+  const store = await prepareStore(directory, { publicKeys: [mine.publicKey] });
+  const good = await storeBinary(store, "good", { signature: mine.sign(encodeUtf8("good")) });
+  await store.switchTo(good);
+  strictEqual((await store.resolveExecutable()).kind, "found");
   const signature = directory.at(`slots/envoy/${good}/envoy.minisig`);
   const text = Deno.readTextFileSync(signature);
   Deno.removeSync(signature);
@@ -36,10 +36,10 @@ Deno.test("an oversized signature is refused and nothing is stored", async () =>
   await using directory = tempDir();
   const mine = createSigner();
   for (const publicKeys of [[mine.publicKey], []]) {
-    const slots = await prepareStore(directory, { publicKeys });
+    const store = await prepareStore(directory, { publicKeys });
     const content = encodeUtf8("binary");
     const signature = mine.sign(content, { comment: "y".repeat(5_000) });
-    const received = await slots.receive(makeUpload(content, { signature }));
+    const received = await store.receive(makeUpload(content, { signature }));
     strictEqual(received.kind === "refused" && received.refusal.name, "signature_invalid");
     deepStrictEqual(listStoreEntries(directory), []);
   }
@@ -47,25 +47,25 @@ Deno.test("an oversized signature is refused and nothing is stored", async () =>
 
 Deno.test("a symlink that points outside the binary store is rejected", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
+  const store = await prepareStore(directory);
   const current = directory.at("slots/envoy/current");
   Deno.mkdirSync(directory.at("evil"));
   Deno.writeTextFileSync(directory.at("evil/envoy"), "evil", { mode: 0o755 });
   for (const target of ["../../evil", directory.at("evil"), "..", `${"a".repeat(63)}`, `${"A".repeat(64)}`]) {
     Deno.symlinkSync(target, current);
-    const found = await slots.resolveExecutable();
+    const found = await store.resolveExecutable();
     strictEqual(found.kind === "refused" ? found.refusal.name : found.path, "stored_binary_unsafe", target);
     Deno.removeSync(current);
   }
   const digest = "a".repeat(64);
   Deno.symlinkSync(directory.at("evil"), directory.at(`slots/envoy/${digest}`));
-  strictEqual((await slots.verify(digest))?.name, "stored_binary_unsafe");
+  strictEqual((await store.verify(digest))?.name, "stored_binary_unsafe");
 });
 
 Deno.test("a stored binary is rejected if it has the wrong digest, unsafe permissions, setuid or another owner", async (t) => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const digest = await storeBinary(slots, "one");
+  const store = await prepareStore(directory);
+  const digest = await storeBinary(store, "one");
   const path = directory.at(`slots/envoy/${digest}/envoy`);
   const getRefusalName = async () => (await openStore(directory).verify(digest))?.name;
   strictEqual(await getRefusalName(), undefined);
@@ -133,9 +133,9 @@ Deno.test("a world-writable volume is trusted as the parent of the binary store 
 
 Deno.test("a read-only binary store provides its current binary but is not repaired or switched", async () => {
   await using directory = tempDir();
-  const slots = await prepareStore(directory);
-  const digest = await storeBinary(slots, "one");
-  await slots.switchTo(digest);
+  const store = await prepareStore(directory);
+  const digest = await storeBinary(store, "one");
+  await store.switchTo(digest);
   // Root ignores file permissions, so simulate a read-only store with a lock file that cannot be opened.
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { match, notStrictEqual, strictEqual } from "node:assert/strict";
-import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
+import { BinaryDigests, fingerprintExecutable } from "../../../../lib/adapters/files/binary_digests.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 /** A clock that is an hour ahead, so that no file counts as recently written. */
@@ -156,3 +156,27 @@ Deno.test("the binary digest cache holds at most one file open", () =>
     digests.close();
     strictEqual(countOpenFiles(), 0);
   }));
+
+Deno.test("a file's fingerprint depends on its size and its first and last bytes", async () => {
+  await using dir = tempDir();
+  const bytes = new Uint8Array(300_000).map((_, index) => index % 251);
+  const writeAndFingerprint = (
+    name: string,
+    change: (bytes: Uint8Array<ArrayBuffer>) => void = () => {},
+    size = bytes.length,
+  ) => {
+    const copy = new Uint8Array(size);
+    copy.set(bytes.subarray(0, size));
+    change(copy);
+    Deno.writeFileSync(dir.at(name), copy);
+    return fingerprintExecutable(dir.at(name));
+  };
+  const first = await writeAndFingerprint("a");
+  match(first ?? "", /^[0-9a-f]{64}$/);
+  strictEqual(await writeAndFingerprint("b"), first);
+  notStrictEqual(await writeAndFingerprint("head", (copy) => void (copy[10] = 255)), first);
+  notStrictEqual(await writeAndFingerprint("end", (copy) => void (copy[299_990] = 255)), first);
+  notStrictEqual(await writeAndFingerprint("short", undefined, 299_999), first);
+  match(await writeAndFingerprint("tiny", undefined, 3) ?? "", /^[0-9a-f]{64}$/);
+  strictEqual(await fingerprintExecutable(dir.at("absent")), undefined);
+});

@@ -1,5 +1,11 @@
-import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { describeHaltedState, parseProcStat, readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
+import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
+import {
+  describeHaltedState,
+  parseProcStat,
+  readBootId,
+  readProcStat,
+} from "../../../../lib/adapters/processes/proc_stat.ts";
+import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
 const tail = "1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1 1";
@@ -43,4 +49,10 @@ Deno.test("stopped and zombie processes count as unable to serve, but those in d
   strictEqual(describeHaltedState("Z"), "a zombie");
   strictEqual(describeHaltedState("T"), "stopped");
   for (const state of ["R", "S", "D", "I"]) strictEqual(describeHaltedState(state), undefined, state);
+});
+
+Deno.test("the boot id is read from /proc, and is undefined without it", async () => {
+  await using dir = tempDir();
+  match(await readBootId() ?? "", /^[0-9a-f-]{36}$/);
+  strictEqual(await readBootId(dir.path), undefined);
 });

@@ -46,7 +46,7 @@ Deno.test("a scrape forwards usedonly and filter to Envoy and rejects other para
   for (const query of ["?usedonly=false", "?hidden=only", "?filter=a%0d%0a"]) {
     assert.equal((await sendRequest(api.path, "GET", SCRAPE + query)).status, 400, query);
   }
-  assert.deepEqual(api.observed.scrapeRequests.map(({ usedOnly, filter }) => [usedOnly, filter]), [
+  assert.deepEqual(api.telemetry.scrapeRequests.map(({ usedOnly, filter }) => [usedOnly, filter]), [
     [false, ""],
     [true, ""],
     [true, "^a&b"],
@@ -67,7 +67,7 @@ Deno.test("a stats filter that would be expensive for Envoy to evaluate is rejec
 
 Deno.test("a scrape returns 503 if Envoy is unreachable and 404 for an unknown service", async () => {
   await using api = await startTestApi();
-  api.observed.envoyScrape = { kind: "unavailable", problem: "connection refused" };
+  api.telemetry.envoyScrape = { kind: "unavailable", problem: "connection refused" };
   const failed = await sendRequest(api.path, "GET", SCRAPE);
   assert.equal(failed.status, 503);
   assert.match(failed.body, /"detail":"cannot read Envoy's metrics: connection refused"/);
@@ -86,7 +86,7 @@ Deno.test("every API request is counted once, labelled by route pattern, known m
   await sendRequest(api.path, "GET", "/wp-login.php");
   await sendRequest(api.path, "DELETE", "/v1/status");
   await sendRequest(api.path, "BREW", "/v1/status");
-  assert.deepEqual(api.observed.requests.map(({ route, method, code }) => `${method} ${route} ${code}`), [
+  assert.deepEqual(api.telemetry.requests.map(({ route, method, code }) => `${method} ${route} ${code}`), [
     "GET /v1/services/{name}/epochs 200",
     "GET /v1/services/{name}/epochs 404",
     "GET none 404",
@@ -97,7 +97,7 @@ Deno.test("every API request is counted once, labelled by route pattern, known m
 
 Deno.test("GET /v1/history returns handoffs and configurations, and can be filtered by kind", async () => {
   await using api = await startTestApi();
-  api.observed.ledger = [entry];
+  api.telemetry.handoffRecords = [entry];
   const fetchHistory = async (query: string) =>
     JSON.parse((await sendRequest(api.path, "GET", `/v1/history${query}`)).body);
   const all = await fetchHistory("");
@@ -113,7 +113,7 @@ Deno.test("GET /v1/history returns handoffs and configurations, and can be filte
 
 Deno.test("GET /v1/status includes Envoy's connection counts only with connections=true", async () => {
   await using api = await startTestApi();
-  api.observed.connectionCount = { edge: { active: 5, draining: 2 } };
+  api.telemetry.connectionCount = { edge: { active: 5, draining: 2 } };
   const status = async (query: string) => JSON.parse((await sendRequest(api.path, "GET", `/v1/status${query}`)).body);
   assert.equal((await status("")).connections, undefined);
   assert.deepEqual((await status("?connections=true")).connections, { edge: { active: 5, draining: 2 } });
@@ -131,10 +131,10 @@ Deno.test("GET /v1/events with follow=false ends after the buffered events", asy
 Deno.test("restarts and reloads are attributed to the API caller", async () => {
   await using api = await startTestApi({ acceptMs: 1 });
   await sendRequest(api.path, "POST", "/v1/services/edge/restart");
-  assert.deepEqual([...api.observed.callers], [["r1", "unix socket"]]);
+  assert.deepEqual([...api.telemetry.callers], [["r1", "unix socket"]]);
   await sendRequest(api.path, "POST", "/v1/config/reload");
-  assert.ok([...api.observed.callers.values()].every((caller) => caller === "unix socket"));
-  assert.ok(api.observed.callers.size > 1);
+  assert.ok([...api.telemetry.callers.values()].every((caller) => caller === "unix socket"));
+  assert.ok(api.telemetry.callers.size > 1);
 });
 
 Deno.test("GET / serves a cacheable page whose Content-Security-Policy allows only its own script", async () => {

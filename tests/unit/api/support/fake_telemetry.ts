@@ -12,10 +12,10 @@ import type {
  * A fake source of metrics and handoff history. It returns the values that the test sets and records the calls it
  * receives.
  */
-export class FakeObserved implements TelemetrySource {
+export class FakeTelemetry implements TelemetrySource {
   readonly requests: ApiRequest[] = [];
   readonly callers = new Map<string, string>();
-  ledger: readonly HandoffRecord[] = [];
+  handoffRecords: readonly HandoffRecord[] = [];
   connectionCount: Readonly<Record<string, ConnectionCount>> = {};
 
   metrics() {
@@ -36,7 +36,7 @@ export class FakeObserved implements TelemetrySource {
   }
 
   handoffs(limit: number): Promise<readonly HandoffRecord[]> {
-    return Promise.resolve(this.ledger.slice(0, limit));
+    return Promise.resolve(this.handoffRecords.slice(0, limit));
   }
 
   /** The `--reason` text of each request, by request id. */

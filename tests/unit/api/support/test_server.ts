@@ -9,7 +9,7 @@ import type { SupervisorFact } from "../../../../lib/observe/log/supervisor_fact
 import { tempDir } from "../../../support/tempdir.ts";
 import { type ConfigFixture, type ConfigFixtureOptions, createConfigFixture } from "../../runtime/config_fixture.ts";
 import { FakeBinaries } from "./fake_binaries.ts";
-import { FakeObserved } from "./fake_telemetry.ts";
+import { FakeTelemetry } from "./fake_telemetry.ts";
 import { FakeControl } from "./fake_control.ts";
 
 export interface TestApiServer extends AsyncDisposable {
@@ -19,7 +19,7 @@ export interface TestApiServer extends AsyncDisposable {
   /** The fixture that holds the server's epochd.yaml and running configuration. */
   readonly configFixture: ConfigFixture;
   readonly logged: readonly SupervisorFact[];
-  readonly observed: FakeObserved;
+  readonly telemetry: FakeTelemetry;
   readonly binaries: FakeBinaries;
   close(): Promise<void>;
 }
@@ -35,10 +35,10 @@ export async function startTestApi(
   runningServices.onTrigger = (name, source, force) => control.trigger(name, source, { force })?.request;
   const path = dir.at("api.sock");
   const logged: SupervisorFact[] = [];
-  const observed = new FakeObserved();
+  const telemetry = new FakeTelemetry();
   const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
   const binaries = new FakeBinaries();
-  const api = await startApi({ path, control, configuration, telemetry: observed, binaries, limits, log });
+  const api = await startApi({ path, control, configuration, telemetry, binaries, limits, log });
   if (logged.some(({ kind }) => kind === "api_failed")) {
     throw new Error(`the API server did not start: ${JSON.stringify(logged)}`);
   }
@@ -50,7 +50,7 @@ export async function startTestApi(
     control,
     configFixture,
     logged,
-    observed,
+    telemetry,
     binaries,
     close,
     async [Symbol.asyncDispose]() {
