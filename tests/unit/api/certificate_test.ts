@@ -4,13 +4,13 @@ import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
-function derOf(path: string): Uint8Array {
+function readCertificateDer(path: string): Uint8Array {
   const [, base64] = /-----BEGIN CERTIFICATE-----([^-]+)-----/.exec(Deno.readTextFileSync(path)) ?? [];
   return new Uint8Array(Buffer.from(base64!, "base64"));
 }
 
 Deno.test({
-  name: "certificateNames reads subject and alternative names from DER, and a certificate without the latter",
+  name: "the subject and any alternative names are read from a DER certificate",
   ignore: !hasOpenssl,
   fn: async () => {
     await using dir = tempDir();
@@ -19,11 +19,11 @@ Deno.test({
       subject: "/O=ops/OU=edge team/CN=älice",
       altNames: "DNS:a.example,URI:spiffe://x/ci,email:a@example.org,IP:10.0.0.1",
     });
-    assert.deepEqual(readCertificateNames(derOf(certPath)), {
+    assert.deepEqual(readCertificateNames(readCertificateDer(certPath)), {
       subject: ["O=ops", "OU=edge team", "CN=älice"],
       alternatives: ["DNS:a.example", "URI:spiffe://x/ci", "EMAIL:a@example.org"],
     });
-    assert.deepEqual(readCertificateNames(derOf(makeCertificate(dir, "bare").certPath)), {
+    assert.deepEqual(readCertificateNames(readCertificateDer(makeCertificate(dir, "bare").certPath)), {
       subject: ["CN=bare"],
       alternatives: [],
     });
@@ -31,12 +31,12 @@ Deno.test({
 });
 
 Deno.test({
-  name: "certificateNames answers nothing for what is no certificate, however it is cut or changed",
+  name: "reading names from a truncated or corrupt certificate never throws",
   ignore: !hasOpenssl,
   fn: async () => {
     await using dir = tempDir();
     makeAuthority(dir);
-    const der = derOf(makeCertificate(dir, "a", { altNames: "DNS:a" }).certPath);
+    const der = readCertificateDer(makeCertificate(dir, "a", { altNames: "DNS:a" }).certPath);
     for (let length = 0; length < der.length; length++) readCertificateNames(der.subarray(0, length));
     for (let at = 0; at < der.length; at++) {
       const changed = der.slice();
