@@ -46,7 +46,7 @@ const CASES: readonly Case[] = [
     input: "a repeated flag",
     extraArgs: ["--base-id", "5"],
     code: 2,
-    stderrPatterns: [/--base-id <NUMBER>' argument '5' is invalid/, /stands there twice/],
+    stderrPatterns: [/--base-id <NUMBER>' argument '5' is invalid/, /was already given/],
   },
   {
     input: "--drain-time below one second",

@@ -12,7 +12,7 @@ for (const kind of ["ask_identity", "ask_inventory"] as const) {
     const events: EventData[] = [];
     const clock = new SystemClock();
     const performer = new EffectRunner(
-      { admin: { identity: fakeAdminRequest, inventory: fakeAdminRequest } } as unknown as ServicePorts,
+      { admin: { queryIdentity: fakeAdminRequest, queryInventory: fakeAdminRequest } } as unknown as ServicePorts,
       clock,
       new Timers(clock, () => {}),
       (happening) => events.push(happening),
