@@ -6,8 +6,8 @@
 
 import { runProbe } from "./lib/native/probe/main.ts";
 
-const { exitCode, stdout, stderr, waitsForSignal: holds } = runProbe(Deno.args, Date.now());
-if (holds) {
+const { exitCode, stdout, stderr, waitsForSignal } = runProbe(Deno.args, Date.now());
+if (waitsForSignal) {
   await new Promise<void>((resolve) => {
     for (const signal of ["SIGTERM", "SIGINT"] as const) Deno.addSignalListener(signal, resolve);
   });

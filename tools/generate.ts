@@ -94,9 +94,9 @@ async function readOrEmpty(path: string): Promise<string> {
 const isCheck = Deno.args[0] === "--check";
 const encoder = new TextEncoder();
 let staleCount = 0;
-for (const { path, generate: make } of generated) {
+for (const { path, generate } of generated) {
   const current = await readOrEmpty(join(projectDir, path));
-  const fresh = await formatWithDeno(make(current), path);
+  const fresh = await formatWithDeno(generate(current), path);
   if (fresh === current) continue;
   staleCount++;
   if (!isCheck) await Deno.writeTextFile(join(projectDir, path), fresh);

@@ -123,7 +123,7 @@ async function startTcp(
     { Credentials },
     { listenOnTcp },
     { listenWithKeys },
-    { adaptNodeSocket: socketConnection },
+    { adaptNodeSocket },
     { ActiveRequests },
   ] = await Promise
     .all([
@@ -173,7 +173,7 @@ async function startTcp(
       onCertificatesChanged: () => activeRequests.recheckIdentities(),
       onConnection: (socket, certificate) =>
         serve(
-          socketConnection(socket),
+          adaptNodeSocket(socket),
           credentials.createIdentifier(socket.remoteAddress, certificate),
           socket.remoteAddress,
         ),

@@ -26,12 +26,12 @@ export class ServiceBinaries implements Binaries {
   constructor(readonly supervisor: Supervisor, readonly emit: (fact: SupervisorFact) => void) {}
 
   add(name: string, { service, adapters, links }: SwitchableService): void {
-    const { binaryStore: slots } = adapters;
-    if (slots === undefined || links === undefined) return;
+    const { binaryStore } = adapters;
+    if (binaryStore === undefined || links === undefined) return;
     const { supervisor, emit } = this;
     const change = new BinarySwitch({
       service: name,
-      store: slots,
+      store: binaryStore,
       links,
       getServingPlan: () => service.newest?.plan,
       getSwitchState: () => service.switched,
@@ -78,7 +78,7 @@ export class ServiceBinaries implements Binaries {
     if (found !== undefined) return await act(found.change);
     if (!Object.hasOwn(this.supervisor.status().services, name)) return undefined;
     const detail = `service ${name} has no binary_dir: start it with --binary-dir DIR to push binaries to it`;
-    return { kind: "refused", refusal: refusal("slots_off", detail) };
+    return { kind: "refused", refusal: refusal("binary_dir_unset", detail) };
   }
 }
 

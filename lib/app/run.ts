@@ -217,7 +217,7 @@ function waitForFirstSpawn(supervisor: Supervisor, ended: Promise<unknown>): Pro
     const timer = setTimeout(go, API_WAIT_MS);
     // Defer with a timer: facts are emitted during a state transition, which must not wait for imports.
     const unsubscribe = supervisor.subscribe(({ fact }) => {
-      if (fact.kind === "epoch_spawned" || fact.kind === "stands_by") setTimeout(go);
+      if (fact.kind === "epoch_spawned" || fact.kind === "standby_began") setTimeout(go);
     });
     void ended.then(go);
   });

@@ -85,9 +85,9 @@ export class Watches {
       ? new NamedFilesWatch({
         bootstrapPath: path,
         configYaml: findFlagValue(config.envoyArgs, "--config-yaml"),
-        onWatchListChange: (files) => this.emit({ kind: "named_files_watched", service: service.name, files }),
+        onWatchListChange: (files) => this.emit({ kind: "referenced_files_watched", service: service.name, files }),
         onFileChange: (path) => {
-          service.submit({ kind: "named_file_changed", path, jitter: Math.random() });
+          service.submit({ kind: "referenced_file_changed", path, jitter: Math.random() });
           early.check();
         },
       })

@@ -101,7 +101,7 @@ export function transition(state: State, event: Event, settings: Settings): Step
   if (isAwaited(state, event)) dispatch(b, event);
   else {
     b.set({ staleEvents: state.staleEvents + 1 });
-    b.report({ kind: "late_answer", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
+    b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   }
   for (let change = b.takeChange(); change !== undefined; change = b.takeChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
@@ -118,7 +118,7 @@ function dispatch(b: StepBuilder, event: Event): void {
       return queueTrigger(b, event.trigger);
     case "content":
       return onContentRead(b, event.subject, event.content, event.jitter);
-    case "named_file_changed":
+    case "referenced_file_changed":
       return onReferencedFileChanged(b, event.path, event.jitter);
     case "checked_early":
       return onEarlyCheckRefused(b, event.refusal, event.looked);
@@ -133,11 +133,11 @@ function dispatch(b: StepBuilder, event: Event): void {
       return onRolledBackBootstrapsLoaded(b, event.refused, event.first);
     case "gate_found":
       return onGateRecordLoaded(b, event.record);
-    case "gate_answered":
+    case "gate_response":
       return onGateResponse(b, event.answer);
-    case "gate_left":
+    case "fleet_lock_released":
       return onFleetLockReleased(b, event.problem);
-    case "release_place":
+    case "force_release_fleet_lock":
       return forceReleaseFleetLock(b);
     case "settings":
       return onSettingsChanged(b);
@@ -291,13 +291,13 @@ function queueRetry(b: StepBuilder): void {
 function onPublishResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.publishProblem) return;
   b.set({ publishProblem: problem });
-  if (problem === undefined) b.report({ kind: "publish_back" });
+  if (problem === undefined) b.report({ kind: "publish_restored" });
   else b.report({ kind: "publish_failed", problem });
 }
 
 function onMarkerResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.markerProblem) return;
   b.set({ markerProblem: problem });
-  if (problem === undefined) b.report({ kind: "marker_back" });
+  if (problem === undefined) b.report({ kind: "marker_restored" });
   else b.report({ kind: "marker_failed", problem });
 }

@@ -69,7 +69,7 @@ export type SlotStatus =
     readonly refusals: readonly RefusedChange[];
   }
   | {
-    readonly kind: "stands_by";
+    readonly kind: "standby_began";
     readonly able: "yes" | "no" | "unknown";
     readonly refusals: readonly RefusedChange[];
   }
@@ -87,7 +87,10 @@ export interface RefusedChange {
   readonly mark?: string;
 }
 
-export type ImagePull = { readonly kind: "under_way" | "done" } | { readonly kind: "failed"; readonly problem: string };
+export type ImagePull = { readonly kind: "in_progress" | "done" } | {
+  readonly kind: "failed";
+  readonly problem: string;
+};
 
 export interface Pod {
   readonly name: string;
@@ -167,7 +170,7 @@ export interface Fleet {
 
 /** An operation on one pod. */
 export type PodAction =
-  | { readonly kind: "admit"; readonly digests: readonly string[] }
+  | { readonly kind: "approve"; readonly digests: readonly string[] }
   | { readonly kind: "pull"; readonly image: string }
   | { readonly kind: "set_image"; readonly slot: Slot; readonly image: string }
   | { readonly kind: "activate"; readonly slot: Slot }

@@ -50,7 +50,7 @@ function nextIdleStep(fleet: Fleet): Step {
 function approveProvenBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
   const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
-  return pod && changeStep(pod, { kind: "admit", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
+  return pod && changeStep(pod, { kind: "approve", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
 }
 
 function isApproved(approvals: Pod["approvals"], bootstrap: string): boolean {
@@ -76,7 +76,7 @@ function publishBootstrapForNewPods(fleet: Fleet): Step | undefined {
  */
 function detectFailure({ podStates, target }: Rollout, { spec, nowMs }: Fleet): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of podStates) {
-    if (kind !== "under_way" && kind !== "behind") continue;
+    if (kind !== "in_progress" && kind !== "behind") continue;
     const failure = { pod: pod.name, node: pod.node, target, atMs: nowMs };
     if (progress.kind === "failed") {
       const { reason, message } = progress;
@@ -92,7 +92,7 @@ function detectFailure({ podStates, target }: Rollout, { spec, nowMs }: Fleet): 
 
 function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: FleetSpec): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of podStates) {
-    if (kind !== "under_way") continue;
+    if (kind !== "in_progress") continue;
     // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
     if (isUnreachable(pod) && !pod.ready && (pod.changeMarkers[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
       return changeStep(pod, { kind: "forget", aspect });
@@ -115,7 +115,7 @@ function nextRollbackStep(
   { persisted: { proven } }: Fleet,
 ): Step | undefined {
   for (const { pod, kind } of podStates) {
-    if (kind !== "under_way" && kind !== "failed") continue;
+    if (kind !== "in_progress" && kind !== "failed") continue;
     let isBack = false;
     if (aspect === "images") {
       const before = { images: getRollbackImages(pod, goal.images!, proven.images) };
@@ -126,7 +126,7 @@ function nextRollbackStep(
     if (aspect === "bootstrap" && !isServingBootstrap(pod, goal.bootstrap!)) {
       if (isApproved(pod.approvals, goal.bootstrap!)) {
         return changeStep(pod, {
-          kind: "admit",
+          kind: "approve",
           digests: pod.approvals!.filter((approval) => !isApprovalFor(approval, goal.bootstrap!)),
         });
       }
@@ -195,10 +195,10 @@ export function resolveNodeCount({ kind, value }: NodeCount, all: number): numbe
   return Math.max(1, kind === "nodes" ? value : Math.floor(all * value / 100));
 }
 
-export const isInProgress = ({ kind }: PodRolloutState): boolean => kind === "under_way";
+export const isInProgress = ({ kind }: PodRolloutState): boolean => kind === "in_progress";
 
 function describeWait({ podStates }: Rollout, { paused }: FleetSpec): string {
-  for (const kind of ["under_way", "behind"]) {
+  for (const kind of ["in_progress", "behind"]) {
     const podState = podStates.find((one) => one.kind === kind && one.progress.kind === "wait");
     if (podState?.progress.kind === "wait") return `${podState.progress.for} (${podState.pod.name})`;
   }
@@ -221,14 +221,14 @@ function changeStep(
  * reconcile pass.
  */
 export function predictFleetAfter(fleet: Fleet, step: Step): Fleet | undefined {
-  if (step.kind !== "change" || (step.action.kind !== "admit" && step.action.kind !== "arrive")) return undefined;
+  if (step.kind !== "change" || (step.action.kind !== "approve" && step.action.kind !== "arrive")) return undefined;
   const { pod: name, action, mark } = step;
   const pods = fleet.pods.map((pod): Pod => {
     if (pod.name !== name) return pod;
     const { aspect, ...marker } = mark ?? {};
     return {
       ...pod,
-      ...(action.kind === "admit" ? { approvals: action.digests } : {}),
+      ...(action.kind === "approve" ? { approvals: action.digests } : {}),
       ...(aspect === undefined ? {} : { changeMarkers: { ...pod.changeMarkers, [aspect]: marker } }),
     };
   });

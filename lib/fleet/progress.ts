@@ -84,7 +84,7 @@ function computeBootstrapProgress(
   const isApproved = pod.approvals?.some((entry) =>
     mark === undefined ? isApprovalFor(entry, digest) : entry === approval
   );
-  if (isApproved !== true) return { kind: "act", action: { kind: "admit", digests: approvals } };
+  if (isApproved !== true) return { kind: "act", action: { kind: "approve", digests: approvals } };
   return { kind: "wait", for: "epochd to load the bootstrap" };
 }
 
@@ -124,7 +124,7 @@ function pullAndSetImage({ images, pulls }: Pod, slot: Slot, image: string): Pro
   switch (pull?.kind) {
     case undefined:
       return { kind: "act", action: { kind: "pull", image } };
-    case "under_way":
+    case "in_progress":
       return { kind: "wait", for: `the node to pull ${image}` };
     case "failed":
       return { kind: "failed", reason: "ImageNotPulled", message: pull.problem };
@@ -136,7 +136,7 @@ function pullAndSetImage({ images, pulls }: Pod, slot: Slot, image: string): Pro
 /** Returns a wait or a failure if the slot cannot take over yet, or undefined if it is ready. */
 function checkStandby({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
   const status = slotStatuses[slot];
-  if (status?.kind !== "stands_by" || status.able === "unknown") {
+  if (status?.kind !== "standby_began" || status.able === "unknown") {
     return { kind: "wait", for: `slot ${slot} to stand by` };
   }
   if (status.able === "yes") return undefined;

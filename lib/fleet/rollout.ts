@@ -29,7 +29,7 @@ export interface Rollout {
 export interface PodRolloutState {
   readonly pod: Pod;
   /** `silent` means that the pod's epochd is unreachable. The rollout neither changes such a pod nor waits for it. */
-  readonly kind: "arrived" | "behind" | "under_way" | "failed" | "silent";
+  readonly kind: "arrived" | "behind" | "in_progress" | "failed" | "silent";
   /** What the pod needs next in order to reach the target. */
   readonly progress: Progress;
   /** When the operator started to change this pod, in milliseconds since the Unix epoch. */
@@ -130,7 +130,7 @@ function computePodState(
   if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
   // A pod that completed the change stays complete even if its epochd is briefly unreachable.
   if (marker?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
-  if (marker !== undefined && !marker.arrived) return withKind("under_way");
+  if (marker !== undefined && !marker.arrived) return withKind("in_progress");
   if (isUnreachable(pod)) return withKind("silent");
   // The pod already had these images, so an unusable standby slot is not a failure of this rollout. A standby also
   // rejects a bad bootstrap until kubelet delivers the next one.
@@ -162,7 +162,7 @@ function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failur
   });
   if (failures.some((failure) => failure.pod === pod.name)) return withKind("failed");
   if (progress.kind === "there") return withKind("arrived");
-  return withKind(isOld ? "behind" : "under_way");
+  return withKind(isOld ? "behind" : "in_progress");
 }
 
 /** Whether the pod is known to have other images, or to serve another bootstrap, than the goal specifies. */

@@ -181,7 +181,7 @@ function buildConditions(fleet: Fleet, rollout: Rollout | undefined, next: Step,
 const STATES = {
   arrived: "current",
   behind: "behind",
-  under_way: "moving",
+  in_progress: "moving",
   failed: "failed",
   silent: "silent",
 } as const;

@@ -65,7 +65,7 @@ function toSlotStatus({ phase, step, note = "", epochs, verdict, refused }: Serv
   const refusals = refused.filter(({ stands }) => stands !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
-    return { kind: "stands_by", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };
+    return { kind: "standby_began", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };
   }
   const newest = epochs.find(({ role }) => role === "newest");
   const isServing = phase === "serving" || phase === "replacing";

@@ -59,7 +59,7 @@ export class Telemetry implements TelemetrySource {
       pid,
       getStateDir,
       connectionCount,
-      onHistoryError: problem,
+      onHistoryError,
       control,
       otel,
       onTraceError,
@@ -72,7 +72,7 @@ export class Telemetry implements TelemetrySource {
       pid,
       getDirectory: getStateDir,
       connectionCount,
-      onError: problem,
+      onError: onHistoryError,
       onWritten,
     });
     if (typeof otel === "string") onTraceError?.(otel);

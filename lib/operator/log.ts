@@ -15,8 +15,8 @@ export type OperatorFact =
     readonly namespace: string;
     readonly identity: string;
   }
-  | { readonly kind: "operator_leads" | "operator_follows" | "api_server_back" }
-  | { readonly kind: "api_server_away"; readonly problem: string }
+  | { readonly kind: "operator_leads" | "operator_follows" | "api_server_restored" }
+  | { readonly kind: "api_server_unreachable"; readonly problem: string }
   | {
     readonly kind: "fleet_changed";
     readonly fleet: string;
@@ -24,7 +24,7 @@ export type OperatorFact =
     readonly change: string;
     readonly target?: string;
   }
-  | { readonly kind: "bootstrap_handed_on"; readonly fleet: string; readonly bootstrap: string }
+  | { readonly kind: "bootstrap_published"; readonly fleet: string; readonly bootstrap: string }
   | {
     readonly kind: "fleet_phase";
     readonly fleet: string;
@@ -50,18 +50,18 @@ const catalogue: LogDefinitions<OperatorFact> = {
   },
   operator_leads: { level: "info", fields: {}, message: () => "this operator replica is the leader" },
   operator_follows: { level: "info", fields: {}, message: () => "this operator replica is not the leader" },
-  api_server_away: {
+  api_server_unreachable: {
     level: "warn",
     fields: { problem: "text" },
     message: ({ problem }) => `the Kubernetes API server is unreachable, so no nodes will be changed: ${problem}`,
   },
-  api_server_back: { level: "info", fields: {}, message: () => "the Kubernetes API server is reachable again" },
+  api_server_restored: { level: "info", fields: {}, message: () => "the Kubernetes API server is reachable again" },
   fleet_changed: {
     level: "info",
     fields: { fleet: "text", pod: "text", change: "text", target: "text" },
     message: ({ fleet, pod, change }) => `fleet ${fleet}: changed pod ${pod}: ${change}`,
   },
-  bootstrap_handed_on: {
+  bootstrap_published: {
     level: "info",
     fields: { fleet: "text", bootstrap: "text" },
     message: ({ fleet, bootstrap }) => `fleet ${fleet}: new pods now start with bootstrap ${shortDigest(bootstrap)}`,

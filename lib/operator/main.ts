@@ -93,9 +93,9 @@ async function runControlLoop(
   let isUnreachable = false;
   const onApiServerResult = (error?: unknown) => {
     if (error !== undefined && !isUnreachable) {
-      log({ kind: "api_server_away", problem: getErrorMessage(error).replaceAll("\n", " ").slice(0, 500) });
+      log({ kind: "api_server_unreachable", problem: getErrorMessage(error).replaceAll("\n", " ").slice(0, 500) });
     }
-    if (error === undefined && isUnreachable) log({ kind: "api_server_back" });
+    if (error === undefined && isUnreachable) log({ kind: "api_server_restored" });
     isUnreachable = error !== undefined;
   };
   // Renew the Lease in a separate loop: with many unreachable nodes, one reconcile pass can outlast the Lease.

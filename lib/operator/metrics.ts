@@ -28,7 +28,7 @@ export class OperatorMetrics {
   ]);
   readonly #leads = this.#createGauge("epochd_operator_leads", "1 if this operator replica is the leader", []);
   readonly #polledAt = this.#createGauge(
-    "epochd_operator_looked_timestamp_seconds",
+    "epochd_operator_last_reconcile_timestamp_seconds",
     "Unix time at which this operator last listed the fleets as leader",
     [],
   );

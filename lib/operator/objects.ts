@@ -28,7 +28,7 @@ import {
 import type { Workload } from "../fleet/resource.ts";
 import { sha256 } from "../base/content.ts";
 
-export const APPROVALS_ANNOTATION = "epochd.dev/admitted-bootstrap";
+export const APPROVALS_ANNOTATION = "epochd.dev/approved-bootstrap";
 export const ACTIVE_SLOT_ANNOTATION = "epochd.dev/active-slot";
 const CHANGE_ANNOTATION_PREFIX = "epochd.dev/fleet-";
 const PULL_CONTAINER_PREFIX = "epochd-pull-";
@@ -131,7 +131,7 @@ export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatu
   const { metadata = {}, spec, status } = object;
   const annotations = metadata.annotations ?? {};
   const active = annotations[ACTIVE_SLOT_ANNOTATION];
-  const admitted = annotations[APPROVALS_ANNOTATION];
+  const approved = annotations[APPROVALS_ANNOTATION];
   const changeMarkers = parseChangeMarkers(annotations);
   return {
     name: metadata.name!,
@@ -144,7 +144,7 @@ export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatu
     images: hasSlots(spec!) ? getSlotImages(spec!) : undefined,
     activeSlot: active === "a" || active === "b" ? active : undefined,
     pulls: getImagePulls(object, changeMarkers.images),
-    approvals: admitted?.split(/[\s,]+/).filter((word) => word !== ""),
+    approvals: approved?.split(/[\s,]+/).filter((word) => word !== ""),
     changeMarkers,
     differences: template.spec === undefined ? [] : listTemplateDifferences(template.spec, spec!),
   };
@@ -196,7 +196,7 @@ function getImagePulls({ spec, status }: V1Pod, marker: ChangeMarker | undefined
       image!,
       /^(ErrImage|ImagePull|InvalidImage)/.test(reason)
         ? { kind: "failed", problem: `${reason}: ${message || image}` }
-        : { kind: "under_way" },
+        : { kind: "in_progress" },
     ];
   }));
 }
@@ -238,7 +238,7 @@ export function buildPodPatch({ action, mark }: Change, { metadata, status }: V1
       mark.arrived ? " arrived" : ""
     }`;
   }
-  if (action.kind === "admit") annotations[APPROVALS_ANNOTATION] = action.digests.join(",");
+  if (action.kind === "approve") annotations[APPROVALS_ANNOTATION] = action.digests.join(",");
   if (action.kind === "forget") annotations[`${CHANGE_ANNOTATION_PREFIX}${action.aspect}`] = null;
   if (action.kind === "activate") annotations[ACTIVE_SLOT_ANNOTATION] = action.slot;
   if (action.kind === "set_image") {

@@ -138,7 +138,7 @@ export class FleetReconciler {
       case "hand_on": {
         const { configMap, key } = bootstrap.forNewPods!;
         await this.kubernetes.setConfigMapValue(configMap, key, bootstrap.text!);
-        this.log({ kind: "bootstrap_handed_on", fleet: name, bootstrap: step.bootstrap });
+        this.log({ kind: "bootstrap_published", fleet: name, bootstrap: step.bootstrap });
         return "changed";
       }
       case "change":
@@ -226,7 +226,7 @@ export class FleetReconciler {
 }
 
 function buildGoal(
-  { template, isRolledByKubernetes: isRolledByKubernetes }: WorkloadObject,
+  { template, isRolledByKubernetes }: WorkloadObject,
   bootstrap: string | undefined,
   recreate: boolean,
 ): Goal {

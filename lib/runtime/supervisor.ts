@@ -179,7 +179,7 @@ export class Supervisor implements Control {
 
   releaseFleetLock(name: string): boolean {
     const service = this.#members.get(name)?.service;
-    service?.submit({ kind: "release_place" });
+    service?.submit({ kind: "force_release_fleet_lock" });
     return service !== undefined;
   }
 

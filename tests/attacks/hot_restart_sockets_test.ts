@@ -100,6 +100,6 @@ Deno.test("with abstract sockets the attacks succeed, and the failure names the 
     ...listSocketNumbers(epochd.baseId),
   ]);
   await until("the attacker has sent its requests", () => attacker.output().includes("over"));
-  await epochd.waitForEvent("newest_died");
+  await epochd.waitForEvent("serving_epoch_died");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
 });

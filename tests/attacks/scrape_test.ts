@@ -74,7 +74,7 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
   await test.step("an Envoy that is busy with scrapes of its admin does not count as hung", async () => {
     const scrapeDirectly = () => fetchOnce(fixture.admin, { path: "/stats/prometheus", timeoutMs, onPiece() {} });
     await Promise.all(Array.from({ length: 30 }, scrapeDirectly));
-    assert.deepEqual(findEvents(epochd, "epoch_hung", "newest_died"), []);
+    assert.deepEqual(findEvents(epochd, "epoch_hung", "serving_epoch_died"), []);
   });
 });
 

@@ -110,8 +110,8 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
     ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json", "last-message-0"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
-  const admitted = fixture.directory.write("admitted", "*");
-  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--gate-approved", admitted] });
+  const approved = fixture.directory.write("approved", "*");
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--gate-approved", approved] });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1, "done");
   assert.match(String((await epochd.waitForEvent("handoff_history_failed")).problem), /is not a regular file/);

@@ -151,7 +151,7 @@ const [old, updated] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.
 const fires: readonly (readonly [alert: string, series: string, values: string])[] = [
   ["EpochdNotReady", `epochd_ready{${edge}}`, "1x17 0x10"],
   ["EpochdStandbyUnable", `epochd_standby_able{${edge}}`, "0x30"],
-  ["EpochdFleetStopped", `epochd_fleet_place{${edge},state="kept"}`, "1x30"],
+  ["EpochdFleetStopped", `epochd_fleet_lock{${edge},state="kept"}`, "1x30"],
   ["EpochdHandoffsFailing", `epochd_handoffs_total{${edge},source="bootstrap",result="failed"}`, "0x10 1x20"],
   ["EpochdChangeRefused", `epochd_refused_contents{${edge}}`, "1x30"],
   ["EpochdEpochHung", `epochd_epoch_hangs_total{${edge}}`, "0x15 1x20"],

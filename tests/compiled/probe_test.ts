@@ -22,7 +22,7 @@ for (const form of forms) {
     await using copy = await copyProbesToPublicDir();
     await using table = createProbeCases();
     for (const probeCase of table.cases) {
-      const { name, exitCode, line, isNativeOnly: isBeyondDeno } = probeCase;
+      const { name, exitCode, line, isNativeOnly } = probeCase;
       const isSkipped = needsMissingRoot(probeCase);
       await test.step({
         name: `${name}${isSkipped ? " (needs root)" : ""}`,
@@ -30,7 +30,7 @@ for (const form of forms) {
         async fn() {
           table.refresh();
           const { code, stdout, stderr } = await runProbe(copy.at(form), probeCase);
-          if (isBeyondDeno && form === "epochd-probe-portable") {
+          if (isNativeOnly && form === "epochd-probe-portable") {
             assert.equal(code, 101, "Deno now handles this case: remove isBeyondDeno from the table");
             return;
           }

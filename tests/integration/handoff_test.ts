@@ -100,7 +100,7 @@ Deno.test("shutdown cuts an open stream when the drain time ends or on a second 
     assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
     assert.equal((await held.outcome).kind, "broken");
     const [ended] = findEvents(epochd, "drain_ended");
-    assert.equal(ended?.why, signals === 1 ? "time_over" : "asked_twice");
+    assert.equal(ended?.why, signals === 1 ? "time_over" : "second_signal");
   }
 });
 
@@ -170,7 +170,7 @@ Deno.test("epochd exits with 1 and removes the ready marker when the serving epo
   Deno.kill(pid, "SIGKILL");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   assert.deepEqual(epochd.envoyPids(), []);
-  const [died] = findEvents(epochd, "newest_died");
+  const [died] = findEvents(epochd, "serving_epoch_died");
   assert.deepEqual([died?.exitSignal, died?.answer, died?.epoch], ["SIGKILL", "exit", 0]);
   assert.throws(() => Deno.statSync(epochd.readyMarker), Deno.errors.NotFound);
 });

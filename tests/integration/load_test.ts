@@ -37,6 +37,6 @@ Deno.test(`${RESTARTS} hot restarts fail none of at least ${REQUESTS} requests o
   assert.ok(report.streamsComplete >= RESTARTS, "streams must have completed during the handoffs");
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assert.deepEqual(findEvents(epochd, "bug", "handoff_failed", "third_generation", "newest_died"), []);
+  assert.deepEqual(findEvents(epochd, "bug", "handoff_failed", "third_generation", "serving_epoch_died"), []);
   assertTerminatedBySuccessors(epochd, Array.from({ length: RESTARTS }, (_, epoch) => epoch));
 });

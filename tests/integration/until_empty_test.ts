@@ -78,7 +78,7 @@ Deno.test("until_empty: an idle predecessor ends long before its time, one that 
 
   assertNoFailures(await traffic.stop());
   assert.deepEqual(findEvents(epochd, "predecessor_empty").map(({ epoch }) => epoch), [0, 1, 2, 3, 4, 5]);
-  assert.deepEqual(findEvents(epochd, "newest_died", "predecessor_kept"), []);
+  assert.deepEqual(findEvents(epochd, "serving_epoch_died", "predecessor_kept"), []);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
 });
@@ -95,7 +95,7 @@ Deno.test("until_empty: kill -9 of the successor, then of epochd, beside a stand
   const first = await standsIn(1);
   const { pid } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
   Deno.kill(Number(pid), "SIGKILL");
-  await epochd.waitForEvent("newest_died");
+  await epochd.waitForEvent("serving_epoch_died");
   await until(
     "epoch 0 serves again",
     async () => (await shown(epochd)).epochs.some(({ epoch, role }) => epoch === 0 && role === "newest"),
@@ -145,7 +145,7 @@ Deno.test("epochd drain --finish + what drains ends with the stream that it hold
   assert.equal((await held.outcome).kind, "broken");
   await waitForHandoff(epochd, 2);
   assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
-  assert.deepEqual(findEvents(epochd, "newest_died"), []);
+  assert.deepEqual(findEvents(epochd, "serving_epoch_died"), []);
 });
 
 for (const version of ENVOY_VERSIONS) {

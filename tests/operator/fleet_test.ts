@@ -195,12 +195,12 @@ Deno.test({
         api.dryRun(fixture.account, "PATCH", `/api/v1/namespaces/edge/configmaps/edge-epochd-${name}`, {
           data: { "envoy.yaml": text },
         });
-      assert.equal(await handOn("admitted", "four"), "allowed");
-      assert.match(await handOn("admitted", "of an attacker"), /a copy of the bootstrap/);
+      assert.equal(await handOn("approved", "four"), "allowed");
+      assert.match(await handOn("approved", "of an attacker"), /a copy of the bootstrap/);
       const ownerReferences = [{ apiVersion: "v1", kind: "Pod", name: "gone", uid: "1" }];
       for (const change of [{ immutable: true }, { metadata: { ownerReferences } }, { binaryData: { x: "eA==" } }]) {
-        const admitted = "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted";
-        assert.match(await patch(change, admitted), /nothing but data/, JSON.stringify(change));
+        const approved = "/api/v1/namespaces/edge/configmaps/edge-epochd-approved";
+        assert.match(await patch(change, approved), /nothing but data/, JSON.stringify(change));
       }
       assert.match(await handOn("bootstrap", "four"), /forbidden/i);
     });

@@ -79,7 +79,7 @@ export class SimulatedNodes implements AsyncDisposable {
    */
   async #makeReplacementPod(at: number): Promise<void> {
     const { spec } = await this.api.request("GET", DAEMON_SET);
-    const { data } = await this.api.request("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-admitted");
+    const { data } = await this.api.request("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-approved");
     const text = data?.["envoy.yaml"];
     if (text !== undefined) this.world.forNewPods = sha256(text);
     this.world.recreatePod(at);
@@ -129,7 +129,7 @@ export class SimulatedNodes implements AsyncDisposable {
         node.images = getSlotImages(pod.spec!);
         const active = annotations[ACTIVE_SLOT_ANNOTATION];
         if (active === "a" || active === "b") node.activeSlot = active;
-        node.admitted = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];
+        node.approved = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];
         await this.#pullImages(pod).catch(() => {});
       }
       const nowMs = performance.now();
@@ -211,7 +211,7 @@ function toServiceStatus(reading: Exclude<SlotStatus, { kind: "silent" }>): unkn
     bootstrapDigest: bootstrap,
     mark,
   }));
-  if (reading.kind === "stands_by") {
+  if (reading.kind === "standby_began") {
     const step = { yes: "able", no: "unable", unknown: "checking" }[reading.able];
     return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], refused };
   }

@@ -13,7 +13,7 @@ import { debianProgram } from "../support/system/debian_program.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 
 const skipReason = ["minisign", "skopeo", "rpm"].map((name) => debianProgram(name))
-  .find(({ skipReason: obstacle }) => obstacle !== undefined)?.skipReason;
+  .find(({ skipReason }) => skipReason !== undefined)?.skipReason;
 
 Deno.test({
   name: `make release is reproducible, signed, and readable by dpkg, rpm and skopeo${

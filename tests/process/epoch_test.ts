@@ -14,7 +14,7 @@ Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with c
   const { pid } = await epochd.waitForEvent("epoch_live");
   Deno.kill(Number(pid), "SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-  const [died] = findEvents(epochd, "newest_died");
+  const [died] = findEvents(epochd, "serving_epoch_died");
   assert.deepEqual([died?.exitCode, died?.answer], [0, "exit"]);
 });
 
@@ -84,7 +84,7 @@ for (
     await epochd.waitForEvent("epoch_hung");
     await until("the ready marker is removed", () => !existsSync(epochd.readyMarker));
     fixture.envoy.setBehaviour({});
-    await epochd.waitForEvent("admin_back");
+    await epochd.waitForEvent("admin_restored");
     await until("the ready marker is written again", () => existsSync(epochd.readyMarker));
     await until("the third readiness change is logged", () => findEvents(epochd, "ready_changed").length >= 3);
     assert.deepEqual(fixture.envoy.recordsOf("signal"), []);
@@ -98,7 +98,7 @@ Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", 
   await epochd.waitForEvent("epoch_live");
   fixture.envoy.setBehaviour({ admin: "hang" });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-  const [died] = findEvents(epochd, "newest_died");
+  const [died] = findEvents(epochd, "serving_epoch_died");
   assert.equal(died?.exitSignal, "SIGKILL");
 });
 

@@ -103,7 +103,7 @@ Deno.test("buffered log lines are written in order once a blocked stderr is read
   const events = lines.map((line) => JSON.parse(line).event);
   assert.equal(events[0], "supervisor_started");
   assert.equal(events.at(-1), "supervisor_exited");
-  for (const event of ["epoch_live", "handoff_live", "handoff_done", "stop_asked"]) {
+  for (const event of ["epoch_live", "handoff_live", "handoff_done", "stop_requested"]) {
     assert.ok(events.includes(event), event);
   }
   assert.ok(!events.includes("log_lines_dropped"));

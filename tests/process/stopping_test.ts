@@ -34,8 +34,8 @@ Deno.test("the first SIGTERM drains Envoy, the second terminates it and the thir
   await fixture.envoy.untilRecord("signal");
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(findEvents(epochd, "stop_asked").map(({ times }) => times), [1, 2, 3]);
-  assert.deepEqual(findEvents(epochd, "drain_ended").map(({ why }) => why), ["asked_twice"]);
+  assert.deepEqual(findEvents(epochd, "stop_requested").map(({ times }) => times), [1, 2, 3]);
+  assert.deepEqual(findEvents(epochd, "drain_ended").map(({ why }) => why), ["second_signal"]);
   assert.deepEqual(findEvents(epochd, "epoch_ending").map(({ signal }) => signal), ["SIGTERM", "SIGKILL"]);
 });
 
@@ -111,5 +111,5 @@ Deno.test("Ctrl-C (SIGINT to the process group) reaches only epochd, which shuts
   assert.ok(success);
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(fixture.envoy.recordsOf("signal").map(({ signal }) => signal), ["SIGTERM"]);
-  assert.deepEqual(findEvents(epochd, "stop_asked").map(({ source }) => source), ["SIGINT"]);
+  assert.deepEqual(findEvents(epochd, "stop_requested").map(({ source }) => source), ["SIGINT"]);
 });

@@ -83,11 +83,11 @@ class Fleet {
       scheduler: this.scheduler,
       record: this.records[node]!,
       acquire: (_serving, answer) => {
-        const before = this.records[node]!.place;
-        keep({ place: before ?? {} });
+        const before = this.records[node]!.lock;
+        keep({ lock: before ?? {} });
         later(() => {
           const response = this.#requestLock(node);
-          if (response.kind === "closed" && before === undefined) keep({ place: undefined });
+          if (response.kind === "closed" && before === undefined) keep({ lock: undefined });
           later(() => answer(response));
         });
       },
@@ -95,11 +95,11 @@ class Fleet {
         later(() => {
           if (!this.semaphore.isReachable) return later(() => answer("connection refused"));
           this.semaphore.holders.delete(node);
-          keep({ place: undefined });
+          keep({ lock: undefined });
           later(() => answer(undefined));
         }),
-      persistLock: (keptFor) => void keep({ place: { keptFor } }),
-      persistApproved: (admitted) => void keep({ admitted }),
+      persistLock: (keptFor) => void keep({ lock: { keptFor } }),
+      persistApproved: (approved) => void keep({ approved }),
     });
   }
 

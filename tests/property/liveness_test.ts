@@ -45,7 +45,7 @@ property("a stop while an epoch serves exits with code 0", scenarioWithoutStops,
 });
 
 function isFatalCrash(fact: Fact): boolean {
-  return fact.kind === "newest_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
+  return fact.kind === "serving_epoch_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
 }
 
 property("a second stop waits only for the Envoys to be killed", anyScenario, { runs: 400 }, (scenario) => {
@@ -75,7 +75,7 @@ property(
 );
 
 property("a handoff succeeds or fails within its deadline", anyScenario, { runs: 400 }, (scenario) => {
-  const boundMs = maxHandoffMs(scenario.settings);
+  const timeoutMs = maxHandoffMs(scenario.settings);
   const began = new Map<number, number>();
   for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
@@ -83,7 +83,7 @@ property("a handoff succeeds or fails within its deadline", anyScenario, { runs:
       if (fact.kind === "handoff_live" || fact.kind === "handoff_failed") began.delete(fact.handoff);
     }
     for (const [id, atMs] of began) {
-      assert.ok(event.atMs - atMs <= boundMs, `handoff ${id} has been in progress since ${atMs} ms`);
+      assert.ok(event.atMs - atMs <= timeoutMs, `handoff ${id} has been in progress since ${atMs} ms`);
     }
   }
 });

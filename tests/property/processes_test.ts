@@ -108,7 +108,7 @@ property("the numbers of the epochs that became LIVE have no gaps", anyScenario,
 property("a failing successor never terminates the serving epoch", onlySuccessorsFail, { runs: 600 }, (scenario) => {
   const world = runScenario(scenario, SETTLE_MS);
   const stops = world.trace.filter(({ facts }) =>
-    facts.some(({ kind }) => kind === "stop_asked" || kind === "newest_died")
+    facts.some(({ kind }) => kind === "stop_requested" || kind === "serving_epoch_died")
   );
   const untilMs = stops[0]?.event.atMs ?? Infinity;
   const mayDie = scenario.actions.some(({ action }) =>

@@ -142,6 +142,6 @@ property(
     fc.pre("attempt" in eventData && after.phase.kind !== "ended");
     const step = transition(after, { ...eventData, attempt: 9_999, atMs }, scenario.settings);
     assert.deepEqual(step.state, { ...after, staleEvents: after.staleEvents + 1 });
-    assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["late_answer"]]);
+    assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["stale_event"]]);
   },
 );

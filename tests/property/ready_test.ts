@@ -79,7 +79,8 @@ property(
     for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
       if (!facts.some((fact) => fact.kind === "ready_changed" && !fact.ready)) continue;
       const hasReason = facts.some(({ kind }) =>
-        kind === "newest_died" || kind === "epoch_hung" || kind === "stop_asked" || kind === "marker_failed" ||
+        kind === "serving_epoch_died" || kind === "epoch_hung" || kind === "stop_requested" ||
+        kind === "marker_failed" ||
         kind === "drained_restart"
       );
       assert.ok(hasReason, `readiness was lost on ${event.kind} at ${event.atMs} ms`);

@@ -40,7 +40,7 @@ property(
   { runs: 560 },
   (scenario) => {
     const world = runThenApplyValidChange(scenario);
-    const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "newest_died"));
+    const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "serving_epoch_died"));
     fc.pre(!(world.hasEnded && hasDied));
     // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
     const hasServed = world.trace.some(({ after }) => after.phase.kind === "serving");
@@ -102,7 +102,7 @@ property(
     const world = runScenario({ ...scenario, actions }, maxSettleMs(scenario.settings));
     const forks = new Map<string, number>();
     for (const { before, facts, effects } of world.trace) {
-      fc.pre(!facts.some(({ kind }) => kind === "newest_died"));
+      fc.pre(!facts.some(({ kind }) => kind === "serving_epoch_died"));
       for (const effect of effects) {
         if (effect.kind !== "spawn" || before.phase.kind !== "replacing") continue;
         if (before.phase.handoff.source === "recovery" || before.phase.from.plan.key === effect.plan.key) continue;

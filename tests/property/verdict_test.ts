@@ -75,8 +75,8 @@ property(
   { runs: 60 },
   (scenario) => {
     const { doneAtMs, judgedAtMs } = judgedBeside(scenario, "serves_badly");
-    const boundMs = scenario.settings.verdict!.windowMs + ADMIN_TIMEOUT_MS;
-    assert.ok(judgedAtMs <= doneAtMs + boundMs, `${judgedAtMs - doneAtMs} ms after its parent`);
+    const timeoutMs = scenario.settings.verdict!.windowMs + ADMIN_TIMEOUT_MS;
+    assert.ok(judgedAtMs <= doneAtMs + timeoutMs, `${judgedAtMs - doneAtMs} ms after its parent`);
   },
 );
 

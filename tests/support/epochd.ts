@@ -176,7 +176,7 @@ async function stopWithoutDrain({ log, signal }: Pick<Epochd, "log" | "signal">)
   const since = log.mark();
   signal("SIGTERM");
   // If the log cannot be parsed, the second signal is not sent and epochd drains normally.
-  const stopLogged = log.waitFor("stop_asked", { since, timeoutMs: 1_000 });
+  const stopLogged = log.waitFor("stop_requested", { since, timeoutMs: 1_000 });
   if (await stopLogged.then(() => true, () => false)) signal("SIGTERM");
 }
 

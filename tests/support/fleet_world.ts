@@ -49,7 +49,7 @@ interface Node {
   refused: RefusedChange[];
   /** The mark (the suffix in `DIGEST@MARK`) of the approval under which the node applied its bootstrap. */
   mark?: string;
-  admitted?: readonly string[];
+  approved?: readonly string[];
   moves: Pod["changeMarkers"];
   pulls: Record<string, ImagePull>;
   unresponsive: boolean;
@@ -117,7 +117,7 @@ export class FleetWorld {
       node.moves = moves;
       node.pulls = {};
     }
-    if (action.kind === "admit") node.admitted = action.digests;
+    if (action.kind === "approve") node.approved = action.digests;
     if (action.kind === "pull") {
       const isMissing = this.flaws.get(action.image) === "no_image";
       node.pulls[action.image] = isMissing ? { kind: "failed", problem: "ErrImagePull" } : { kind: "done" };
@@ -144,7 +144,7 @@ export class FleetWorld {
 
   #react(node: Node): void {
     const { bootstrap } = this.goal;
-    const permission = node.admitted?.find((word) => isApprovalFor(word, bootstrap));
+    const permission = node.approved?.find((word) => isApprovalFor(word, bootstrap));
     if (
       node.bootstrap !== bootstrap && permission !== undefined && canApply(node, bootstrap, getRetryToken(permission))
     ) {
@@ -206,7 +206,7 @@ export class FleetWorld {
     };
     const standby = otherSlot(node.serving);
     const standbyStatus: SlotStatus = {
-      kind: "stands_by",
+      kind: "standby_began",
       able: this.#canTakeOver(node, standby) ? "yes" : "no",
       refusals: [],
     };
@@ -221,7 +221,7 @@ export class FleetWorld {
       images: node.images,
       activeSlot: node.activeSlot,
       pulls: { ...node.pulls },
-      approvals: node.admitted,
+      approvals: node.approved,
       changeMarkers: node.moves,
       differences: [],
     };

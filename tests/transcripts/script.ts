@@ -81,20 +81,20 @@ export function parseEvent(line: string, nowMs: number): EventData {
       return { kind: "refused_found", refused, first: args[1] };
     }
     case "gate": {
-      const [place, admitted] = ["held", "kept"].includes(args[0] ?? "") ? args : [undefined, ...args];
-      const held = place === undefined ? {} : { place: place === "kept" ? { keptFor: "for a reason" } : {} };
-      return { kind: "gate_found", record: { ...held, admitted } };
+      const [lock, approved] = ["held", "kept"].includes(args[0] ?? "") ? args : [undefined, ...args];
+      const held = lock === undefined ? {} : { lock: lock === "kept" ? { keptFor: "for a reason" } : {} };
+      return { kind: "gate_found", record: { ...held, approved } };
     }
     case "open":
-      return { kind: "gate_answered", answer: { kind: "open", digest: args[0] } };
+      return { kind: "gate_response", answer: { kind: "open", digest: args[0] } };
     case "closed":
-      return { kind: "gate_answered", answer: { kind: "closed", why: rest(0) } };
+      return { kind: "gate_response", answer: { kind: "closed", why: rest(0) } };
     case "away":
-      return { kind: "gate_answered", answer: { kind: "away", problem: rest(0) } };
+      return { kind: "gate_response", answer: { kind: "away", problem: rest(0) } };
     case "left":
-      return { kind: "gate_left", problem: args[0] === undefined ? undefined : rest(0) };
+      return { kind: "fleet_lock_released", problem: args[0] === undefined ? undefined : rest(0) };
     case "release":
-      return { kind: "release_place" };
+      return { kind: "force_release_fleet_lock" };
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
@@ -168,7 +168,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
         ...parseListens(args[2]),
       };
     case "drained":
-      return { kind: "drain_answered", attempt, ok: args[1] === "ok", detail: "connection refused" };
+      return { kind: "drain_result", attempt, ok: args[1] === "ok", detail: "connection refused" };
     case "repaired": {
       const kind = args[1] as "clean" | "cleared" | "failed";
       const outcome = kind === "failed" ? { kind, detail: "permission denied" } : { kind };
@@ -210,7 +210,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "watch":
       return { kind: "watch", subject: args[0] as WatchedFile, mode: args[1] as "polling", why: rest(2) };
     case "file":
-      return { kind: "named_file_changed", path: args[0] ?? "", jitter: 0.5 };
+      return { kind: "referenced_file_changed", path: args[0] ?? "", jitter: 0.5 };
     case "content": {
       const content: Content = args[1] === "unusable"
         ? { kind: "unusable", problem: rest(2) }
@@ -281,7 +281,7 @@ function parseTraffic([flush, all, bad, slow]: readonly string[]): TrafficCounte
   return {
     flush: Number(flush),
     requests,
-    slowRequests: slow === undefined ? undefined : { boundMs: 250, all: Number(all), bad: Number(slow) },
+    slowRequests: slow === undefined ? undefined : { thresholdMs: 250, all: Number(all), bad: Number(slow) },
     upstreamRequests: none,
     handshakes: none,
     upstreamConnections: none,

@@ -135,8 +135,8 @@ function renderStaticFieldTable(): string {
   const rows = (section: string, fields: readonly FieldDescription[]) =>
     fields.filter(({ lifecycle }) => lifecycle === "static")
       .map((
-        { key, staticReason: staticWhy = "it is fixed when epochd starts" },
-      ) => [`\`${section}.${key}\``, staticWhy]);
+        { key, staticReason = "it is fixed when epochd starts" },
+      ) => [`\`${section}.${key}\``, staticReason]);
   return renderTable(["field", "because"], [
     ...rows("services.NAME", serviceFieldDescriptions),
     ...sectionNames.flatMap((name) => rows(name, sectionFields[name])),

@@ -185,7 +185,7 @@ function buildTemplateVariables(): readonly unknown[] {
 const datasource = { type: "prometheus", uid: "${datasource}" };
 
 function renderPanel(
-  { title, description, type = "timeseries", unit = "short", queries: shows }: Panel,
+  { title, description, type = "timeseries", unit = "short", queries }: Panel,
   index: number,
 ) {
   return {
@@ -196,7 +196,7 @@ function renderPanel(
     datasource,
     gridPos: { x: (index % columns) * width, y: Math.floor(index / columns) * height, w: width, h: height },
     fieldConfig: { defaults: { unit, min: 0 }, overrides: [] },
-    targets: shows.map(([expr, legendFormat], at) => ({
+    targets: queries.map(([expr, legendFormat], at) => ({
       refId: String.fromCharCode(65 + at),
       datasource,
       expr,

@@ -205,8 +205,8 @@ function loadRow(load: LoadReport, seen: readonly ReportedLoss[]): Row {
 }
 
 /** Returns when the background load ended. In the stop scenario, that is before the end of the measurement. */
-function lastAnswerMs({ responses: answers, endMs }: LoadReport): number {
-  const last = answers.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
+function lastAnswerMs({ responses, endMs }: LoadReport): number {
+  const last = responses.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
   return last === 0 || endMs - last < 1_000 ? endMs : last;
 }
 

@@ -27,7 +27,7 @@ groups:
           description: The standby slot's Envoy in {{ $labels.namespace }}/{{ $labels.pod }} cannot run, or cannot take over from the serving Envoy. If the serving Envoy dies, there may be no replacement.
           runbook_url: '%RUNBOOK%#epochdstandbyunable'
       - alert: EpochdFleetStopped
-        expr: epochd_fleet_place{%SELECTOR%,state="kept"} == 1
+        expr: epochd_fleet_lock{%SELECTOR%,state="kept"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -25,9 +25,9 @@
 {{- end }}
 {{- if .Values.operator.enabled }}
 - --gate-approved
-- /etc/epochd/pod/admitted-bootstrap
+- /etc/epochd/pod/approved-bootstrap
 - --gate-bootstrap
-- {{ printf "/etc/epochd/admitted/%s" .Values.envoy.configMapKey | quote }}
+- {{ printf "/etc/epochd/approved/%s" .Values.envoy.configMapKey | quote }}
 {{- end }}
 {{- with .Values.metrics }}
 {{- if and .enabled (eq .scheme "http") }}

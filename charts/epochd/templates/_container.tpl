@@ -148,8 +148,8 @@ envoy{{ with . }}-{{ . }}{{ end }}
       readOnly: true
     {{- end }}
     {{- if $values.operator.enabled }}
-    - name: admitted
-      mountPath: /etc/epochd/admitted
+    - name: approved
+      mountPath: /etc/epochd/approved
       readOnly: true
     {{- end }}
     {{- if and $values.metrics.enabled (eq $values.metrics.scheme "https") }}

@@ -180,15 +180,15 @@ spec:
                 fieldRef: {fieldPath: "metadata.annotations['epochd.dev/active-slot']"}
               {{- end }}
               {{- if .Values.operator.enabled }}
-              - path: admitted-bootstrap
-                fieldRef: {fieldPath: "metadata.annotations['epochd.dev/admitted-bootstrap']"}
+              - path: approved-bootstrap
+                fieldRef: {fieldPath: "metadata.annotations['epochd.dev/approved-bootstrap']"}
               {{- end }}
         {{- end }}
         {{- if .Values.operator.enabled }}
         # Optional, so that a new pod can start even if this ConfigMap is missing.
-        - name: admitted
+        - name: approved
           configMap:
-            name: {{ include "epochd.admittedName" . }}
+            name: {{ include "epochd.approvedName" . }}
             optional: true
         {{- end }}
         {{- if $hot.crossPod }}

@@ -29,8 +29,8 @@ export function findBlockedAdminPaths(trees: readonly JsonObject[]): readonly st
     return (Array.isArray(paths) ? paths : []).map(asJsonObject).filter((matcher) => matcher !== undefined);
   });
   if (matchers.length === 0) return [];
-  return REQUIRED_ADMIN_PATHS.filter(({ sampleRequest: asked }) =>
-    !matchers.some((matcher) => matchesStringMatcher(matcher, asked))
+  return REQUIRED_ADMIN_PATHS.filter(({ sampleRequest }) =>
+    !matchers.some((matcher) => matchesStringMatcher(matcher, sampleRequest))
   ).map(({ path }) => path);
 }
 

@@ -155,8 +155,11 @@ export class EnvoyAdmin implements Admin {
   ): Promise<TrafficCounters | undefined> {
     const rows = parseStatRows(await this.#getBody(admin, pid, buildTrafficStatsUrl(question)) ?? "");
     if (rows === undefined) return undefined;
-    const { slowRequestMs: boundMs } = question;
-    return { ...summarizeTraffic(toStatMap(rows)), ...(boundMs && { slowRequests: countSlowRequests(rows, boundMs) }) };
+    const { slowRequestMs: thresholdMs } = question;
+    return {
+      ...summarizeTraffic(toStatMap(rows)),
+      ...(thresholdMs && { slowRequests: countSlowRequests(rows, thresholdMs) }),
+    };
   }
 
   async drain(

@@ -94,11 +94,11 @@ function isBreakdownStat(name: string, stats: ReadonlyMap<string, number>): bool
 }
 
 /**
- * Counts all requests and those slower than `boundMs`, from the rows of
+ * Counts all requests and those slower than `thresholdMs`, from the rows of
  * `/stats?format=json&histogram_buckets=detailed`. Those buckets have two significant digits (250 to 260 ms, 1.2 to 1.3
  * s) regardless of `histogram_bucket_settings`, and so has the threshold.
  */
-export function countSlowRequests(rows: readonly unknown[], boundMs: number): SlowRequests {
+export function countSlowRequests(rows: readonly unknown[], thresholdMs: number): SlowRequests {
   let [all, bad] = [0, 0];
   const histograms = asObjectList(rows).flatMap((row) => asObjectList(asJsonObject(row.histograms)?.details));
   for (const { name, totals } of histograms) {
@@ -111,10 +111,10 @@ export function countSlowRequests(rows: readonly unknown[], boundMs: number): Sl
       ];
       all += count;
       // Compare the bucket's midpoint, because its bounds have rounding errors such as 110.00000000000001.
-      if (from + width / 2 > boundMs) bad += count;
+      if (from + width / 2 > thresholdMs) bad += count;
     }
   }
-  return { boundMs, all, bad };
+  return { thresholdMs, all, bad };
 }
 
 function getNumberField(tree: JsonObject, name: string): number {

@@ -41,7 +41,7 @@ export interface InitialGateState {
 export class RecordedGate implements FleetGate {
   readonly #path: string;
   /** The fleet lock that this supervisor may hold. Another supervisor in the same state directory tracks its own. */
-  #lock: GateRecord["place"];
+  #lock: GateRecord["lock"];
   #hasRequestedLock = false;
   readonly #queue = new TaskQueue();
 
@@ -59,16 +59,16 @@ export class RecordedGate implements FleetGate {
    * attempt of the bootstrap.
    */
   async load(isSlot = false, { isCounted = true } = {}): Promise<InitialGateState> {
-    const { place, admitted: own, starts = 0 } = await readGateFile(this.#path);
-    this.#lock = place;
+    const { lock, approved: own, starts = 0 } = await readGateFile(this.#path);
+    this.#lock = lock;
     const isByDigest = this.backend.usesLock ? {} : { isByDigest: true } as const;
-    if (own !== undefined && isSlot) return { record: { place, ...isByDigest } };
+    if (own !== undefined && isSlot) return { record: { lock, ...isByDigest } };
     const taken = await this.snapshotFleetBootstrap?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = chooseFirstBootstrap({ own, fleet, starts });
     if (isCounted && (own !== undefined || fleet !== undefined)) await this.#updateFile({ starts: starts + 1 });
     return {
-      record: { place, ...isByDigest, ...(first.snapshot === undefined ? {} : { admitted: first.snapshot }) },
+      record: { lock, ...isByDigest, ...(first.snapshot === undefined ? {} : { approved: first.snapshot }) },
       first,
       ...(taken?.kind === "failed" ? { problem: taken.problem } : {}),
     };
@@ -105,9 +105,9 @@ export class RecordedGate implements FleetGate {
     });
   }
 
-  recordApproved(admitted: string): Promise<void> {
+  recordApproved(approved: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#updateFile({ admitted, starts: 0 });
+      await this.#updateFile({ approved, starts: 0 });
     });
   }
 
@@ -122,9 +122,9 @@ export class RecordedGate implements FleetGate {
     }
   }
 
-  async #recordLock(place: GateRecord["place"]): Promise<string | undefined> {
-    const problem = await this.#updateFile({ place });
-    if (problem === undefined || place === undefined) this.#lock = place;
+  async #recordLock(lock: GateRecord["lock"]): Promise<string | undefined> {
+    const problem = await this.#updateFile({ lock });
+    if (problem === undefined || lock === undefined) this.#lock = lock;
     return problem;
   }
 
@@ -142,12 +142,12 @@ export class RecordedGate implements FleetGate {
 /** Reads gate.json. Returns an empty record if the file is missing or corrupt. */
 async function readGateFile(path: string): Promise<GateFileContent> {
   try {
-    const { place, admitted, starts } = JSON.parse(await readText(path));
-    const keptFor = place?.keptFor;
-    const hasLock = typeof place === "object" && place !== null;
+    const { lock, approved, starts } = JSON.parse(await readText(path));
+    const keptFor = lock?.keptFor;
+    const hasLock = typeof lock === "object" && lock !== null;
     return {
-      ...(hasLock ? { place: typeof keptFor === "string" ? { keptFor } : {} } : {}),
-      ...(typeof admitted === "string" ? { admitted } : {}),
+      ...(hasLock ? { lock: typeof keptFor === "string" ? { keptFor } : {} } : {}),
+      ...(typeof approved === "string" ? { approved } : {}),
       ...(typeof starts === "number" ? { starts } : {}),
     };
   } catch {

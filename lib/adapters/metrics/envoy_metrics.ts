@@ -151,7 +151,7 @@ export class EnvoyMetrics {
   }
 
   async #carryCountersOver(
-    { epoch, sums, finalScrapeConnection: forLast }: ScrapedEpoch,
+    { epoch, sums, finalScrapeConnection }: ScrapedEpoch,
     successor: Epoch,
   ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
@@ -161,7 +161,7 @@ export class EnvoyMetrics {
       // when the request arrives, however late it is read.
       const [first, last] = [
         getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
-        getStream(forLast, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
+        getStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
       await feedExposition(last, createFinalScrapeParser(sums));
       sums.startNextEpoch();
@@ -205,9 +205,9 @@ async function gzipWithLimit(
   return chunks;
 }
 
-function closeConnections({ connection, finalScrapeConnection: forLast }: ScrapedEpoch): void {
+function closeConnections({ connection, finalScrapeConnection }: ScrapedEpoch): void {
   connection.close();
-  forLast.close();
+  finalScrapeConnection.close();
 }
 
 async function feedExposition(text: AsyncIterable<Uint8Array>, exposition: ExpositionParser): Promise<void> {

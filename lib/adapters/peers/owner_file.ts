@@ -30,7 +30,7 @@ const traffic = z.lazy(() => {
     upstreamRequests: share,
     handshakes: share,
     upstreamConnections: share,
-    slowRequests: z.optional(z.extend(share, { boundMs: z.number() })),
+    slowRequests: z.optional(z.extend(share, { thresholdMs: z.number() })),
     failedListeners: z.number(),
   });
 });

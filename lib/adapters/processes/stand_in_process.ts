@@ -23,7 +23,7 @@ export class NativeStandIns implements StandIns {
     private readonly outlives: () => boolean = () => false,
   ) {}
 
-  begin({ epoch, boundMs, isPrecaution, awaits }: Parameters<StandIns["begin"]>[0], ready?: () => void): StandIn {
+  begin({ epoch, timeoutMs, isPrecaution, awaits }: Parameters<StandIns["begin"]>[0], ready?: () => void): StandIn {
     const outlives = isPrecaution !== true && this.outlives();
     let path = "epochd-stand-in";
     try {
@@ -32,7 +32,7 @@ export class NativeStandIns implements StandIns {
       const how = awaits ? ["await"] : outlives ? ["outlive"] : [];
       const more = [...how, ...(socketPath === undefined ? [] : [socketPath])];
       const child = new Deno.Command(path, {
-        args: [this.baseId, epoch, Math.min(LONGEST_BOUND_MS, Math.ceil(boundMs)), ...more].map(String),
+        args: [this.baseId, epoch, Math.min(LONGEST_BOUND_MS, Math.ceil(timeoutMs)), ...more].map(String),
         cwd: "/",
         // Its own session: Ctrl-C is not for it.
         detached: true,

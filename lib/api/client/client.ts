@@ -212,7 +212,7 @@ export function createApiClient(
       const target = `/v1/services/${encodeURIComponent(service)}/drain/finish`;
       return callApi(socket, { method: "POST", target, timeoutMs: answerMs });
     },
-    push: (service, { chunks: pieces, sizeBytes, sha256, signature, force, drained }) => {
+    push: (service, { chunks, sizeBytes, sha256, signature, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
       return callApi(socket, {
         method: "PUT",
@@ -221,7 +221,7 @@ export function createApiClient(
           "content-type": "application/octet-stream",
           ...(signature === undefined ? {} : { "epochd-signature": encodeBase64(signature) }),
         },
-        body: { chunks: pieces, sizeBytes },
+        body: { chunks, sizeBytes },
         timeoutMs: CHANGE_TIMEOUT_MS,
       });
     },

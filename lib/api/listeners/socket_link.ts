@@ -6,7 +6,7 @@ import { describeError } from "../../base/errors.ts";
 const POLL_MS = 1_000;
 
 export interface SocketLinkOptions {
-  readonly place: SocketLocation;
+  readonly location: SocketLocation;
   /** The socket that this supervisor listens on. */
   readonly socket: string;
   readonly log: (fact: SupervisorFact) => void;
@@ -62,7 +62,7 @@ export class SocketLink {
       const problem = await this.#checkLink();
       if (problem !== undefined && problem !== this.#lastLogged) {
         this.#lastLogged = problem;
-        this.#options.log({ kind: "api_failed", path: this.#options.place.link, problem });
+        this.#options.log({ kind: "api_failed", path: this.#options.location.link, problem });
       }
       this.#schedulePoll();
     }, waitMs);
@@ -70,16 +70,16 @@ export class SocketLink {
 
   /** Reads the link and claims it if allowed. Resolves to an error message on failure. */
   async #checkLink(): Promise<string | undefined> {
-    const { place, socket, log } = this.#options;
+    const { location, socket, log } = this.#options;
     let holder: string | undefined;
     try {
-      holder = await findLinkHolder(place, socket);
+      holder = await findLinkHolder(location, socket);
     } catch (error) {
-      return `cannot read ${place.link}: ${describeError(error)}`;
+      return `cannot read ${location.link}: ${describeError(error)}`;
     }
     if (this.#isClosed) return undefined;
     if (holder === undefined || (this.#canTakeOver && holder !== socket)) {
-      const problem = moveLink(place, socket);
+      const problem = moveLink(location, socket);
       if (problem !== undefined) return problem;
       holder = socket;
     }
@@ -87,8 +87,8 @@ export class SocketLink {
     this.#canTakeOver = false;
     if (holder === this.#lastLogged) return undefined;
     this.#lastLogged = holder;
-    if (holder === socket) log({ kind: "api_listening", path: place.link });
-    else log({ kind: "api_link_held", path: place.link, holder, pid: parseSocketPid(place, holder), socket });
+    if (holder === socket) log({ kind: "api_listening", path: location.link });
+    else log({ kind: "api_link_held", path: location.link, holder, pid: parseSocketPid(location, holder), socket });
     return undefined;
   }
 }

@@ -17,26 +17,26 @@ import { describeError } from "../../base/errors.ts";
  * Creates the socket directory with mode 0700 if it is missing. Returns an error message unless it belongs to this user
  * and is not writable by others, who could otherwise replace the socket and impersonate epochd.
  */
-export function prepareDirectory(place: SocketLocation): string | undefined {
-  const above = findUntrustedParent(place.directory, currentTrustContext());
+export function prepareDirectory(location: SocketLocation): string | undefined {
+  const above = findUntrustedParent(location.directory, currentTrustContext());
   if (above !== undefined) return above;
   try {
-    Deno.mkdirSync(place.directory, { recursive: true, mode: 0o700 });
+    Deno.mkdirSync(location.directory, { recursive: true, mode: 0o700 });
     // Check again, because another user may have created a missing parent directory first.
-    const replaced = findUntrustedParent(place.directory, currentTrustContext());
+    const replaced = findUntrustedParent(location.directory, currentTrustContext());
     if (replaced !== undefined) return replaced;
-    const { uid, mode, isDirectory } = Deno.statSync(place.directory);
-    if (!isDirectory) return `${place.directory} is not a directory`;
+    const { uid, mode, isDirectory } = Deno.statSync(location.directory);
+    if (!isDirectory) return `${location.directory} is not a directory`;
     if (uid !== Deno.uid()) {
-      return `${place.directory} belongs to uid ${uid} and epochd runs as ${Deno.uid()}: expected a directory of its own`;
+      return `${location.directory} belongs to uid ${uid} and epochd runs as ${Deno.uid()}: expected a directory of its own`;
     }
     if (((mode ?? 0) & 0o022) !== 0) {
       const shown = ((mode ?? 0) & 0o7777).toString(8).padStart(4, "0");
-      return `${place.directory} has mode ${shown} and is writable by other users: expected 0700`;
+      return `${location.directory} has mode ${shown} and is writable by other users: expected 0700`;
     }
     return undefined;
   } catch (error) {
-    return `cannot use ${place.directory}: ${describeError(error)}`;
+    return `cannot use ${location.directory}: ${describeError(error)}`;
   }
 }
 
@@ -45,10 +45,10 @@ export function prepareDirectory(place: SocketLocation): string | undefined {
  * failure.
  */
 export function checkSocketUsable(path: string): string | undefined {
-  const place = parseSocketLocation(path);
-  const problem = checkSocketPath(path) ?? prepareDirectory(place) ?? checkLinkReplaceable(place);
+  const location = parseSocketLocation(path);
+  const problem = checkSocketPath(path) ?? prepareDirectory(location) ?? checkLinkReplaceable(location);
   if (problem !== undefined) return problem;
-  const socket = supervisorSocketPath(place, Deno.pid, 0);
+  const socket = supervisorSocketPath(location, Deno.pid, 0);
   try {
     Deno.listen({ transport: "unix", path: socket }).close();
     // Deno 2.9.8 removes the socket file on close, but 2.6.10 does not.
@@ -60,17 +60,17 @@ export function checkSocketUsable(path: string): string | undefined {
   }
 }
 
-function checkLinkReplaceable(place: SocketLocation): string | undefined {
-  const info = lstat(place.link);
+function checkLinkReplaceable(location: SocketLocation): string | undefined {
+  const info = lstat(location.link);
   if (info === undefined || info.isSymlink) return undefined;
-  return `${place.link} exists and is not a symlink created by epochd: remove it or choose another path`;
+  return `${location.link} exists and is not a symlink created by epochd: remove it or choose another path`;
 }
 
 /** Returns the link's target if it is `own` or a socket that some process is listening on. */
-export async function findLinkHolder(place: SocketLocation, own: string): Promise<string | undefined> {
-  const target = readLinkTarget(place.link);
+export async function findLinkHolder(location: SocketLocation, own: string): Promise<string | undefined> {
+  const target = readLinkTarget(location.link);
   if (target === undefined) return undefined;
-  const socket = target.startsWith("/") ? target : `${place.directory}/${target}`;
+  const socket = target.startsWith("/") ? target : `${location.directory}/${target}`;
   return socket === own || await mayHaveListener(socket) ? socket : undefined;
 }
 
@@ -78,17 +78,17 @@ export async function findLinkHolder(place: SocketLocation, own: string): Promis
  * Atomically points the link at `target`, so that clients always find a supervisor. Returns an error message on
  * failure.
  */
-export function moveLink(place: SocketLocation, target: string): string | undefined {
+export function moveLink(location: SocketLocation, target: string): string | undefined {
   try {
-    const problem = checkLinkReplaceable(place);
+    const problem = checkLinkReplaceable(location);
     if (problem !== undefined) return problem;
     const fresh = `${target}.link`;
     if (lstat(fresh) !== undefined) Deno.removeSync(fresh);
     Deno.symlinkSync(target.slice(target.lastIndexOf("/") + 1), fresh);
-    Deno.renameSync(fresh, place.link);
+    Deno.renameSync(fresh, location.link);
     return undefined;
   } catch (error) {
-    return `cannot create ${place.link}: ${describeError(error)}`;
+    return `cannot create ${location.link}: ${describeError(error)}`;
   }
 }
 
@@ -96,11 +96,13 @@ export function moveLink(place: SocketLocation, target: string): string | undefi
 const MIN_STALE_AGE_MS = 5_000;
 
 /** Removes the sockets of exited supervisors, which refuse connections, and returns their paths. */
-export async function removeStaleSockets(place: SocketLocation): Promise<readonly string[]> {
+export async function removeStaleSockets(location: SocketLocation): Promise<readonly string[]> {
   const removed: string[] = [];
-  for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(place.directory)) {
-    if (isFile || isDirectory || isSymlink || !name.startsWith(`${place.stem}-`) || !name.endsWith(".sock")) continue;
-    const path = `${place.directory}/${name}`;
+  for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(location.directory)) {
+    if (isFile || isDirectory || isSymlink || !name.startsWith(`${location.stem}-`) || !name.endsWith(".sock")) {
+      continue;
+    }
+    const path = `${location.directory}/${name}`;
     const modifiedAtMs = lstat(path)?.mtime?.getTime() ?? Date.now();
     if (Date.now() - modifiedAtMs < MIN_STALE_AGE_MS || await mayAcceptConnections(path)) continue;
     try {

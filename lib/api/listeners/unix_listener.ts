@@ -42,12 +42,12 @@ async function bind(
   log: (fact: SupervisorFact) => void,
   takeover: Promise<void> | undefined,
 ): Promise<Bound> {
-  const place = parseSocketLocation(path);
-  const directoryProblem = checkSocketPath(path) ?? prepareDirectory(place);
+  const location = parseSocketLocation(path);
+  const directoryProblem = checkSocketPath(path) ?? prepareDirectory(location);
   if (directoryProblem !== undefined) return { problem: directoryProblem };
-  for (const stale of await removeStaleSockets(place)) log({ kind: "stale_socket_removed", path: stale });
+  for (const stale of await removeStaleSockets(location)) log({ kind: "stale_socket_removed", path: stale });
   for (let attempt = 0; attempt < NAME_ATTEMPTS; attempt++) {
-    const socket = supervisorSocketPath(place, Deno.pid, attempt);
+    const socket = supervisorSocketPath(location, Deno.pid, attempt);
     let listener: Deno.Listener;
     try {
       listener = listenPrivately(socket);
@@ -55,14 +55,14 @@ async function bind(
       if (error instanceof Deno.errors.AddrInUse) continue;
       return { problem: `cannot bind ${socket}: ${describeError(error)}` };
     }
-    const link = new SocketLink({ place, socket, log, takeover });
+    const link = new SocketLink({ location: location, socket, log, takeover });
     const problem = restrictToOwner(socket) ?? await link.start();
     if (problem === undefined) return { listener, socket, link };
     listener.close();
     removeQuietly(socket);
     return { problem };
   }
-  return { problem: `all ${NAME_ATTEMPTS} socket names for this pid are taken in ${place.directory}` };
+  return { problem: `all ${NAME_ATTEMPTS} socket names for this pid are taken in ${location.directory}` };
 }
 
 /** Binds with umask 077. With a umask of 000, any user could connect before the chmod. */

@@ -99,7 +99,7 @@ const service = z.looseObject(
       } satisfies Shape<VerdictStatus>,
     ).optional().describe("evaluation of the traffic after the last handoff (`verdict_window`)"),
     gate: z.looseObject({
-      place: z.enum(["none", "held", "kept"]),
+      lock: z.enum(["none", "held", "kept"]),
       forMs: ms.optional(),
       why: z.string().optional().describe("the failure for which the lock is kept"),
     }).optional().describe("this node's fleet lock; absent without a fleet gate"),
@@ -205,7 +205,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           peer: z.string().optional().describe("the client's process, if the request came over the unix socket"),
           reason: z.string().optional().describe("the reason given by the requester"),
           beganAt: z.iso.datetime(),
-          outcome: z.enum(["under_way", "done", "failed", "cut_short"]),
+          outcome: z.enum(["in_progress", "done", "failed", "cut_short"]),
           refusal: refusal.optional(),
           bootstrapDigest: z.string().optional(),
           binaryDigest: z.string().optional(),

@@ -143,7 +143,7 @@ function renderRangeButtons() {
   return box;
 }
 
-const outcomes = { done: "good", failed: "bad", cut_short: "warn", under_way: "warn" };
+const outcomes = { done: "good", failed: "bad", cut_short: "warn", in_progress: "warn" };
 function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd = "?", outcome }) {
   return connectionsAtDrain === undefined ? "-" : connectionsAtDrain + ", " + connectionsAtEnd + (outcome === "done" ? " cut" : " left");
 }

@@ -12,12 +12,12 @@ export function documentHandlers(): Readonly<Record<string, RouteHandler>> {
       return `${JSON.stringify(configJsonSchema(), undefined, 2)}\n`;
     }),
     openapi: cachedDocumentHandler("application/json", async () => {
-      const { buildOpenApi: openApi } = await import("../operations/openapi.ts");
-      return `${JSON.stringify(openApi(), undefined, 2)}\n`;
+      const { buildOpenApi } = await import("../operations/openapi.ts");
+      return `${JSON.stringify(buildOpenApi(), undefined, 2)}\n`;
     }),
     reference: cachedDocumentHandler("text/html; charset=utf-8", async () => {
-      const { renderReferencePage: referencePage } = await import("../operations/reference.ts");
-      return referencePage();
+      const { renderReferencePage } = await import("../operations/reference.ts");
+      return renderReferencePage();
     }),
   };
 }

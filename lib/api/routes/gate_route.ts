@@ -23,10 +23,10 @@ async function releaseFleetLock({ control }: ApiContext, { name: service, gone }
   const pendingResult = awaitReleaseResult(control, service, gone);
   control.releaseFleetLock(service);
   const fact = await pendingResult;
-  if (fact?.kind === "gate_left") return jsonResponse({ service, outcome: "released" });
-  if (fact?.kind === "gate_away") {
+  if (fact?.kind === "fleet_lock_released") return jsonResponse({ service, outcome: "released" });
+  if (fact?.kind === "gate_unreachable") {
     const detail = `cannot release the fleet lock: ${fact.problem}; epochd keeps retrying`;
-    return problemResponse({ status: 503, name: "gate_away", detail, service });
+    return problemResponse({ status: 503, name: "gate_unreachable", detail, service });
   }
   const detail = "the fleet gate has not responded yet; epochd keeps retrying";
   return problemResponse({ status: 504, name: "wait_timeout", detail, service });
@@ -48,7 +48,7 @@ function awaitReleaseResult(control: Control, service: string, gone: AbortSignal
     const timer = setTimeout(giveUp, RELEASE_TIMEOUT_MS);
     gone.addEventListener("abort", giveUp);
     const unsubscribe = control.subscribe(({ service: of, fact }) => {
-      if (of === service && (fact.kind === "gate_left" || fact.kind === "gate_away")) settle(fact);
+      if (of === service && (fact.kind === "fleet_lock_released" || fact.kind === "gate_unreachable")) settle(fact);
     });
   });
 }

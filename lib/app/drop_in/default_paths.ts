@@ -46,12 +46,12 @@ export async function findDefaultPaths(
       return {
         ...pathsIn(directory),
         temporaryDir: directory,
-        warning: `using ${directory}: cannot ${problems.at(-1)}`,
+        warning: `using ${directory}: ${problems.at(-1)}`,
       };
     }
     await Deno.remove(directory, { recursive: true });
   } catch (error) {
-    problems.push(`create a directory in ${tempDir}: ${describeError(error)}`);
+    problems.push(`cannot create a directory in ${tempDir}: ${describeError(error)}`);
   }
-  return { ...pathsIn(runDir), warning: `no default directory is usable: cannot ${problems.join("; cannot ")}` };
+  return { ...pathsIn(runDir), warning: `no default directory is usable: ${problems.join("; ")}` };
 }

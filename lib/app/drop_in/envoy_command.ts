@@ -106,7 +106,7 @@ async function superviseEnvoy(
   }
   const isInline = config === undefined && translated.configYaml !== undefined;
   const untrusted = isInline ? await prepareStateDir(stateDir) : undefined;
-  if (untrusted !== undefined) return { where: toVariableName("state-dir"), expected: `cannot ${untrusted}` };
+  if (untrusted !== undefined) return { where: toVariableName("state-dir"), expected: untrusted };
   const more = (readFlagVariable("envoy-arg") ?? "").split("\n").filter((line) => line !== "");
   let bootstrap: FlagValues;
   try {

@@ -56,7 +56,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
   if (service.drain !== undefined) lines.push(`  ${formatDrain(service.drain)}`);
   if (service.verdict !== undefined) lines.push(`  ${formatVerdict(service.verdict, paint)}`);
-  if (service.gate?.place === "held" || service.gate?.place === "kept") {
+  if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
   if (service.loaded !== undefined) {
@@ -115,10 +115,10 @@ function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: Verd
 
 /** Describes whether this node holds a fleet lock, for how long and why. */
 export function formatFleetLock(
-  { place, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>,
+  { lock, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>,
   paint: Paint,
 ): string {
-  switch (place) {
+  switch (lock) {
     case "none":
       return "holds no fleet lock";
     case "held":

@@ -60,7 +60,7 @@ function spliceEdits(document: Document, text: string, edits: readonly Edit[]): 
   // first.
   return cuts.map((cut, index) => ({ cut, index }))
     .toSorted((a, b) => b.cut.from - a.cut.from || b.index - a.index)
-    .reduce((whole, { cut: { from, to, text: by } }) => whole.slice(0, from) + by + whole.slice(to), text);
+    .reduce((whole, { cut: { from, to, text } }) => whole.slice(0, from) + text + whole.slice(to), text);
 }
 
 function findReplacement(

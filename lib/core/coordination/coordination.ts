@@ -37,7 +37,7 @@ export function updatePeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
   const isAsked = needsOtherSlotStopped(phase);
-  if (isAsked !== needsOtherSlotStopped(before.phase)) b.perform({ kind: "ask_for_end", isAsked });
+  if (isAsked !== needsOtherSlotStopped(before.phase)) b.perform({ kind: "request_slot_stop", isAsked });
   const was = publishedEpoch(before.phase);
   const is = publishedEpoch(phase);
   const wasReady = readyEpoch(before) !== undefined;

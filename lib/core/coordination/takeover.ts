@@ -70,7 +70,7 @@ export function failTakeover(
 /** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */
 export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
   dropPending(b, refusal("superseded", "the other slot of this pod is taking over"));
-  b.report({ kind: "makes_way", slot, epoch: epoch.number });
+  b.report({ kind: "stopping_for_takeover", slot, epoch: epoch.number });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
@@ -89,6 +89,11 @@ export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): vo
  * plan.
  */
 export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
-  b.report(exitFact(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "failover" });
+  b.report(exitFact(b, epoch, exit, "newest"), {
+    kind: "serving_epoch_died",
+    epoch: epoch.number,
+    exit,
+    answer: "failover",
+  });
   failTakeover(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`));
 }

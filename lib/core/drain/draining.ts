@@ -18,9 +18,9 @@ export function beginDraining(
   { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "overdueAfterMs" | "emptying">,
   successor: Plan,
 ): void {
-  const boundMs = overdueAfterMs(b.settings, successor);
-  b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, overdueAfterMs: boundMs } });
-  b.setTimer("predecessor", boundMs);
+  const timeoutMs = overdueAfterMs(b.settings, successor);
+  b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, overdueAfterMs: timeoutMs } });
+  b.setTimer("predecessor", timeoutMs);
   scheduleEmptyCheck(b);
 }
 
@@ -95,13 +95,13 @@ export function onThirdGenerationOverdue(b: StepBuilder): void {
   if (thirdGenerations.length > 0) b.setTimer("third_generation", PREDECESSOR_MARGIN_MS);
 }
 
-function killOverdue(b: StepBuilder, { epoch: { number, attempt }, overdueAfterMs: boundMs }: Predecessor): void {
-  b.report({ kind: "predecessor_overdue", epoch: number, boundMs });
+function killOverdue(b: StepBuilder, { epoch: { number, attempt }, overdueAfterMs: timeoutMs }: Predecessor): void {
+  b.report({ kind: "predecessor_overdue", epoch: number, timeoutMs });
   b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
 }
 
-function overdueAtMs({ drainsSinceMs, overdueAfterMs: boundMs }: Predecessor): number {
-  return drainsSinceMs + boundMs;
+function overdueAtMs({ drainsSinceMs, overdueAfterMs: timeoutMs }: Predecessor): number {
+  return drainsSinceMs + timeoutMs;
 }
 
 /** Kills all third generations. Call it only when no other Envoy is running, so that none is attached to them. */

@@ -35,7 +35,13 @@ export function queryRemainingConnections(b: StepBuilder): void {
   if (b.settings.drain !== "until_empty" || successor === undefined) return;
   const { epoch: { attempt, plan: { admin } }, emptying } = predecessor;
   const by = { successor: successor.attempt, successorAdmin: successor.plan.admin };
-  b.perform({ kind: "ask_held", attempt, admin, ...by, isDeaf: emptying?.closedAtFlush !== undefined });
+  b.perform({
+    kind: "query_remaining_connections",
+    attempt,
+    admin,
+    ...by,
+    isDeaf: emptying?.closedAtFlush !== undefined,
+  });
 }
 
 /**
@@ -60,7 +66,7 @@ export function queryRemainingDuringHandover(
   const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
   if (b.settings.drain !== "until_empty" || b.nowMs < mayEndAtMs) return emptying;
   const isDeaf = emptying?.closedAtFlush !== undefined;
-  b.perform({ kind: "ask_held", attempt, admin, successorAdmin: owner.admin, isDeaf });
+  b.perform({ kind: "query_remaining_connections", attempt, admin, successorAdmin: owner.admin, isDeaf });
   return emptying;
 }
 

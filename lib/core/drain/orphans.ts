@@ -47,7 +47,7 @@ export function awaitStartingEnvoy(b: StepBuilder, phase: Joining, seen: PeerObs
     startStandInForOrphan(b, epoch - 1, seen);
   }
   if (isOrphan && leftMs <= 0) killStartingOrphan(b, unfinished);
-  else if (phase.awaited !== pid) b.report({ kind: "orphan_awaited", epoch, pid, boundMs: Math.max(0, leftMs) });
+  else if (phase.awaited !== pid) b.report({ kind: "orphan_awaited", epoch, pid, timeoutMs: Math.max(0, leftMs) });
   // Reset `sinceMs`: the join's own timeouts start when this Envoy is LIVE or has exited.
   b.setPhase({ ...phase, awaited: pid, sinceMs: b.nowMs });
   b.setTimer("observe_peers", PEER_POLL_FAST_MS);
@@ -123,11 +123,11 @@ function drainOrphan(
   const isDrained = phase.times > 1;
   if (isDrained || owner === undefined || sameBoot !== true) return signalOrphan(b, phase, step, newest, "SIGTERM");
   const attempt = b.nextAttempt();
-  const boundMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
+  const timeoutMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
   b.setPhase({ ...phase, step: { ...step, attempt, newest, stage: "draining" } });
   b.perform({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
-  b.setTimer("drain", boundMs);
-  b.report({ kind: "drain_began", epoch: newest.epoch, boundMs, form: "listeners" });
+  b.setTimer("drain", timeoutMs);
+  b.report({ kind: "drain_began", epoch: newest.epoch, timeoutMs, form: "listeners" });
 }
 
 /** Ends the current wait for an orphan: sends SIGTERM if it was draining, SIGKILL if it already had SIGTERM. */

@@ -34,16 +34,16 @@ export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObse
   const { peerEpoch } = b.state.envoys;
   const newest = newestEpoch(b.state);
   if (peerEpoch === undefined || newest === undefined || askedAtMs < peerEpoch.sinceMs) return;
-  const { overdueAfterMs: boundMs, epoch, orphanPid, sinceMs } = peerEpoch;
+  const { overdueAfterMs: timeoutMs, epoch, orphanPid, sinceMs } = peerEpoch;
   const drainedMs = b.nowMs - sinceMs;
   const isRelieved = peerEpochWithStandIn(b.state) === epoch;
   const isGone = !seen.socketIndexes.includes(epoch % 3);
-  if (!isGone && drainedMs < boundMs) return;
+  if (!isGone && drainedMs < timeoutMs) return;
   b.setEnvoys({ peerEpoch: undefined });
   if (!isGone) {
     if (isRelieved) stopStandIn(b);
     // Only its own supervisor can kill it. A hung predecessor does not affect our readiness.
-    b.report({ kind: "peer_overdue", epoch, boundMs });
+    b.report({ kind: "peer_overdue", epoch, timeoutMs });
     if (orphanPid !== undefined) {
       b.perform({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
     }

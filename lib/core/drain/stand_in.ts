@@ -64,13 +64,13 @@ export function startStandInForOrphan(
   b: StepBuilder,
   orphan: number,
   { socketIndexes }: PeerObservation,
-  boundMs: number = b.settings.liveTimeoutMs + PREDECESSOR_MARGIN_MS,
+  timeoutMs: number = b.settings.liveTimeoutMs + PREDECESSOR_MARGIN_MS,
 ): boolean {
   const epoch = orphan - 1;
   if (b.state.envoys.standIn !== undefined && b.state.envoys.standIn.epoch !== epoch) stopStandIn(b);
   if (b.state.envoys.standIn !== undefined) return b.state.envoys.standIn.epoch === epoch;
   if (epoch < 0 || socketIndexes.includes(epoch % 3)) return true;
-  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs: b.nowMs + boundMs, tries: 0, isPrecaution: true });
+  spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs: b.nowMs + timeoutMs, tries: 0, isPrecaution: true });
   return true;
 }
 
@@ -78,8 +78,8 @@ function spawnStandIn(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): 
   const attempt = b.nextAttempt();
   b.setEnvoys({ standIn: { ...from, attempt, step: { kind: "starting" } } });
   const { epoch, early, isPrecaution, untilMs } = from;
-  const boundMs = Math.max(1, untilMs - b.nowMs);
-  b.perform({ kind: "stand_in", attempt, epoch, boundMs, isPrecaution, awaits: early && true });
+  const timeoutMs = Math.max(1, untilMs - b.nowMs);
+  b.perform({ kind: "stand_in", attempt, epoch, timeoutMs, isPrecaution, awaits: early && true });
 }
 
 /** Handles the start or exit of the stand-in process. */
@@ -96,7 +96,7 @@ export function onStandInEvent(
   // A planned stand-in is reported only if an earlier attempt failed.
   const isPlanned = early !== undefined && tries === 0;
   if (isPrecaution !== true && !isPlanned) {
-    b.report({ kind: "stand_in_began", epoch, pid: event.pid, boundMs: untilMs - b.nowMs });
+    b.report({ kind: "stand_in_began", epoch, pid: event.pid, timeoutMs: untilMs - b.nowMs });
   }
 }
 
@@ -150,13 +150,13 @@ export function setStandInDeadline(b: StepBuilder, successor: Epoch): void {
   shortenStandInDeadline(b, terminatesAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
 }
 
-/** Shortens the stand-in's deadline to at most `boundMs` from now. */
-export function shortenStandInDeadline(b: StepBuilder, boundMs: number): void {
+/** Shortens the stand-in's deadline to at most `timeoutMs` from now. */
+export function shortenStandInDeadline(b: StepBuilder, timeoutMs: number): void {
   const { standIn: now } = b.state.envoys;
-  const untilMs = b.nowMs + boundMs;
+  const untilMs = b.nowMs + timeoutMs;
   if (now === undefined || untilMs >= now.untilMs) return;
   b.setEnvoys({ standIn: { ...now, untilMs } });
-  b.setTimer("stand_in", boundMs);
+  b.setTimer("stand_in", timeoutMs);
 }
 
 /** Returns the peer's epoch for which a stand-in is ready to take over, if any. */

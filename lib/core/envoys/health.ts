@@ -37,7 +37,7 @@ export function healthAfterAdminResponse(
   if (askedAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
   if (answer.kind === "answered" && answer.identity.epoch === epoch.number) {
     if (health.kind === "hung" || health.kind === "admin_lost") {
-      b.report({ kind: "admin_back", epoch: epoch.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_restored", epoch: epoch.number, silentMs: b.nowMs - health.sinceMs });
     }
     return { kind: "answering" };
   }

@@ -88,7 +88,7 @@ function liveTimeoutResult(
 }
 
 function queryChildState(b: StepBuilder, { attempt, plan }: Child): void {
-  b.perform({ kind: "ask_identity", attempt, admin: plan.admin });
+  b.perform({ kind: "query_identity", attempt, admin: plan.admin });
 }
 
 /** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */

@@ -13,7 +13,7 @@ import { CONTROL_PLANE_POLL_MS, INVENTORY_POLL_MS } from "../model/timing.ts";
 /** Queries an epoch's loaded resources and its control plane connection. */
 export function queryInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
   b.perform({
-    kind: "ask_inventory",
+    kind: "query_inventory",
     attempt,
     admin,
     controlPlaneClusters,

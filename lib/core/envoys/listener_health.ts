@@ -53,7 +53,7 @@ function mayLackListeners(b: StepBuilder, { plan }: Epoch): boolean {
 
 /** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
 export function queryListeningSockets(b: StepBuilder, { attempt, number, plan: { admin } }: Epoch): void {
-  b.perform({ kind: "ask_vitals", attempt, epoch: number, admin });
+  b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
 }
 
 /** Updates the listener health from the epoch's listening sockets. */

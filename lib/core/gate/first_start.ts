@@ -32,15 +32,15 @@ const STARTS_PER_BOOTSTRAP = 2;
  * used, because serving matters more than the rollout order. If that fails too, the cycle repeats.
  */
 export function chooseFirstBootstrap({ own, fleet, starts }: ApprovedBootstraps): FirstStart {
-  const admitted = [
+  const approved = [
     ...(own === undefined ? [] : [{ from: "own", snapshot: own } as const]),
     ...(fleet === undefined || fleet === own ? [] : [{ from: "fleet", snapshot: fleet } as const]),
   ];
-  const turn = starts % (admitted.length * STARTS_PER_BOOTSTRAP + 1);
+  const turn = starts % (approved.length * STARTS_PER_BOOTSTRAP + 1);
   const at = Math.floor(turn / STARTS_PER_BOOTSTRAP);
-  const before = turn > 0 && turn % STARTS_PER_BOOTSTRAP === 0 ? admitted[at - 1] : undefined;
+  const before = turn > 0 && turn % STARTS_PER_BOOTSTRAP === 0 ? approved[at - 1] : undefined;
   return {
-    ...(admitted[at] ?? { from: "configured" } as const),
+    ...(approved[at] ?? { from: "configured" } as const),
     givenUp: before?.snapshot,
   };
 }

@@ -19,9 +19,9 @@ function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>):
 }
 
 /** Enables the gate before the first start, and inherits any lock that the previous supervisor held. */
-export function onGateRecordLoaded(b: StepBuilder, { place, admitted, isByDigest }: GateRecord): void {
-  const held: FleetLockState | undefined = place &&
-    { ...place, sinceMs: b.nowMs, isCertain: true, isInherited: true, failedReleases: 0 };
+export function onGateRecordLoaded(b: StepBuilder, { lock, approved, isByDigest }: GateRecord): void {
+  const held: FleetLockState | undefined = lock &&
+    { ...lock, sinceMs: b.nowMs, isCertain: true, isInherited: true, failedReleases: 0 };
   b.set({
     gate: {
       request: undefined,
@@ -29,10 +29,10 @@ export function onGateRecordLoaded(b: StepBuilder, { place, admitted, isByDigest
       activity: "none",
       digest: undefined,
       isOnProbation: false,
-      approved: admitted,
+      approved,
       isByDigest,
     },
-    firstSnapshot: admitted ?? b.state.firstSnapshot,
+    firstSnapshot: approved ?? b.state.firstSnapshot,
   });
 }
 
@@ -55,7 +55,7 @@ export function requestApproval(b: StepBuilder, pending: Pending): boolean {
   const serving = newestEpoch(b.state)?.plan.bootstrapDigest;
   const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
   b.perform({
-    kind: "ask_gate",
+    kind: "request_approval",
     serving,
     ...(refused.length === 0 ? {} : { refused }),
   });
@@ -122,7 +122,7 @@ function onGateUnreachable(b: StepBuilder, request: ApprovalRequest, problem: st
   const awayMs = b.nowMs - unreachableSinceMs;
   const isOver = awayMs >= gateWaitMs;
   const shouldReport = request.unreachableSinceMs === undefined || (isOver && request.isOverdue !== true);
-  if (shouldReport) b.report({ kind: "gate_away", problem, awayMs, policy });
+  if (shouldReport) b.report({ kind: "gate_unreachable", problem, awayMs, policy });
   const now: ApprovalRequest = {
     ...request,
     why: problem,
@@ -170,7 +170,7 @@ export function releaseUnneededFleetLock(b: StepBuilder): void {
   // Cancel the retry, or it would reacquire the lock that was just released.
   if (lock.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
   updateGate(b, now, { activity: "leaving" });
-  b.perform({ kind: "leave_gate" });
+  b.perform({ kind: "release_fleet_lock" });
 }
 
 function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: FleetLockState): boolean {
@@ -210,10 +210,10 @@ export function onFleetLockReleased(b: StepBuilder, problem: string | undefined)
   const { lock } = gate;
   if (problem === undefined || lock === undefined) {
     updateGate(b, gate, { activity: "none", lock: undefined });
-    if (lock?.isCertain) b.report({ kind: "gate_left", heldMs: b.nowMs - lock.sinceMs });
+    if (lock?.isCertain) b.report({ kind: "fleet_lock_released", heldMs: b.nowMs - lock.sinceMs });
     return;
   }
-  if (lock.failedReleases === 0) b.report({ kind: "gate_away", problem, awayMs: 0, policy: "wait" });
+  if (lock.failedReleases === 0) b.report({ kind: "gate_unreachable", problem, awayMs: 0, policy: "wait" });
   updateGate(b, gate, { activity: "backoff", lock: { ...lock, failedReleases: lock.failedReleases + 1 } });
   b.setTimer("gate", gateBackoffMs(lock.failedReleases));
 }
@@ -233,8 +233,8 @@ export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
   if (!gate?.lock?.isCertain || gate.lock.isReleased || !refusalPolicy(failure).stopsRollout) return;
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: detail, isInherited: false } });
   if (gate.lock.keptFor === detail) return;
-  b.perform({ kind: "keep_place", why: detail });
-  b.report({ kind: "gate_kept", why: detail });
+  b.perform({ kind: "save_fleet_lock", why: detail });
+  b.report({ kind: "fleet_lock_kept", why: detail });
 }
 
 /** Allows the fleet lock to be released again, because the failed change has been reverted or replaced. */
@@ -252,7 +252,7 @@ export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested:
   updateGate(b, gate, { isOnProbation: true });
   b.setTimer("proving", Math.max(GATE_PROBATION_MS, b.settings.rollbackWithinMs));
   // The approved bootstrap has started successfully, so reset its count of failed starts.
-  if (snapshotOf(plan) === gate.approved) b.perform({ kind: "keep_admitted", bootstrap: gate.approved });
+  if (snapshotOf(plan) === gate.approved) b.perform({ kind: "save_approved_bootstrap", bootstrap: gate.approved });
 }
 
 /**
@@ -269,7 +269,9 @@ export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean
   updateGate(b, gate, { isOnProbation: false, approved });
   // The failed change was reverted before this supervisor started, so it will never see an edit.
   if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
-  if (approved !== undefined && approved !== gate.approved) b.perform({ kind: "keep_admitted", bootstrap: approved });
+  if (approved !== undefined && approved !== gate.approved) {
+    b.perform({ kind: "save_approved_bootstrap", bootstrap: approved });
+  }
 }
 
 /** Extends the probation to `gate_wait` when the epoch's traffic was inconclusive. */

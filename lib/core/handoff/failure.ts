@@ -101,8 +101,8 @@ export function onSegmentRepaired(
 /** Queries whether the serving epoch still has its admin endpoint and, if in doubt, its listeners. */
 export function queryServingEpoch(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
   const { attempt, number, plan: { admin } } = phase.from;
-  if (!step.isClean && wasAccepting(b.state, phase)) b.perform({ kind: "ask_vitals", attempt, epoch: number, admin });
-  if (!step.tookAdmin) b.perform({ kind: "ask_identity", attempt, admin });
+  if (!step.isClean && wasAccepting(b.state, phase)) b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
+  if (!step.tookAdmin) b.perform({ kind: "query_identity", attempt, admin });
 }
 
 /**
@@ -143,7 +143,7 @@ export function onAdminChecked(
   if (askedAtMs < step.sinceMs) return;
   if (answer.kind === "answered" && answer.identity.epoch === from.number) {
     if (health.kind === "admin_lost") {
-      b.report({ kind: "admin_back", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_restored", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
     }
     return finishFailedHandoff(b, phase, step.refusal, step.plan, { kind: "answering" });
   }

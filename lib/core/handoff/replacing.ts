@@ -170,7 +170,7 @@ function handleControlPlaneWait(
       b,
       phase,
       refusal(
-        "control_plane_away",
+        "control_plane_unreachable",
         `epoch ${phase.from.number} has been disconnected from its control plane for ${seconds} s`,
       ),
       step.plan,
@@ -195,10 +195,10 @@ function handleControlPlaneWait(
   if (b.state.pending?.force === true) {
     // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
-    return failBeforeSpawn(b, phase, refusal("control_plane_away", detail), step.plan);
+    return failBeforeSpawn(b, phase, refusal("control_plane_unreachable", detail), step.plan);
   }
   if (!step.hasReportedWait) {
-    b.report({ kind: "control_plane_awaited", epoch: phase.from.number, boundMs: b.settings.controlPlaneWaitMs });
+    b.report({ kind: "control_plane_awaited", epoch: phase.from.number, timeoutMs: b.settings.controlPlaneWaitMs });
     b.setTimer("control_plane_deadline", b.settings.controlPlaneWaitMs);
     b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
@@ -284,7 +284,7 @@ function querySlowSuccessor(
   if (lastResponse === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
     return;
   }
-  b.perform({ kind: "ask_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
+  b.perform({ kind: "query_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
 }
 
 /**
@@ -379,8 +379,8 @@ function isPastPreparation(step: Replacing["step"]): boolean {
 function runWatchdog(b: StepBuilder, phase: Replacing): void {
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   const { from, step } = phase;
-  b.perform({ kind: "ask_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
-  if (!isPastPreparation(step)) b.perform({ kind: "ask_identity", attempt: from.attempt, admin: from.plan.admin });
+  b.perform({ kind: "query_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
+  if (!isPastPreparation(step)) b.perform({ kind: "query_identity", attempt: from.attempt, admin: from.plan.admin });
 }
 
 function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {

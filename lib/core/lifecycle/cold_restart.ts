@@ -19,7 +19,7 @@ import { beginTrial, revertFailedSwitch } from "../probation/trial.ts";
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function countConnections(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
   b.setPhase({ ...phase, step: { kind: "counting", attempt, plan } });
-  b.perform({ kind: "ask_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
+  b.perform({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
 
 /** Starts draining the serving epoch as in a shutdown. `connections` is undefined if the admin did not respond. */
@@ -35,7 +35,7 @@ export function beginColdRestartDrain(
     handoff: handoff.id,
     epoch: from.number,
     connections: connections?.active,
-    boundMs: drainTimeoutMs(b, from),
+    timeoutMs: drainTimeoutMs(b, from),
     requests: handoff.requests,
   });
   // Keep the old binary for a rollback: its file may have been replaced, and its process will have exited by then.
@@ -92,7 +92,7 @@ export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason
   // Allow no retries: each one would close as many connections as this restart did.
   const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
-  b.report({ kind: "newest_died", epoch: 0, exit, answer: "rollback" });
+  b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
   const goal = { ...epochZeroGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });
   return true;

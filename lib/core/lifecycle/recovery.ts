@@ -62,11 +62,16 @@ export function onServingEpochDied(
   const goal = { plan: back ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
   switch (decision.kind) {
     case "revive":
-      b.report({ kind: "newest_died", epoch: epoch.number, exit, answer: back === undefined ? "revival" : "rollback" });
+      b.report({
+        kind: "serving_epoch_died",
+        epoch: epoch.number,
+        exit,
+        answer: back === undefined ? "revival" : "rollback",
+      });
       // The predecessor's connections survive this restart (Envoy 1.38.3 to 1.40.0).
       return startAfterCleanup(b, { ...goal, cause: "revival", number: epoch.number }, cleanup);
     case "roll_back":
-      b.report({ kind: "newest_died", epoch: epoch.number, exit, answer: "rollback" });
+      b.report({ kind: "serving_epoch_died", epoch: epoch.number, exit, answer: "rollback" });
       return startAfterCleanup(b, { ...goal, cause: "crash", number: 0 }, cleanup);
     case "crash":
       return handleCrash(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, cleanup);
@@ -102,7 +107,7 @@ export function onUnseenSuccessorDied(
   });
   beginVerdict(b, handoff, from, { number, plan });
   onJudgedEpochDied(b, { number, plan }, exit);
-  b.report({ kind: "newest_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
+  b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
   holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
   beginDraining(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
   beginStart(b, { cause: "revival", number, plan: from.plan, gapSinceMs: sinceMs, tries: 0, peerEpoch: undefined });
@@ -186,7 +191,7 @@ export function continueWithoutParent(
     refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${child.number} started`),
   );
   b.report(exitFact(b, phase.from, exit, "newest"), {
-    kind: "newest_died",
+    kind: "serving_epoch_died",
     epoch: phase.from.number,
     exit,
     answer: "revival",
@@ -268,7 +273,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
 /** Applies `on_crash` when no Envoy is serving and there are no sockets to inherit. */
 function handleCrash(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, cleanup?: PendingCleanup): void {
   const decision = applyCrashPolicy(b.state, b.settings, b.nowMs);
-  b.report({ kind: "newest_died", epoch, exit, answer: decision.kind });
+  b.report({ kind: "serving_epoch_died", epoch, exit, answer: decision.kind });
   if (decision.kind !== "restart" && decision.kind !== "failover") {
     return enterStopping(b, {
       kind: "stopping",
@@ -318,7 +323,12 @@ export function rejoinAfterCrash(
   tries: number,
 ): void {
   b.set({ retry: undefined });
-  b.report(exitFact(b, epoch, exit, "newest"), { kind: "newest_died", epoch: epoch.number, exit, answer: "revival" });
+  b.report(exitFact(b, epoch, exit, "newest"), {
+    kind: "serving_epoch_died",
+    epoch: epoch.number,
+    exit,
+    answer: "revival",
+  });
   const { number, plan } = epoch;
   const shared = { plan, gapSinceMs: b.nowMs, tries };
   const goal: StartGoal = peerEpoch === undefined

@@ -44,7 +44,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   if (phase.kind === "ended") return;
   abandonColdRestart(b, phase, "stopping");
   if (phase.kind === "stopping" && phase.after !== undefined) {
-    b.report({ kind: "stop_asked", source, times: 1 });
+    b.report({ kind: "stop_requested", source, times: 1 });
     b.setPhase(convertToShutdown(phase, `stopped by ${source}`));
     return dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
@@ -52,10 +52,10 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   if (phase.kind === "handing_over") {
     // The peer's successor terminates this epoch, so repeated signals change nothing. kubelet limits the wait.
     const times = (phase.stop?.times ?? 0) + 1;
-    b.report({ kind: "stop_asked", source, times });
+    b.report({ kind: "stop_requested", source, times });
     return b.setPhase({ ...phase, stop: { reason: `stopped by ${source}`, times } });
   }
-  b.report({ kind: "stop_asked", source, times: 1 });
+  b.report({ kind: "stop_requested", source, times: 1 });
   if (phase.kind === "replacing") reportHandoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
   const isPreparing = (phase.kind === "replacing" && phase.step.kind === "preflight") ||
     (phase.kind === "joining" && phase.step.kind === "preflight") ||
@@ -101,7 +101,7 @@ function nextToTerminate(b: StepBuilder, phase: Stopping): { readonly epoch: Epo
 
 function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
   const times = phase.times + 1;
-  b.report({ kind: "stop_asked", source, times });
+  b.report({ kind: "stop_requested", source, times });
   const again = { ...phase, times };
   b.setPhase(again);
   switch (phase.step.kind) {
@@ -109,7 +109,7 @@ function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
     case "draining": {
       const connections = phase.step.kind === "draining" ? phase.step.last?.active : undefined;
       const epoch = nextToTerminate(b, phase)?.epoch.number;
-      if (epoch !== undefined) b.report({ kind: "drain_ended", epoch, connections, why: "asked_twice" });
+      if (epoch !== undefined) b.report({ kind: "drain_ended", epoch, connections, why: "second_signal" });
       return terminateNextEnvoy(b, again);
     }
     case "awaiting_predecessor":
@@ -143,22 +143,22 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
     b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
     b.setTimer("drain", b.settings.drainTimeMs);
     const epoch = predecessor.epoch.number;
-    return b.report({ kind: "drain_began", epoch, boundMs: b.settings.drainTimeMs, form: "without_admin" });
+    return b.report({ kind: "drain_began", epoch, timeoutMs: b.settings.drainTimeMs, form: "without_admin" });
   }
   const { attempt, number: epoch, plan: { admin } } = newest;
   if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
     b.setPhase({ ...phase, step: { kind: "pre_drain" } });
     b.perform({ kind: "drain", attempt, admin, form: "fail_health" });
     b.setTimer("pre_drain", b.settings.preDrainDelayMs);
-    return b.report({ kind: "drain_began", epoch, boundMs: b.settings.preDrainDelayMs, form: "fail_health" });
+    return b.report({ kind: "drain_began", epoch, timeoutMs: b.settings.preDrainDelayMs, form: "fail_health" });
   }
   if (b.settings.onStop === "end" && phase.after === undefined) return terminateNextEnvoy(b, phase);
   b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
   b.perform({ kind: "drain", attempt, admin, form: "listeners" });
-  const boundMs = drainTimeoutMs(b, newest);
-  b.setTimer("drain", boundMs);
+  const timeoutMs = drainTimeoutMs(b, newest);
+  b.setTimer("drain", timeoutMs);
   b.setTimer("connections", CONNECTIONS_POLL_MS);
-  b.report({ kind: "drain_began", epoch, boundMs, form: "listeners" });
+  b.report({ kind: "drain_began", epoch, timeoutMs, form: "listeners" });
 }
 
 function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
@@ -240,9 +240,9 @@ export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): v
     case "connections":
       if (event.attempt === phase.newest?.attempt) onConnectionCount(b, phase, event.connections);
       return;
-    case "drain_answered":
+    case "drain_result":
       if (event.attempt === phase.newest?.attempt && !event.ok) {
-        b.report({ kind: "drain_unanswered", epoch: phase.newest.number, detail: event.detail });
+        b.report({ kind: "drain_request_failed", epoch: phase.newest.number, detail: event.detail });
       }
       return;
     case "timer":
@@ -258,7 +258,7 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
   if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
-    return b.perform({ kind: "ask_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
+    return b.perform({ kind: "query_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
   }
   if (name !== "kill") return;
   if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);
@@ -287,15 +287,15 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, see
   }
   if (step.kind === "awaiting_predecessor" && isLastToDrain(b.state.envoys)) return terminateNextEnvoy(b, phase);
   if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
-  const boundMs = successorWaitTimeoutMs(b);
+  const timeoutMs = successorWaitTimeoutMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
   // The pod's other slot reads in owner.json that this one is stopping, and takes over unless it is stopping too.
   const mayCome = b.settings.slot?.failover === true && isAwaitingTakeover({ phase }) &&
     waitedMs < SLOT_TAKEOVER_WAIT_MS;
   if (seen.handoffUnderWay !== true && mayCome) return b.setTimer("observe_peers", STANDBY_POLL_MS);
-  if (seen.handoffUnderWay !== true || waitedMs >= boundMs) return beginShutdownDrain(b, phase);
+  if (seen.handoffUnderWay !== true || waitedMs >= timeoutMs) return beginShutdownDrain(b, phase);
   if (step.hasReportedWait) return;
-  b.report({ kind: "successor_awaited", epoch: last.number, boundMs });
+  b.report({ kind: "successor_awaited", epoch: last.number, timeoutMs });
   b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
 }
 

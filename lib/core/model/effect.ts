@@ -50,9 +50,9 @@ export type Effect =
   }
   /** Signal an Envoy. It is identified by attempt rather than pid, so that a reused pid is never signalled. */
   | { readonly kind: "signal"; readonly attempt: number; readonly signal: ChildSignal }
-  | { readonly kind: "ask_identity"; readonly attempt: number; readonly admin: AdminAddress }
+  | { readonly kind: "query_identity"; readonly attempt: number; readonly admin: AdminAddress }
   | {
-    readonly kind: "ask_inventory";
+    readonly kind: "query_inventory";
     readonly attempt: number;
     /** The age of a starting child. If set, the result includes how long it will still wait for its control plane. */
     readonly ageMs?: number;
@@ -61,7 +61,7 @@ export type Effect =
   }
   /** Query a predecessor's remaining connections, from its sockets and from its successor's statistics. */
   | {
-    readonly kind: "ask_held";
+    readonly kind: "query_remaining_connections";
     readonly attempt: number;
     readonly admin: AdminAddress;
     /** The successor's attempt id. Absent if a peer started the successor. */
@@ -71,11 +71,11 @@ export type Effect =
     readonly isDeaf: boolean;
   }
   /** Query an epoch's request and error counters. */
-  | ({ readonly kind: "ask_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
-  | { readonly kind: "ask_connections"; readonly attempt: number; readonly admin: AdminAddress }
+  | ({ readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
+  | { readonly kind: "query_connections"; readonly attempt: number; readonly admin: AdminAddress }
   /** Check an epoch's process and sockets. This works without its admin endpoint. */
   | {
-    readonly kind: "ask_vitals";
+    readonly kind: "query_vitals";
     readonly attempt: number;
     readonly epoch: number;
     readonly admin: AdminAddress;
@@ -97,7 +97,7 @@ export type Effect =
     readonly kind: "stand_in";
     readonly attempt: number;
     readonly epoch: number;
-    readonly boundMs: number;
+    readonly timeoutMs: number;
     /**
      * Set if the stand-in may not be needed. It need not outlive this supervisor, since the next one starts its own.
      */
@@ -113,7 +113,7 @@ export type Effect =
   | { readonly kind: "take_handoff_lock"; readonly attempt: number; readonly waitMs: number }
   | { readonly kind: "release_handoff_lock" }
   /** Set or withdraw the request that the pod's other slot stop its Envoy. */
-  | { readonly kind: "ask_for_end"; readonly isAsked: boolean }
+  | { readonly kind: "request_slot_stop"; readonly isAsked: boolean }
   /** Read the peers' heartbeat, owner.json, hot restart sockets and admin endpoint. */
   | ({ readonly kind: "observe_peers" } & PeerQuery)
   /** Write the heartbeat file and owner.json for peers. */
@@ -148,18 +148,18 @@ export type Effect =
    */
   | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
   /** Save the rolled-back bootstraps. The next supervisor starts the snapshot `good` instead of any of them. */
-  | { readonly kind: "keep_refused"; readonly refused: readonly RefusedBootstrap[]; readonly good: string }
+  | { readonly kind: "save_rolled_back"; readonly refused: readonly RefusedBootstrap[]; readonly good: string }
   /** Read the rolled-back bootstraps that the pod's other slot has saved. */
-  | { readonly kind: "ask_refused" }
+  | { readonly kind: "read_rolled_back" }
   /**
    * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. `refused` lists
    * rolled-back bootstraps, which need a new approval.
    */
-  | { readonly kind: "ask_gate"; readonly serving?: string; readonly refused?: readonly RefusedBootstrap[] }
-  | { readonly kind: "leave_gate" }
+  | { readonly kind: "request_approval"; readonly serving?: string; readonly refused?: readonly RefusedBootstrap[] }
+  | { readonly kind: "release_fleet_lock" }
   /** Save that the fleet lock is kept after a failure, so that the next supervisor keeps it too. */
-  | { readonly kind: "keep_place"; readonly why: string }
+  | { readonly kind: "save_fleet_lock"; readonly why: string }
   /** Save the file name of the approved snapshot that the next supervisor starts with. */
-  | { readonly kind: "keep_admitted"; readonly bootstrap: string }
+  | { readonly kind: "save_approved_bootstrap"; readonly bootstrap: string }
   | { readonly kind: "set_timer"; readonly name: TimerName; readonly afterMs: number }
   | { readonly kind: "clear_timer"; readonly name: TimerName };

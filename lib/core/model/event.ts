@@ -185,7 +185,7 @@ export type EventData =
   /** A watched file changed. `jitter` is used for the trigger that may result; see {@link Trigger}. */
   | { readonly kind: "content"; readonly subject: WatchedFile; readonly content: Content; readonly jitter: number }
   /** A file changed that the bootstrap references and that Envoy does not reload by itself. */
-  | { readonly kind: "named_file_changed"; readonly path: string; readonly jitter: number }
+  | { readonly kind: "referenced_file_changed"; readonly path: string; readonly jitter: number }
   | { readonly kind: "watch"; readonly subject: WatchedFile; readonly mode: WatchMode; readonly why: string }
   /** The file is no longer watched, or its path has changed. */
   | { readonly kind: "unwatched"; readonly subject: WatchedFile }
@@ -201,10 +201,10 @@ export type EventData =
   }
   /** The saved gate state. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
-  | { readonly kind: "gate_answered"; readonly answer: GateResponse }
-  | { readonly kind: "gate_left"; readonly problem: string | undefined }
+  | { readonly kind: "gate_response"; readonly answer: GateResponse }
+  | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
   /** An operator asked to release this node's fleet lock. */
-  | { readonly kind: "release_place" }
+  | { readonly kind: "force_release_fleet_lock" }
   /** The settings have changed. The new ones are passed with this event. */
   | { readonly kind: "settings" }
   | { readonly kind: "stop"; readonly source: string }
@@ -253,7 +253,7 @@ export type EventData =
   /** A predecessor's remaining connections, or undefined if they cannot be determined. */
   | { readonly kind: "held"; readonly attempt: number; readonly held: RemainingConnections | undefined }
   | ({ readonly kind: "vitals"; readonly attempt: number } & Vitals)
-  | { readonly kind: "drain_answered"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
+  | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
   /** The stand-in is ready and waits for the exit of the epoch that it replaces. */
   | { readonly kind: "stand_in_ready"; readonly attempt: number }

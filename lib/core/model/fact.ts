@@ -31,15 +31,15 @@ export type Fact =
   | { readonly kind: "gate_closed"; readonly why: string }
   /** The gate has been unreachable for `awayMs`. */
   | {
-    readonly kind: "gate_away";
+    readonly kind: "gate_unreachable";
     readonly problem: string;
     readonly awayMs: number;
     readonly policy: "wait" | "go";
   }
   | { readonly kind: "gate_passed"; readonly waitedMs: number; readonly isAway: boolean }
   /** A change failed on this node, which keeps the fleet lock. */
-  | { readonly kind: "gate_kept"; readonly why: string }
-  | { readonly kind: "gate_left"; readonly heldMs: number }
+  | { readonly kind: "fleet_lock_kept"; readonly why: string }
+  | { readonly kind: "fleet_lock_released"; readonly heldMs: number }
   | {
     readonly kind: "trigger_dropped";
     readonly source: TriggerSource;
@@ -48,8 +48,8 @@ export type Fact =
   }
   | { readonly kind: "content_changed"; readonly subject: WatchedFile; readonly digest: string }
   | { readonly kind: "content_unusable"; readonly subject: WatchedFile; readonly problem: string }
-  | { readonly kind: "content_back"; readonly subject: WatchedFile; readonly digest: string }
-  | { readonly kind: "named_file_changed"; readonly path: string }
+  | { readonly kind: "content_restored"; readonly subject: WatchedFile; readonly digest: string }
+  | { readonly kind: "referenced_file_changed"; readonly path: string }
   | {
     readonly kind: "watch_changed";
     readonly subject: WatchedFile;
@@ -77,7 +77,7 @@ export type Fact =
     readonly binaryDigest: string;
   }
   | { readonly kind: "preflight_refused"; readonly refusal: Refusal; readonly tookMs: number }
-  | { readonly kind: "control_plane_awaited"; readonly epoch: number; readonly boundMs: number }
+  | { readonly kind: "control_plane_awaited"; readonly epoch: number; readonly timeoutMs: number }
   | { readonly kind: "epoch_spawned"; readonly epoch: number; readonly attempt: number; readonly pid: number }
   | { readonly kind: "epoch_progress"; readonly epoch: number; readonly state: string; readonly tookMs: number }
   | {
@@ -109,7 +109,7 @@ export type Fact =
     readonly handoff: number;
     readonly epoch: number;
     readonly connections: number | undefined;
-    readonly boundMs: number;
+    readonly timeoutMs: number;
     readonly requests: readonly string[];
   }
   /**
@@ -179,7 +179,7 @@ export type Fact =
   | { readonly kind: "update_rejected"; readonly epoch: number; readonly subscriptions: readonly string[] }
   | { readonly kind: "update_accepted"; readonly epoch: number }
   | { readonly kind: "epoch_restored"; readonly epoch: number }
-  | { readonly kind: "admin_back"; readonly epoch: number; readonly silentMs: number }
+  | { readonly kind: "admin_restored"; readonly epoch: number; readonly silentMs: number }
   | {
     readonly kind: "epoch_hung";
     readonly epoch: number;
@@ -187,7 +187,7 @@ export type Fact =
     readonly policy: "report" | "kill";
     readonly detail: string;
   }
-  | { readonly kind: "predecessor_overdue"; readonly epoch: number; readonly boundMs: number }
+  | { readonly kind: "predecessor_overdue"; readonly epoch: number; readonly timeoutMs: number }
   /** The predecessor has no connections and its stand-in is ready, so it is terminated early. */
   | { readonly kind: "predecessor_empty"; readonly epoch: number; readonly drainedMs: number }
   /** The predecessor is terminated on request, which closes its remaining connections. */
@@ -195,7 +195,7 @@ export type Fact =
   /** The predecessor is empty but no stand-in could be started, so it drains for the full time. */
   | { readonly kind: "predecessor_kept"; readonly epoch: number; readonly problem: string }
   /** A stand-in replaces an epoch that died while draining, which keeps that epoch's successor from aborting. */
-  | { readonly kind: "stand_in_began"; readonly epoch: number; readonly pid: number; readonly boundMs: number }
+  | { readonly kind: "stand_in_began"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
   | {
     readonly kind: "stand_in_ended";
     readonly epoch: number;
@@ -206,7 +206,7 @@ export type Fact =
   | { readonly kind: "stand_in_failed"; readonly epoch: number; readonly problem: string; readonly waitMs?: number }
   | { readonly kind: "third_generation"; readonly ends: number; readonly successor: number }
   | {
-    readonly kind: "newest_died";
+    readonly kind: "serving_epoch_died";
     readonly epoch: number;
     readonly exit: Exit;
     readonly answer: "exit" | "restart" | "revival" | "budget_used_up" | "rollback" | "failover";
@@ -214,29 +214,29 @@ export type Fact =
   | { readonly kind: "service_gap"; readonly epoch: number; readonly refusedMs: number }
   | { readonly kind: "restart_paused"; readonly waitMs: number; readonly used: number; readonly budget: number }
   | { readonly kind: "retry_planned"; readonly waitMs: number; readonly tries: number; readonly limit: number }
-  | { readonly kind: "stop_asked"; readonly source: string; readonly times: number }
+  | { readonly kind: "stop_requested"; readonly source: string; readonly times: number }
   | {
     readonly kind: "drain_began";
     readonly epoch: number;
-    readonly boundMs: number;
+    readonly timeoutMs: number;
     readonly form: "fail_health" | "listeners" | "without_admin";
   }
-  | { readonly kind: "drain_unanswered"; readonly epoch: number; readonly detail: string }
+  | { readonly kind: "drain_request_failed"; readonly epoch: number; readonly detail: string }
   | {
     readonly kind: "drain_ended";
     readonly epoch: number;
     readonly connections: number | undefined;
-    readonly why: "quiet" | "time_over" | "asked_twice";
+    readonly why: "quiet" | "time_over" | "second_signal";
   }
   | { readonly kind: "ready_changed"; readonly ready: boolean; readonly epoch?: number }
   | { readonly kind: "marker_failed"; readonly problem: string }
-  | { readonly kind: "marker_back" }
+  | { readonly kind: "marker_restored" }
   | { readonly kind: "binary_not_kept"; readonly problem: string }
   | { readonly kind: "handoff_lock_awaited"; readonly waitedMs: number }
   | {
-    readonly kind: "predecessor_sought";
+    readonly kind: "predecessor_search_began";
     readonly slots: readonly number[];
-    readonly boundMs: number;
+    readonly timeoutMs: number;
     readonly why: string;
   }
   | {
@@ -252,7 +252,7 @@ export type Fact =
     readonly pod: string;
   }
   /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
-  | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly boundMs: number }
+  | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
   | {
     readonly kind: "orphan_ending";
     readonly epoch: number;
@@ -263,9 +263,9 @@ export type Fact =
   | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
   /** The peer's draining epoch crashed or was killed before our epoch sent it Terminate. */
   | { readonly kind: "peer_lost"; readonly epoch: number; readonly drainedMs: number }
-  | { readonly kind: "peer_overdue"; readonly epoch: number; readonly boundMs: number }
+  | { readonly kind: "peer_overdue"; readonly epoch: number; readonly timeoutMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
-  | { readonly kind: "successor_awaited"; readonly epoch: number; readonly boundMs: number }
+  | { readonly kind: "successor_awaited"; readonly epoch: number; readonly timeoutMs: number }
   | { readonly kind: "successor_vanished"; readonly epoch: number; readonly wasLive: boolean }
   | {
     readonly kind: "superseded";
@@ -274,19 +274,19 @@ export type Fact =
     readonly policy: "wait" | "exit" | "stand_by";
   }
   /** This slot is on standby, because the pod's other slot is serving or about to. */
-  | { readonly kind: "stands_by"; readonly slot: PodSlot; readonly epoch?: number }
+  | { readonly kind: "standby_began"; readonly slot: PodSlot; readonly epoch?: number }
   /** The result of a standby slot's preflight of its own binary and bootstrap. */
   | { readonly kind: "standby_checked"; readonly slot: PodSlot; readonly refusal?: Refusal }
   /** This slot drains and stops its epoch, because the other slot takes over with a cold restart. */
-  | { readonly kind: "makes_way"; readonly slot: PodSlot; readonly epoch: number }
+  | { readonly kind: "stopping_for_takeover"; readonly slot: PodSlot; readonly epoch: number }
   /** This standby slot starts Envoy, because none is serving. */
-  | { readonly kind: "fails_over"; readonly slot: PodSlot; readonly epoch?: number }
+  | { readonly kind: "failover_began"; readonly slot: PodSlot; readonly epoch?: number }
   /** This container was restarted after another pod took over from it, so it does not replace that pod's epoch. */
   | { readonly kind: "successor_left_alone"; readonly epoch: number; readonly pod: string }
   | { readonly kind: "publish_failed"; readonly problem: string }
-  | { readonly kind: "publish_back" }
+  | { readonly kind: "publish_restored" }
   | { readonly kind: "logs_reopened"; readonly epochs: readonly number[] }
-  | { readonly kind: "late_answer"; readonly of: string; readonly attempt: number }
+  | { readonly kind: "stale_event"; readonly of: string; readonly attempt: number }
   | { readonly kind: "ended"; readonly exitCode: ExitCode; readonly reason: string };
 
 /**

@@ -18,9 +18,9 @@ export type GateResponse =
 /** The gate state that the previous supervisor saved in the state directory. */
 export interface GateRecord {
   /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
-  readonly place?: { readonly keptFor?: string } | undefined;
+  readonly lock?: { readonly keptFor?: string } | undefined;
   /** The snapshot file name of the last approved bootstrap that passed probation. */
-  readonly admitted?: string;
+  readonly approved?: string;
   /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
 }

@@ -77,7 +77,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   refused_before: { ...FAILED, blamesContent: false },
 
   // The change was not attempted, so nothing is known about it.
-  control_plane_away: { ...NOT_ATTEMPTED, retry: "forever" },
+  control_plane_unreachable: { ...NOT_ATTEMPTED, retry: "forever" },
   gate_closed: { ...NOT_ATTEMPTED, retry: "backoff" },
   handoff_elsewhere: { ...NOT_ATTEMPTED, retry: "backoff" },
   stopping: NOT_ATTEMPTED,
@@ -97,7 +97,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   size_differs: FAILED,
   stored_binary_unknown: FAILED,
   stored_binary_unsafe: FAILED,
-  slots_off: FAILED,
+  binary_dir_unset: FAILED,
   binary_dir_unsafe: FAILED,
   binary_dir_unwritable: FAILED,
   upload_broken: FAILED,

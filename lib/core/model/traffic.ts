@@ -18,9 +18,9 @@ export const SIGNALS = ["requests", "upstreamRequests", "handshakes", "upstreamC
 /** The name of an error rate that a verdict compares. */
 export type Signal = typeof SIGNALS[number];
 
-/** Completed requests, of which `bad` took `boundMs` or longer. */
+/** Completed requests, of which `bad` took `thresholdMs` or longer. */
 export interface SlowRequests extends Share {
-  readonly boundMs: number;
+  readonly thresholdMs: number;
 }
 
 /** An Envoy's traffic counters, either since its start or for one period. */

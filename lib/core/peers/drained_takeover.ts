@@ -43,10 +43,10 @@ export function onDrainedTakeoverPreflight(
   const { bootstrapDigest, binaryDigest } = plan;
   const { handoff: { id, requests }, from } = takeover;
   const { preDrainDelayMs, drainTimeMs } = b.settings;
-  const boundMs = preDrainDelayMs + drainTimeMs;
+  const timeoutMs = preDrainDelayMs + drainTimeMs;
   b.report(
     { kind: "preflight_passed", cached, tookMs, bootstrapDigest, binaryDigest },
-    { kind: "drained_restart", handoff: id, epoch: from, connections: undefined, boundMs, requests },
+    { kind: "drained_restart", handoff: id, epoch: from, connections: undefined, timeoutMs, requests },
   );
   b.setPhase({
     ...phase,
@@ -71,8 +71,8 @@ export function awaitOtherSlotExit(
     return beginJoining(b, 0, { restartGoal: wish, takeover, gapSinceMs });
   }
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
-  const boundMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
-  if (b.nowMs - sinceMs < boundMs) return b.setPhase({ ...phase, isServed: true });
-  const why = `the other slot did not stop epoch ${takeover.from} within ${boundMs / 1000} s`;
+  const timeoutMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
+  if (b.nowMs - sinceMs < timeoutMs) return b.setPhase({ ...phase, isServed: true });
+  const why = `the other slot did not stop epoch ${takeover.from} within ${timeoutMs / 1000} s`;
   failTakeover(b, takeover, refusal("handoff_elsewhere", why));
 }

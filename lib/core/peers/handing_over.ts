@@ -119,7 +119,7 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
     (!isPresent || b.nowMs - phase.closedSinceMs >= CLOSED_LISTENERS_WAIT_MS);
   const hasClosedListeners = phase.hasClosedListeners || successorLive || isClosed;
   if (!hasClosedListeners) {
-    b.perform({ kind: "ask_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
+    b.perform({ kind: "query_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
   }
   if (!successorLive) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   const killAtMs = wakeOrKill(b, { ...phase, successorLive }, seen);
@@ -292,7 +292,7 @@ export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObserva
   const killAtMs = phase.killAtMs ??
     (isOverdue(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
   if (killAtMs === undefined || b.nowMs < killAtMs) return killAtMs;
-  b.report({ kind: "predecessor_overdue", epoch: number, boundMs: Math.round(killAtMs - sinceMs) });
+  b.report({ kind: "predecessor_overdue", epoch: number, timeoutMs: Math.round(killAtMs - sinceMs) });
   b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
   return b.nowMs + PREDECESSOR_MARGIN_MS;
 }

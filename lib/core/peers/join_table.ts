@@ -81,12 +81,12 @@ export function newestSocketIndex(socketIndexes: readonly number[]): number | un
 export function classifyObservation(
   seen: PeerObservation,
 ): { readonly sockets: SocketCount; readonly answer: AdminState; readonly beat: HeartbeatState } {
-  const { heartbeat, identity, socketIndexes: slots, sameBoot } = seen;
+  const { heartbeat, identity, socketIndexes, sameBoot } = seen;
   // A DRAINING Envoy can still be joined, since its listeners are open.
   const serves = identity?.state === "LIVE" || identity?.state === "DRAINING";
-  const fits = serves && slots.includes(identity.epoch % 3);
+  const fits = serves && socketIndexes.includes(identity.epoch % 3);
   return {
-    sockets: slots.length === 0 ? "none" : slots.length === 1 ? "one" : "several",
+    sockets: socketIndexes.length === 0 ? "none" : socketIndexes.length === 1 ? "one" : "several",
     answer: identity === undefined ? "silent" : fits ? "fits" : "odd",
     beat: heartbeat.kind === "none"
       ? "none"

@@ -60,7 +60,7 @@ export function beginJoining(
   });
   b.perform({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
   const { slot, verdict, rollbackWithinMs } = b.settings;
-  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.perform({ kind: "ask_refused" });
+  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.perform({ kind: "read_rolled_back" });
 }
 
 /** Handles an event while this supervisor looks for a peer's epoch. */
@@ -281,11 +281,11 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
     b.setPhase({ ...phase, step: { kind: "giving_way" } });
     return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
-  const boundMs = searchTimeoutMs(b, seen);
-  const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < boundMs;
+  const timeoutMs = searchTimeoutMs(b, seen);
+  const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
   if (mayWait) {
     if (!phase.hasReportedWait) {
-      b.report({ kind: "predecessor_sought", slots: seen.socketIndexes, boundMs, why: decision });
+      b.report({ kind: "predecessor_search_began", slots: seen.socketIndexes, timeoutMs, why: decision });
     }
     b.setPhase({
       ...phase,
@@ -331,7 +331,7 @@ function queryPeerControlPlane(
   attempt: number,
   { admin, plan: { controlPlaneClusters } }: StepOf<"awaiting_control_plane">,
 ): void {
-  b.perform({ kind: "ask_inventory", attempt, admin, controlPlaneClusters });
+  b.perform({ kind: "query_inventory", attempt, admin, controlPlaneClusters });
 }
 
 /**
@@ -350,17 +350,17 @@ function onControlPlaneStatus(
     b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "deciding", plan, controlPlane: "there" } });
     return observeAgain(b, plan);
   }
-  const boundMs = b.settings.controlPlaneWaitMs;
-  if (b.nowMs - step.sinceMs >= boundMs) {
+  const timeoutMs = b.settings.controlPlaneWaitMs;
+  if (b.nowMs - step.sinceMs >= timeoutMs) {
     const who = `epoch ${step.epoch} of another supervisor`;
     const why = refusal(
-      "control_plane_away",
-      `${who} has been disconnected from its control plane for ${boundMs / 1000} s`,
+      "control_plane_unreachable",
+      `${who} has been disconnected from its control plane for ${timeoutMs / 1000} s`,
     );
     return failJoin(b, phase, 4, `${why.name}: ${why.detail}`, why);
   }
   if (!step.hasReportedWait) {
-    b.report({ kind: "control_plane_awaited", epoch: step.epoch, boundMs });
+    b.report({ kind: "control_plane_awaited", epoch: step.epoch, timeoutMs });
     b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
   b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);

@@ -109,10 +109,12 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
     mayStartAtMs: slot.failover || seen.isOwnRecord ? b.nowMs + (hasFailed ? SLOT_PRECEDENCE_MS : 0) : Infinity,
   };
   b.setPhase(now);
-  if (!phase.isServed) b.report({ kind: "stands_by", slot: slot.name, epoch });
-  const { requested: asked } = b.state.desiredSlot;
+  if (!phase.isServed) b.report({ kind: "standby_began", slot: slot.name, epoch });
+  const { requested } = b.state.desiredSlot;
   const traffic = owner?.slot?.traffic;
-  if (asked !== undefined) return beginTakeover(b, now, { ...asked, source: "api", isPeerStopping: false, traffic });
+  if (requested !== undefined) {
+    return beginTakeover(b, now, { ...requested, source: "api", isPeerStopping: false, traffic });
+  }
   const byName = { source: "slot", requests: [], force: false, traffic } as const;
   if (isRequestedBySlotFile(b, owner)) return beginTakeover(b, now, { ...byName, isPeerStopping: false });
   const isPeerStopping = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
@@ -131,9 +133,9 @@ function onNoEnvoyRunning(
   slot: Slot,
   { owner, isStopRequested }: PeerObservation,
 ): void {
-  const { requested: asked } = b.state.desiredSlot;
-  if (asked !== undefined) {
-    const { requests, force } = asked;
+  const { requested } = b.state.desiredSlot;
+  if (requested !== undefined) {
+    const { requests, force } = requested;
     return beginTakeover(b, phase, { requests, force, source: "api", isPeerStopping: false });
   }
   if (isRequestedBySlotFile(b, owner)) {
@@ -147,7 +149,7 @@ function onNoEnvoyRunning(
   // Do not start while the other slot's takeover by cold restart is in progress.
   if (isStopRequested || b.nowMs < mayStartAtMs) return;
   if (phase.isServed || phase.epoch !== undefined) {
-    b.report({ kind: "fails_over", slot: slot.name, epoch: phase.epoch });
+    b.report({ kind: "failover_began", slot: slot.name, epoch: phase.epoch });
   }
   onOtherSlotDied(b, owner);
   cancelStandbyCheck(b, phase);

@@ -71,10 +71,10 @@ function checkSlowRequests(
   { slowRequests: after, halves }: JudgedTraffic,
   terms: VerdictSettings,
 ): readonly Finding[] {
-  if (!before?.all || after?.boundMs !== before.boundMs) return [];
+  if (!before?.all || after?.thresholdMs !== before.thresholdMs) return [];
   const isSlower = ({ slowRequests }: Traffic) => isWorse(before, slowRequests ?? NOTHING, terms);
   if (!halves.every(isSlower)) return [];
-  return [compareSignal(`requests took ${formatDuration(after.boundMs)} or longer`, before, after, terms)];
+  return [compareSignal(`requests took ${formatDuration(after.thresholdMs)} or longer`, before, after, terms)];
 }
 
 function compareSignal(words: string, before: Share, after: Share, terms: VerdictSettings): Finding {

@@ -37,8 +37,8 @@ type Writable<T> = { -readonly [K in keyof T]: T[K] };
  */
 function slowBetween(samples: readonly Sample[]): SlowRequests | undefined {
   const last = samples.at(-1)?.slowRequests;
-  const first = samples.find(({ slowRequests }) => slowRequests?.boundMs === last?.boundMs)?.slowRequests;
-  return last && first && { boundMs: last.boundMs, ...grownBy(first, last) };
+  const first = samples.find(({ slowRequests }) => slowRequests?.thresholdMs === last?.thresholdMs)?.slowRequests;
+  return last && first && { thresholdMs: last.thresholdMs, ...grownBy(first, last) };
 }
 
 /** Returns the increase between two samples. It is never negative, even after `/reset_counters`. */

@@ -35,7 +35,7 @@ export function refuseServedPlan(b: StepBuilder, bad: Plan, refusal: Refusal, wh
 /** Persists the rolled-back bootstraps, with the plan that the next supervisor should start instead of any of them. */
 export function saveRolledBackBootstraps(b: StepBuilder, { bootstrapPath }: Plan): void {
   const good = bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
-  b.perform({ kind: "keep_refused", refused: rolledBackBootstraps(b.state), good });
+  b.perform({ kind: "save_rolled_back", refused: rolledBackBootstraps(b.state), good });
 }
 
 /** Loads the bootstraps that the previous supervisor, or the pod's other slot, rolled back. */

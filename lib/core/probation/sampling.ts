@@ -37,7 +37,7 @@ export function queryTraffic(b: StepBuilder): void {
   const { attempt, plan: { admin } } = epoch;
   const { slowRequestMs = 0 } = b.settings.verdict ?? {};
   b.perform({
-    kind: "ask_traffic",
+    kind: "query_traffic",
     attempt,
     admin,
     ...(hasParent(b.state) ? { withFlush: true } : {}),

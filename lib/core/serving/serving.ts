@@ -137,8 +137,8 @@ function runWatchdog(b: StepBuilder, phase: Serving): void {
   // restored it.
   const { attempt, number, plan: { admin } } = epoch;
   const needsVitals = health.kind !== "answering" || listenerProblem(b.state, epoch) !== undefined;
-  if (needsVitals) b.perform({ kind: "ask_vitals", attempt, epoch: number, admin });
-  b.perform({ kind: "ask_identity", attempt, admin });
+  if (needsVitals) b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
+  b.perform({ kind: "query_identity", attempt, admin });
 }
 
 function onInventory(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {

@@ -95,7 +95,7 @@ export interface ServiceStatus {
   /** This node's fleet lock. Absent without a gate. */
   readonly gate?: {
     /** `kept`: a change failed on this node, which keeps the lock so that no other node follows. */
-    readonly place: "none" | "held" | "kept";
+    readonly lock: "none" | "held" | "kept";
     readonly forMs?: number;
     /** The failure for which the lock is kept. */
     readonly why?: string;

@@ -150,10 +150,10 @@ function verdictStatus(
 function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
   if (gate === undefined) return {};
   const { lock } = gate;
-  if (!lock?.isCertain) return { gate: { place: "none" } };
+  if (!lock?.isCertain) return { gate: { lock: "none" } };
   const forMs = nowMs - lock.sinceMs;
   const { keptFor: why } = lock;
-  return { gate: why === undefined ? { place: "held", forMs } : { place: "kept", forMs, why } };
+  return { gate: why === undefined ? { lock: "held", forMs } : { lock: "kept", forMs, why } };
 }
 
 function loadedStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {

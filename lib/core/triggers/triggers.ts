@@ -117,7 +117,7 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
   const { digest } = content;
   // A file that becomes readable again may have different content.
   if (before?.kind === "unusable" && !differsFromPlan(b.state, subject)) {
-    b.report({ kind: "content_back", subject, digest });
+    b.report({ kind: "content_restored", subject, digest });
   } else if (before !== undefined && (before.kind === "unusable" || before.digest !== digest)) {
     b.report({ kind: "content_changed", subject, digest });
   }
@@ -131,7 +131,7 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
  * quick succession.
  */
 export function onReferencedFileChanged(b: StepBuilder, path: string, jitter: number): void {
-  b.report({ kind: "named_file_changed", path });
+  b.report({ kind: "referenced_file_changed", path });
   b.set({ filesChangedAtMs: b.nowMs, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
   debounce(b, "files", jitter);
 }

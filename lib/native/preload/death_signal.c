@@ -1,6 +1,6 @@
 /*
- * Owns: an Envoy whose supervisor dies gets SIGKILL instead of the SIGTERM that it asks the kernel for, where EPOCHD_SUPERVISOR_PID says so.
- * Must not: need anything but the kernel (and the C library's environment), or change another call.
+ * If EPOCHD_SUPERVISOR_PID is set, changes Envoy's parent-death signal from SIGTERM to SIGKILL. It depends only on the
+ * kernel and the C library's environment, and intercepts no other call.
  *
  * By SIGTERM an Envoy (1.38.3 to 1.40.0) tells its parent to terminate as well, from before it is LIVE until the parent has ended.
  */

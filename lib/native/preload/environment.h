@@ -1,6 +1,6 @@
 /*
- * Owns: a variable that epochd has put into the environment for the preloaded library.
- * Must not: need a function of the C library: the constructors use it before Envoy's first instruction.
+ * Reads an environment variable that epochd has set for the preloaded library. It calls no C library function, because
+ * constructors use it before Envoy starts.
  */
 extern char **environ __attribute__((weak));
 

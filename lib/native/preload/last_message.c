@@ -1,6 +1,6 @@
 /*
- * Owns: what an Envoy that ends itself has written to stderr last, left in the file that EPOCHD_LAST_MESSAGE names.
- * Must not: change, delay or lose anything that Envoy writes: what it writes goes where it always goes, and only a copy stays here.
+ * Saves the last message that Envoy writes to stderr before it exits or aborts, in the file named by
+ * EPOCHD_LAST_MESSAGE. It only keeps a copy: Envoy's own output is never changed or delayed.
  *
  * Before it exits with 1, Envoy (1.38.3 to 1.40.0) writes the bare reason, by one fwrite; before it aborts, the line with its `panic: `.
  */

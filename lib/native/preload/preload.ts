@@ -1,6 +1,9 @@
-// Owns: where the library lies that an Envoy is started with, and what the environment tells it: to leave its last message, and to end by
-// the death of its supervisor without its parent.
-// Must not: build it (tools/native/preload_library.ts), or fail a start: without it Envoy keeps its own rule and says its reason in its log alone.
+/**
+ * Locates the library that is preloaded into Envoy and builds its environment. The library saves Envoy's last stderr
+ * message and changes its parent-death signal. Envoy still starts if the library is missing.
+ *
+ * @module
+ */
 
 import { Buffer } from "node:buffer";
 import { join } from "node:path";

@@ -1,4 +1,8 @@
-// Owns: what the exit codes of epochd-stand-in mean, and its words; stand_in.c has the same. Must not: run it.
+/**
+ * The exit codes of epochd-stand-in. They must match stand_in.c.
+ *
+ * @module
+ */
 
 export const exitCodes = { terminated: 0, failed: 1, misuse: 2, boundOver: 3, nameTaken: 4 } as const;
 

@@ -1,4 +1,8 @@
-// Owns: where epochd-stand-in lies. Must not: build it, or look whether it is there.
+/**
+ * Computes the path of the epochd-stand-in executable.
+ *
+ * @module
+ */
 
 import { createHash } from "node:crypto";
 import { dirname, join, resolve } from "node:path";

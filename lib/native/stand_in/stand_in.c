@@ -1,5 +1,5 @@
-// Owns: epochd-stand-in: takes the hot restart socket of an Envoy that died while it drained and answers its successor, which
-// would give up after ten seconds (1.38.3 to 1.40.0). Must not: take a name that is in use, or answer any other process.
+// epochd-stand-in binds the hot restart socket of an Envoy that died while draining, and responds to its successor, which
+// would otherwise abort after ten seconds (1.38.3 to 1.40.0). It never takes a name in use or responds to another process.
 
 #define _GNU_SOURCE
 #include <errno.h>

@@ -94,7 +94,7 @@ export class HandoffHistory {
 
   async #pollConnections(entry: OpenHandoffRecord): Promise<number | undefined> {
     const draining = (await this.options.connectionCount(entry.service).catch(() => undefined))?.draining;
-    if (draining !== undefined && entry.outcome === "under_way") entry.connectionsAtEnd = draining;
+    if (draining !== undefined && entry.outcome === "in_progress") entry.connectionsAtEnd = draining;
     return draining;
   }
 

@@ -30,7 +30,7 @@ export interface HandoffRecord {
   /** The reason that the caller gave. If `source` is `verdict`, the traffic statistics that caused the rollback. */
   readonly reason?: string;
   readonly beganAt: string;
-  readonly outcome: "under_way" | "done" | "failed" | "cut_short";
+  readonly outcome: "in_progress" | "done" | "failed" | "cut_short";
   readonly refusal?: Refusal;
   readonly bootstrapDigest?: string;
   readonly binaryDigest?: string;
@@ -122,7 +122,7 @@ export class HandoffTracker {
       service,
       ...rest,
       beganAt: new Date(wallMs).toISOString(),
-      outcome: "under_way",
+      outcome: "in_progress",
       fromVersion,
     };
     this.#open.set(entryKey(service, rest.handoff), entry);

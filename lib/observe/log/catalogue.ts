@@ -89,7 +89,7 @@ const drainFormText = {
   without_admin: "only waiting, because its admin interface is unavailable",
 } as const;
 
-const drainEndText = { quiet: "idle", time_over: "drain_time elapsed", asked_twice: "second stop request" } as const;
+const drainEndText = { quiet: "idle", time_over: "drain_time elapsed", second_signal: "second stop request" } as const;
 
 const foundByText = { admin: "admin interface", beat: "heartbeat file", sockets: "hot restart sockets" } as const;
 
@@ -131,7 +131,7 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) =>
       `the watched ${subjectText[fact.subject]} is unusable, so hot restarts will be refused: ${fact.problem}`,
   },
-  content_back: {
+  content_restored: {
     level: "info",
     fields: { subject: "text", digest: "digest" },
     message: (fact) =>
@@ -139,7 +139,7 @@ export const catalogue: LogDefinitions<Fact> = {
         shortDigest(fact.digest)
       }); no hot restart is needed`,
   },
-  named_file_changed: {
+  referenced_file_changed: {
     level: "info",
     fields: { path: "path" },
     message: (fact) => `${fact.path}, which the bootstrap references, has changed`,
@@ -184,10 +184,10 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   control_plane_awaited: {
     level: "warn",
-    fields: { epoch: "number", boundMs: "ms" },
+    fields: { epoch: "number", timeoutMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} is disconnected from its control plane; delaying the handoff for up to ${
-        formatDuration(fact.boundMs)
+        formatDuration(fact.timeoutMs)
       }`,
   },
   epoch_spawned: {
@@ -209,7 +209,7 @@ export const catalogue: LogDefinitions<Fact> = {
       })`,
   },
   epoch_exited: {
-    // Envoy exits with 0 when epochd terminates it. An unexpected exit with 0 is reported as an error by `newest_died`.
+    // Envoy exits with 0 when epochd terminates it. An unexpected exit with 0 is reported as an error by `serving_epoch_died`.
     level: ({ role, exit }) => role === "child" ? "warn" : role === "newest" && exit.code !== 0 ? "error" : "info",
     fields: { epoch: "number", attempt: "number", pid: "number", exit: "exit", role: "text", livedMs: "ms" },
     message: (fact) =>
@@ -224,10 +224,10 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   drained_restart: {
     level: "warn",
-    fields: { handoff: "number", epoch: "number", connections: "number", boundMs: "ms", requests: "list" },
+    fields: { handoff: "number", epoch: "number", connections: "number", timeoutMs: "ms", requests: "list" },
     message: (fact) => {
       const held = fact.connections === undefined ? "connections" : formatCount(fact.connections, "connection");
-      const when = `for up to ${formatDuration(fact.boundMs)}`;
+      const when = `for up to ${formatDuration(fact.timeoutMs)}`;
       return `handoff ${fact.handoff} is a cold restart: epoch ${fact.epoch} drains its ${held} ${when}, ` +
         "then any still open are closed and a new Envoy starts";
     },
@@ -350,7 +350,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number" },
     message: (fact) => `epoch ${fact.epoch} is accepting connections again`,
   },
-  admin_back: {
+  admin_restored: {
     level: "info",
     fields: { epoch: "number", silentMs: "ms" },
     message: (fact) =>
@@ -365,15 +365,15 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   predecessor_overdue: {
     level: "warn",
-    fields: { epoch: "number", boundMs: "ms" },
-    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${formatDuration(fact.boundMs)}; killing it`,
+    fields: { epoch: "number", timeoutMs: "ms" },
+    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${formatDuration(fact.timeoutMs)}; killing it`,
   },
   gate_closed: {
     level: "info",
     fields: { why: "text" },
     message: (fact) => `hot restart is waiting for approval from the fleet gate: ${fact.why}`,
   },
-  gate_away: {
+  gate_unreachable: {
     // The first failure is only a warning, because the gate may just be restarting.
     level: (fact) => fact.awayMs === 0 ? "warn" : "error",
     fields: { problem: "text", awayMs: "ms", policy: "text" },
@@ -396,13 +396,13 @@ export const catalogue: LogDefinitions<Fact> = {
         }`
         : `the fleet gate approved the hot restart after ${formatDuration(waitedMs)}`,
   },
-  gate_kept: {
+  fleet_lock_kept: {
     level: "error",
     fields: { why: "text" },
     message: (fact) =>
       `the change failed on this node, which keeps its fleet lock to stop the rollout to other nodes: ${fact.why}`,
   },
-  gate_left: {
+  fleet_lock_released: {
     level: "info",
     fields: { heldMs: "ms" },
     message: (fact) => `released the fleet lock after ${formatDuration(fact.heldMs)}`,
@@ -433,7 +433,7 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   stand_in_began: {
     level: "warn",
-    fields: { epoch: "number", pid: "number", boundMs: "ms" },
+    fields: { epoch: "number", pid: "number", timeoutMs: "ms" },
     message: (fact) =>
       `draining epoch ${fact.epoch} exited early; started a stand-in process to answer the hot restart RPCs of ` +
       `epoch ${fact.epoch + 1}, which would otherwise abort in about 10 s`,
@@ -457,7 +457,7 @@ export const catalogue: LogDefinitions<Fact> = {
           formatDuration(fact.waitMs)
         }: ${fact.problem}`,
   },
-  stands_by: {
+  standby_began: {
     level: "info",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
@@ -471,14 +471,14 @@ export const catalogue: LogDefinitions<Fact> = {
         ? `standby slot ${fact.slot} passed preflight and can take over`
         : `standby slot ${fact.slot} failed preflight and cannot take over: ${fact.refusal.detail}`,
   },
-  makes_way: {
+  stopping_for_takeover: {
     level: "warn",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
       `draining and stopping epoch ${fact.epoch} in slot ${fact.slot} for a cold restart in the pod's other slot; ` +
       "connections will be interrupted",
   },
-  fails_over: {
+  failover_began: {
     level: "error",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
@@ -490,7 +490,7 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) =>
       `starting epoch ${fact.successor} terminates epoch ${fact.ends}, which is still draining; its open connections are closed`,
   },
-  newest_died: {
+  serving_epoch_died: {
     level: "error",
     fields: { epoch: "number", exit: "exit", answer: "text" },
     message: (fact) =>
@@ -518,18 +518,18 @@ export const catalogue: LogDefinitions<Fact> = {
           "an unreachable control plane or a full disk does not count against retry_limit"
         : `retrying the hot restart in ${formatDuration(fact.waitMs)} (retry ${fact.tries} of ${fact.limit})`,
   },
-  stop_asked: {
+  stop_requested: {
     level: "info",
     fields: { source: "text", times: "number" },
     message: (fact) => `stop requested by ${fact.source}${fact.times > 1 ? ` (${fact.times} times)` : ""}`,
   },
   drain_began: {
     level: "info",
-    fields: { epoch: "number", boundMs: "ms", form: "text" },
+    fields: { epoch: "number", timeoutMs: "ms", form: "text" },
     message: (fact) =>
-      `draining epoch ${fact.epoch} for up to ${formatDuration(fact.boundMs)} (${drainFormText[fact.form]})`,
+      `draining epoch ${fact.epoch} for up to ${formatDuration(fact.timeoutMs)} (${drainFormText[fact.form]})`,
   },
-  drain_unanswered: {
+  drain_request_failed: {
     level: "warn",
     fields: { epoch: "number", detail: "text" },
     message: (fact) =>
@@ -558,7 +558,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { problem: "text" },
     message: (fact) => `cannot write the ready marker file, so the readiness probe will fail: ${fact.problem}`,
   },
-  marker_back: {
+  marker_restored: {
     level: "info",
     fields: {},
     message: () => "the ready marker file can be written again",
@@ -575,12 +575,12 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) =>
       `cannot start Envoy yet: another supervisor holds handoff.lock (waited ${formatDuration(fact.waitedMs)})`,
   },
-  predecessor_sought: {
+  predecessor_search_began: {
     level: "warn",
-    fields: { slots: "list", boundMs: "ms", why: "text" },
+    fields: { slots: "list", timeoutMs: "ms", why: "text" },
     message: (fact) =>
       `an Envoy is already running on this base id (socket index ${fact.slots.join(", ")}); ` +
-      `waiting up to ${formatDuration(fact.boundMs)} to identify its supervisor before starting (${fact.why})`,
+      `waiting up to ${formatDuration(fact.timeoutMs)} to identify its supervisor before starting (${fact.why})`,
   },
   predecessor_found: {
     level: "info",
@@ -603,10 +603,10 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   successor_awaited: {
     level: "info",
-    fields: { epoch: "number", boundMs: "ms" },
+    fields: { epoch: "number", timeoutMs: "ms" },
     message: (fact) =>
       `another supervisor is starting a successor to epoch ${fact.epoch}; ` +
-      `delaying shutdown for up to ${formatDuration(fact.boundMs)} so that it can take over`,
+      `delaying shutdown for up to ${formatDuration(fact.timeoutMs)} so that it can take over`,
   },
   successor_vanished: {
     level: "error",
@@ -638,7 +638,7 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) =>
       `cannot publish this epoch in the shared state directory, so handoffs may be refused: ${fact.problem}`,
   },
-  publish_back: {
+  publish_restored: {
     level: "info",
     fields: {},
     message: () => "publishing this epoch in the shared state directory works again",
@@ -660,17 +660,17 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   peer_overdue: {
     level: "error",
-    fields: { epoch: "number", boundMs: "ms" },
+    fields: { epoch: "number", timeoutMs: "ms" },
     message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor is still running after ${formatDuration(fact.boundMs)}; ` +
+      `epoch ${fact.epoch} of the previous supervisor is still running after ${formatDuration(fact.timeoutMs)}; ` +
       "no longer waiting for it to exit",
   },
   orphan_awaited: {
     level: "warn",
-    fields: { epoch: "number", pid: "number", boundMs: "ms" },
+    fields: { epoch: "number", pid: "number", timeoutMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} (pid ${fact.pid}) is still initialising and its supervisor has exited; ` +
-      `waiting up to ${formatDuration(fact.boundMs)} for it to become LIVE`,
+      `waiting up to ${formatDuration(fact.timeoutMs)} for it to become LIVE`,
   },
   orphan_ending: {
     level: "warn",
@@ -685,7 +685,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epochs: "list" },
     message: (fact) => `signalled epoch ${fact.epochs.join(", ")} to reopen its access logs`,
   },
-  late_answer: {
+  stale_event: {
     level: "debug",
     fields: { of: "text", attempt: "number" },
     message: (fact) => `ignored a stale ${fact.of} result for attempt ${fact.attempt}, which is already over`,

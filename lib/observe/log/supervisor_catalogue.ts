@@ -120,7 +120,7 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { service: "text", name: "text", sha256: "text" },
     message: (fact) => `${fact.service}: the Envoy binary logged so far as ${fact.name} has sha256 ${fact.sha256}`,
   },
-  named_files_watched: {
+  referenced_files_watched: {
     level: "info",
     fields: { service: "text", files: "list" },
     message: ({ service, files }) =>

@@ -69,7 +69,7 @@ export type SupervisorFact =
   /** The binary's SHA-256 is now known. Earlier facts identify the binary by `name`, later ones by `sha256`. */
   | { readonly kind: "executable_hashed"; readonly service: string; readonly name: string; readonly sha256: string }
   /** Lists the files that are watched because the bootstrap references them (`watch_files`). */
-  | { readonly kind: "named_files_watched"; readonly service: string; readonly files: readonly string[] }
+  | { readonly kind: "referenced_files_watched"; readonly service: string; readonly files: readonly string[] }
   | { readonly kind: "start_refused"; readonly problem: string }
   | { readonly kind: "base_id_chosen"; readonly baseId: number }
   | { readonly kind: "concurrency_chosen"; readonly concurrency: number; readonly why: string }

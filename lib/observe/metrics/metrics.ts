@@ -111,7 +111,7 @@ export class Metrics {
     ],
   );
   readonly #late = this.#createCounter(
-    "epochd_late_answers_total",
+    "epochd_stale_events_total",
     "Asynchronous results ignored because their attempt was already over",
     ["service"],
   );
@@ -214,7 +214,7 @@ export class Metrics {
         return this.#live.observe({ service }, fact.tookMs / 1000);
       case "epoch_exited":
         return this.#exits.inc({ service, role: fact.role, how: exitCauseLabel(fact) });
-      case "newest_died":
+      case "serving_epoch_died":
         return this.#deaths.inc({ service, answer: fact.answer });
       case "epoch_hung":
         return this.#hung.inc({ service });
@@ -232,7 +232,7 @@ export class Metrics {
         return this.#gap.observe({ service }, fact.refusedMs / 1000);
       case "marker_failed":
         return this.#markers.inc({ service });
-      case "late_answer":
+      case "stale_event":
         return this.#late.inc({ service });
       case "handoff_began":
       case "handoff_live":

@@ -97,13 +97,13 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     },
   );
   gauge(
-    "epochd_fleet_place",
+    "epochd_fleet_lock",
     "1 for the state of this node's fleet lock: held (during a change) or kept (after a failure)",
     ["state"],
     (metric) => {
       forEachService((service, { gate }) => {
         if (gate === undefined) return;
-        for (const state of ["held", "kept"]) metric.set({ service, state }, gate.place === state ? 1 : 0);
+        for (const state of ["held", "kept"]) metric.set({ service, state }, gate.lock === state ? 1 : 0);
       });
     },
   );

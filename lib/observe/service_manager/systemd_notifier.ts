@@ -77,7 +77,7 @@ export class SystemdNotifier {
       case "trigger_dropped":
         this.#reloadPending = false;
         break;
-      case "stop_asked":
+      case "stop_requested":
         this.#beginStop();
         break;
     }

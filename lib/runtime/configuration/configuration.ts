@@ -181,7 +181,7 @@ export class Configuration {
     const where = isApiEdit ? undefined : this.#origin.configPath;
     const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", isApiEdit);
     if (checked.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, checked, options);
-    const { diff, requested: asked } = checked;
+    const { diff, requested } = checked;
     const leaving = diff.added.find((name) => runningServices.stateOf(name) === "leaving");
     if (leaving !== undefined) {
       return refuseChange(
@@ -192,19 +192,19 @@ export class Configuration {
         },
       );
     }
-    const refusal = await preflightChange(runningServices, asked, diff);
+    const refusal = await preflightChange(runningServices, requested, diff);
     if (refusal !== undefined) {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }
-    if (options.dryRun === true) return await this.#previewChange(diff, asked, restartAll);
-    const file = isApiEdit ? await this.#persist(asked, options.persist ?? asked.config.persist) : undefined;
+    if (options.dryRun === true) return await this.#previewChange(diff, requested, restartAll);
+    const file = isApiEdit ? await this.#persist(requested, options.persist ?? requested.config.persist) : undefined;
     if (file?.kind === "refused") return file;
     if (given.fileDigest !== undefined) {
-      this.#file = { digest: given.fileDigest, written: asked.written };
+      this.#file = { digest: given.fileDigest, written: requested.written };
       this.#refusedFile = undefined;
     }
-    this.#logApplied(this.#buildResult(diff, restartAll, {}, false, asked), options);
-    const requests = await this.#apply(asked, file?.document, diff, restartAll, options);
+    this.#logApplied(this.#buildResult(diff, restartAll, {}, false, requested), options);
+    const requests = await this.#apply(requested, file?.document, diff, restartAll, options);
     const why = [...(given.why === undefined ? [] : [given.why]), ...summariseDiff(diff)].join(", ");
     if (!isUnchanged(diff)) await this.#addToHistory(options, why);
     return this.#buildResult(diff, restartAll, requests, false);

@@ -73,7 +73,7 @@ export class EffectRunner {
       case "signal":
         this.#children.get(effect.attempt)?.signal(effect.signal);
         return;
-      case "ask_identity": {
+      case "query_identity": {
         const { attempt } = effect;
         return this.#runCoalesced(`identity ${attempt}`, () => {
           const askedAtMs = this.clock.nowMs();
@@ -82,7 +82,7 @@ export class EffectRunner {
           });
         });
       }
-      case "ask_inventory": {
+      case "query_inventory": {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
         // With thousands of listeners, the response is large and slow.
         return this.#runCoalesced(`inventory ${attempt}`, async () => {
@@ -96,7 +96,7 @@ export class EffectRunner {
           this.submit({ kind: "inventory", attempt, askedAtMs, inventory });
         });
       }
-      case "ask_held": {
+      case "query_remaining_connections": {
         const { attempt, admin, successor, successorAdmin, isDeaf } = effect;
         return this.#runCoalesced(`held ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
@@ -109,7 +109,7 @@ export class EffectRunner {
           });
         });
       }
-      case "ask_traffic": {
+      case "query_traffic": {
         const { attempt, admin } = effect;
         return this.#runCoalesced(`traffic ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
@@ -117,7 +117,7 @@ export class EffectRunner {
           this.submit({ kind: "traffic", attempt, askedAtMs, traffic });
         });
       }
-      case "ask_connections": {
+      case "query_connections": {
         const { attempt } = effect;
         return this.#submitResult(
           effect.kind,
@@ -125,7 +125,7 @@ export class EffectRunner {
           (connections) => ({ kind: "connections", attempt, connections }),
         );
       }
-      case "ask_vitals": {
+      case "query_vitals": {
         const { attempt, epoch, admin } = effect;
         return this.#runCoalesced(`vitals ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
@@ -138,7 +138,7 @@ export class EffectRunner {
         return this.#submitResult(
           effect.kind,
           this.ports.admin.drain(effect.admin, effect.form, this.#pidOf(attempt)),
-          ({ ok, detail }) => ({ kind: "drain_answered", attempt, ok, detail }),
+          ({ ok, detail }) => ({ kind: "drain_result", attempt, ok, detail }),
         );
       }
       case "repair_segment": {
@@ -157,7 +157,7 @@ export class EffectRunner {
         return this.ports.adopt(effect);
       case "take_handoff_lock":
       case "release_handoff_lock":
-      case "ask_for_end":
+      case "request_slot_stop":
       case "observe_peers":
       case "publish":
       case "signal_orphan":
@@ -180,12 +180,12 @@ export class EffectRunner {
       case "keep_links":
       case "undo_links":
         return this.#updateLinks(effect);
-      case "ask_gate":
-      case "leave_gate":
-      case "keep_place":
-      case "keep_admitted":
-      case "keep_refused":
-      case "ask_refused":
+      case "request_approval":
+      case "release_fleet_lock":
+      case "save_fleet_lock":
+      case "save_approved_bootstrap":
+      case "save_rolled_back":
+      case "read_rolled_back":
         return performPersistentEffect(effect, this.ports, this.submit, this.onBug);
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
@@ -201,7 +201,7 @@ export class EffectRunner {
         kind:
           | "take_handoff_lock"
           | "release_handoff_lock"
-          | "ask_for_end"
+          | "request_slot_stop"
           | "observe_peers"
           | "publish"
           | "signal_orphan";
@@ -213,7 +213,7 @@ export class EffectRunner {
     switch (effect.kind) {
       case "release_handoff_lock":
         return pods.releaseHandoffLock();
-      case "ask_for_end":
+      case "request_slot_stop":
         pods.requestColdTakeover(effect.isAsked).catch((error) => this.onBug(effect.kind, error));
         return;
       case "signal_orphan":

@@ -4,7 +4,15 @@ import type { FleetGate, RefusedBootstraps } from "./ports.ts";
 
 type PersistentEffect = Extract<
   Effect,
-  { kind: "ask_gate" | "leave_gate" | "keep_place" | "keep_admitted" | "keep_refused" | "ask_refused" }
+  {
+    kind:
+      | "request_approval"
+      | "release_fleet_lock"
+      | "save_fleet_lock"
+      | "save_approved_bootstrap"
+      | "save_rolled_back"
+      | "read_rolled_back";
+  }
 >;
 
 interface PersistentPorts {
@@ -28,20 +36,20 @@ export function performPersistentEffect(
   const reportRejection = (promise: Promise<void> | undefined) =>
     void promise?.catch((error) => onBug(effect.kind, error));
   switch (effect.kind) {
-    case "ask_gate":
+    case "request_approval":
       return submitResult(
         gate?.requestApproval(effect.serving, effect.refused),
-        (answer) => ({ kind: "gate_answered", answer }),
+        (answer) => ({ kind: "gate_response", answer }),
       );
-    case "leave_gate":
-      return submitResult(gate?.releaseLock(), (problem) => ({ kind: "gate_left", problem }));
-    case "keep_place":
+    case "release_fleet_lock":
+      return submitResult(gate?.releaseLock(), (problem) => ({ kind: "fleet_lock_released", problem }));
+    case "save_fleet_lock":
       return reportRejection(gate?.recordFailure(effect.why));
-    case "keep_admitted":
+    case "save_approved_bootstrap":
       return reportRejection(gate?.recordApproved(effect.bootstrap));
-    case "keep_refused":
+    case "save_rolled_back":
       return reportRejection(refused?.save(effect.refused, effect.good));
-    case "ask_refused":
+    case "read_rolled_back":
       return submitResult(refused?.all(), (refused) => ({ kind: "refused_found", refused }));
   }
 }

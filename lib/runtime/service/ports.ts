@@ -173,7 +173,7 @@ export interface StandIns {
   begin(
     options: {
       readonly epoch: number;
-      readonly boundMs: number;
+      readonly timeoutMs: number;
       readonly isPrecaution?: true;
       readonly awaits?: true;
     },

@@ -34,8 +34,8 @@ for (const version of ENVOY_VERSIONS) {
       "the parent's slow request is in the histogram",
       async () => (await fetchTrafficStats(250)).slowRequests!.all > 0,
     );
-    deepStrictEqual((await fetchTrafficStats(250)).slowRequests, { boundMs: 250, all: 1, bad: 1 });
-    deepStrictEqual((await fetchTrafficStats(60_000)).slowRequests, { boundMs: 60_000, all: 1, bad: 0 });
+    deepStrictEqual((await fetchTrafficStats(250)).slowRequests, { thresholdMs: 250, all: 1, bad: 1 });
+    deepStrictEqual((await fetchTrafficStats(60_000)).slowRequests, { thresholdMs: 60_000, all: 1, bad: 0 });
 
     await envoy.startLive(1);
     strictEqual(await sendSlowRequest(old), "0");

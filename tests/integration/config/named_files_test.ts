@@ -20,7 +20,7 @@ const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 async function startWithWatchedFile(fixture: Fixture, path: string): Promise<Epochd> {
   fixture.editBootstrap({ bodyPath: path });
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--watch-files"] });
-  const { files } = await epochd.waitForEvent("named_files_watched");
+  const { files } = await epochd.waitForEvent("referenced_files_watched");
   assert.deepEqual(files, [path]);
   return epochd;
 }
@@ -62,12 +62,12 @@ Deno.test("--watch-files: a file that the bootstrap no longer references is not 
   const path = fixture.directory.write("body", "one");
   const epochd = await startWithWatchedFile(fixture, path);
   fixture.editBootstrap({ generation: "second" });
-  await epochd.waitForEvent("named_files_watched", ({ files }) => (files as string[]).length === 0);
+  await epochd.waitForEvent("referenced_files_watched", ({ files }) => (files as string[]).length === 0);
   Deno.writeTextFileSync(path, "two");
   await waitForHandoff(epochd, 1, "done");
   fixture.editBootstrap({ generation: "third" });
   await waitForHandoff(epochd, 2);
-  assert.deepEqual(findEvents(epochd, "named_file_changed"), []);
+  assert.deepEqual(findEvents(epochd, "referenced_file_changed"), []);
 });
 
 Deno.test("Envoy reloads a file by itself only on a rename onto it or a change in its watched_directory", async () => {

@@ -11,7 +11,7 @@ import { until } from "../../support/until.ts";
 import { assertNoFailures, createFixture, type Fixture, waitForHandoff } from "../fixture.ts";
 
 interface GateStatus {
-  readonly place: string;
+  readonly lock: string;
   readonly why?: string;
 }
 
@@ -33,7 +33,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   const traffic = [a.startTraffic(), b.startTraffic()];
   for (const node of [a, b]) node.editBootstrap({ generation: "second" });
   await Promise.all([waitForHandoff(first, 1), waitForHandoff(second, 1)]);
-  await Promise.all([first, second].map((node) => node.waitForEvent("gate_left")));
+  await Promise.all([first, second].map((node) => node.waitForEvent("fleet_lock_released")));
   assert.equal(server.maxHolders, 1);
   assert.deepEqual([...server.holders], []);
   assert.deepEqual([...new Set(server.requests.map(({ group }) => group))], ["edge"]);
@@ -43,7 +43,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = taken.addr as Deno.NetAddr;
   a.editBootstrap({ generation: "third", extraListenPorts: [port] });
-  await first.waitForEvent("gate_kept");
+  await first.waitForEvent("fleet_lock_kept");
   b.editBootstrap({ generation: "third" });
   const closed = await until(
     "the second node is waiting for the lock",
@@ -51,7 +51,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   );
   assert.match(closed, /all 1 semaphore slots currently locked/);
   const kept = await fetchServiceStatus(first);
-  assert.equal(kept.gate.place, "kept");
+  assert.equal(kept.gate.lock, "kept");
   assert.match(String(kept.gate.why), new RegExp(String(port)));
   assert.match((await second.command("gate", "status")).stdout, /waiting for the fleet gate: http.*locked/);
 
@@ -60,7 +60,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   await first.exit;
   await until("the killed epochd's Envoys have exited", () => first.envoyPids().length === 0);
   first = await startNode(a, "a", server);
-  assert.equal((await fetchServiceStatus(first)).gate.place, "kept");
+  assert.equal((await fetchServiceStatus(first)).gate.lock, "kept");
   assert.deepEqual([...server.holders], ["a"]);
   assert.equal(await (await fetch(`http://127.0.0.1:${a.listener.port}/`)).headers.get("x-generation"), "second");
 
@@ -72,7 +72,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
 
 Deno.test("an edit waits until the approval file lists its digest, but a manual restart does not wait", async () => {
   await using node = createFixture();
-  const file = node.directory.at("admitted");
+  const file = node.directory.at("approved");
   Deno.writeTextFileSync(file, "");
   const epochd = await node.start({ extraArguments: ["--gate-approved", file] });
   node.editBootstrap({ generation: "second" });
@@ -88,20 +88,20 @@ Deno.test("an edit waits until the approval file lists its digest, but a manual 
   await until("the second edit is waiting for approval", async () => (await fetchServiceStatus(epochd)).waiting?.why);
   const restarted = await epochd.command("restart", "--wait=live");
   assert.equal(restarted.code, 0, restarted.stderr);
-  assert.deepEqual(epochd.log.events.filter(({ event }) => event === "gate_kept"), []);
+  assert.deepEqual(epochd.log.events.filter(({ event }) => event === "fleet_lock_kept"), []);
 });
 
 Deno.test("a new node starts with the fleet's last bootstrap and applies its own once that is approved", async () => {
   await using node = createFixture();
   const fleetBootstrap = node.editBootstrap({ generation: "first" }, node.directory.at("fleets.yaml"));
   node.editBootstrap({ generation: "second" });
-  const admitted = node.directory.write("admitted", "");
+  const approved = node.directory.write("approved", "");
   const fetchGeneration = async () => {
     const response = await fetch(`http://127.0.0.1:${node.listener.port}/direct`, { headers: { connection: "close" } });
     await response.body?.cancel();
     return response.headers.get("x-generation");
   };
-  const extraArguments = ["--gate-approved", admitted, "--gate-bootstrap", fleetBootstrap];
+  const extraArguments = ["--gate-approved", approved, "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
   await epochd.waitForEvent("fleet_bootstrap_used");
   const why = await until(
@@ -110,7 +110,7 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
   );
   assert.equal(await fetchGeneration(), "first");
   const [digest] = /(?<=bootstrap )[0-9a-f]{12}/.exec(why) ?? [];
-  Deno.writeTextFileSync(admitted, `${digest}`);
+  Deno.writeTextFileSync(approved, `${digest}`);
   await waitForHandoff(epochd, 1);
   // The predecessor may still accept a connection right after LIVE.
   await until("the edited bootstrap is served", async () => await fetchGeneration() === "second");
@@ -119,7 +119,7 @@ Deno.test("a new node starts with the fleet's last bootstrap and applies its own
 Deno.test("a node starts with its configured bootstrap and logs it if the fleet has no bootstrap yet", async () => {
   await using node = createFixture();
   const fleetBootstrap = node.directory.at("fleets.yaml");
-  const extraArguments = ["--gate-approved", node.directory.at("admitted"), "--gate-bootstrap", fleetBootstrap];
+  const extraArguments = ["--gate-approved", node.directory.at("approved"), "--gate-bootstrap", fleetBootstrap];
   const epochd = await node.start({ extraArguments });
   const { why } = await epochd.waitForEvent("started_unapproved");
   assert.match(String(why), new RegExp(`^read ${fleetBootstrap}: no such file`, "i"));

@@ -21,7 +21,7 @@ const startNode = (node: Fixture, url: string, environment: Record<string, strin
 async function startAndFail(node: Fixture, server: FleetLockServer) {
   const epochd = await startNode(node, server.url);
   node.editBootstrap(UNKNOWN_FIELD);
-  await epochd.waitForEvent("gate_kept");
+  await epochd.waitForEvent("fleet_lock_kept");
   assert.deepEqual([...server.holders], ["a"]);
   return epochd;
 }
@@ -34,8 +34,8 @@ Deno.test("a node whose bootstrap is refused while it waits for the lock keeps t
   node.editBootstrap(UNKNOWN_FIELD);
   await until("the node has requested the lock three times", () => server.requests.length >= 3);
   server.holders.delete("other");
-  await epochd.waitForEvent("gate_kept");
-  assert.deepEqual([[...server.holders], findEvents(epochd, "gate_left")], [["a"], []]);
+  await epochd.waitForEvent("fleet_lock_kept");
+  assert.deepEqual([[...server.holders], findEvents(epochd, "fleet_lock_released")], [["a"], []]);
 });
 
 Deno.test("a failed node that gets a 429 remembers its lock and releases it after a revert", async () => {
@@ -71,7 +71,7 @@ Deno.test("a second supervisor that fails to start does not change the first one
   const extraArguments = ["--gate-url", server.url, "--gate-id", "a", "--verdict-window", "10m"];
   const first = await node.start({ extraArguments });
   const readRecord = () => JSON.parse(Deno.readTextFileSync(`${first.stateDir}/gate.json`));
-  await until("the first bootstrap is recorded as good", () => readRecord().admitted);
+  await until("the first bootstrap is recorded as good", () => readRecord().approved);
   node.editBootstrap({ generation: "second" });
   await waitForHandoff(first, 1);
   const before = readRecord();
@@ -94,9 +94,9 @@ Deno.test("an https gate is verified against SSL_CERT_FILE", { ignore: !hasOpens
   node.editBootstrap({ generation: "second" });
   await until(
     "the gate request has succeeded or failed",
-    () => findEvents(epochd, "gate_passed", "gate_away").length > 0,
+    () => findEvents(epochd, "gate_passed", "gate_unreachable").length > 0,
   );
-  assert.deepEqual(findEvents(epochd, "gate_away"), []);
+  assert.deepEqual(findEvents(epochd, "gate_unreachable"), []);
 });
 
 Deno.test("an http gate works although SSL_CERT_FILE is unreadable", async () => {

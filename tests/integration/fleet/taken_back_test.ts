@@ -48,13 +48,13 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
 Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until that names it anew", async () => {
   const [illPort] = freePorts(1) as [number];
   await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
-  const admitted = fixture.directory.write("admitted", "*");
+  const approved = fixture.directory.write("approved", "*");
   const epochd = await fixture.start({
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
     extraArguments: [
       ...["--verdict-window", "6s", "--verdict-min-requests", "20", "--verdict-max-error-ratio", "20%"],
-      ...["--gate-approved", admitted],
+      ...["--gate-approved", approved],
     ],
   });
   const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
@@ -66,7 +66,7 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   // The next verdict needs a baseline, and epoch 2's counters include its predecessor's until that has exited.
   const { requests } = traffic.snapshot();
   await until("epoch 2 has served alone", () => traffic.snapshot().requests > requests + 600);
-  Deno.writeTextFileSync(admitted, "*@again");
+  Deno.writeTextFileSync(approved, "*@again");
   await waitForHandoff(epochd, 3);
   await waitForHandoff(epochd, 4);
   assert.equal((await shown(epochd)).refused[0]?.mark, "again");

@@ -27,7 +27,7 @@ class ChaosRun {
   constructor(readonly host: HostFixture, readonly random: Random) {}
 
   get running(): readonly SupervisorProcess[] {
-    return this.#supervisors.filter(({ exitStatus: ended }) => ended === undefined);
+    return this.#supervisors.filter(({ exitStatus }) => exitStatus === undefined);
   }
 
   /** Returns each supervisor's log events as text, without Envoy's lines. */

@@ -144,7 +144,7 @@ export async function createHostFixture(
       for (const supervisor of supervisors) await supervisor.kill();
       await node[Symbol.asyncDispose]();
       await until("no launcher is left", () => findLaunchers().length === 0);
-      for (const { outputClosed: read } of supervisors) await within("the end of epochd's output", read);
+      for (const { outputClosed } of supervisors) await within("the end of epochd's output", outputClosed);
       const logs = Deno.env.get("EPOCHD_TEST_LOGS");
       if (logs === undefined) return;
       Deno.mkdirSync(logs, { recursive: true });

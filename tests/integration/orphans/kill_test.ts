@@ -182,7 +182,7 @@ Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an E
     Deno.kill(watcher, "SIGKILL");
     await until("a new watcher is running", () => epochd.findWatchers().some((pid) => pid !== watcher));
   }
-  assert.deepEqual(epochd.eventsNamed("epoch_exited", "newest_died"), []);
+  assert.deepEqual(epochd.eventsNamed("epoch_exited", "serving_epoch_died"), []);
   assertNoFailures(await traffic.stop());
   const [pid] = [...host.findEnvoys().values()] as [number];
   Deno.kill(pid, "SIGKILL");

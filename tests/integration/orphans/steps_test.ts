@@ -115,7 +115,7 @@ Deno.test("stopping epochd before it has taken over terminates the orphaned Envo
   assert.equal(host.findEnvoys().size, 2);
   // The new supervisor cannot take over until the older of the two Envoys has exited.
   const second = await host.start();
-  await second.waitForEvent("predecessor_sought");
+  await second.waitForEvent("predecessor_search_began");
   assert.equal(await second.stop(), 0);
   assert.deepEqual(second.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
     [1, "SIGTERM", "stop"],
@@ -183,7 +183,7 @@ Deno.test("epochd resumes a paused orphaned predecessor so that it does not bloc
   await until("the orphan is paused", () => readProcessInfo(orphan)?.state === "T");
   await until("the orphan is resumed", () => readProcessInfo(orphan)?.state !== "T");
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(second.eventsNamed("epoch_hung", "newest_died"), []);
+  assert.deepEqual(second.eventsNamed("epoch_hung", "serving_epoch_died"), []);
 });
 
 Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orphan that holds its base id", async () => {

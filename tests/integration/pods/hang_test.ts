@@ -44,7 +44,7 @@ Deno.test("the old pod's supervisor resumes its Envoy if that is paused while dr
   await old.waitForEvent("superseded");
   await next.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("predecessor_overdue", "newest_died")), []);
+  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("predecessor_overdue", "serving_epoch_died")), []);
 });
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
@@ -56,7 +56,7 @@ Deno.test("the old pod's supervisor kills its Envoy if that ignores the successo
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("newest_died"), []);
+  assert.deepEqual(next.eventsNamed("serving_epoch_died"), []);
 });
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
@@ -70,5 +70,5 @@ Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM 
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed"), []);
+  assert.deepEqual(next.eventsNamed("serving_epoch_died", "stand_in_failed"), []);
 });

@@ -125,8 +125,8 @@ Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", asyn
     standIns: [1],
     epochsByAdminPort: new Map([[9901, 5]]),
   });
-  const { socketIndexes: slots, identity } = await state.observePeers({ admin: ADMIN, probeLock: false });
-  assert.deepEqual([slots, identity?.epoch], [[2], 5]);
+  const { socketIndexes, identity } = await state.observePeers({ admin: ADMIN, probeLock: false });
+  assert.deepEqual([socketIndexes, identity?.epoch], [[2], 5]);
 });
 
 Deno.test("SharedPodState: an admin address recorded before a reboot is not queried", async () => {

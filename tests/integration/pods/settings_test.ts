@@ -174,7 +174,7 @@ Deno.test("with a read-only state directory the service keeps serving and report
     const b = node.startPod("b", { isolated: false });
     assert.equal((await within("the new pod's exit", b.exit)).code, 2);
     assert.ok(mount("-o", "remount,rw", node.stateDir).success);
-    await a.waitForEvent("publish_back");
+    await a.waitForEvent("publish_restored");
     await a.waitForEvent("handoff_done");
     assertNoFailures(await traffic.stop());
     assert.equal(await a.stop(), 0);

@@ -60,7 +60,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   writeSlotAnnotation(node, "b");
   await b.waitForLive(1);
   await assertStreamCompletes(first);
-  await a.waitForEvent("stands_by");
+  await a.waitForEvent("standby_began");
   const second = traffic.hold();
   await second.opened;
   const takeover = a.command("takeover", "--wait");
@@ -70,7 +70,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 is serving, epoch 1 has exited/);
   // The annotation still names b, but it was already acted on, so b must stay on standby.
-  await b.waitForEvent("stands_by", () => true, undefined, b.log.events.length);
+  await b.waitForEvent("standby_began", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
   assert.deepEqual([again.code, again.stdout], [0, "slot a is already serving, or is about to\n"]);
   await readiness.stop();
@@ -103,29 +103,29 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
     return refused.some(({ refusal }) => refusal.name === "bootstrap_invalid");
   });
   await a.kill();
-  const gone = await b.waitForEvent("fails_over");
+  const gone = await b.waitForEvent("failover_began");
   assert.equal(gone.epoch, 1);
   await b.waitForLive(0);
   await b.waitForReady();
   const response = await fetchOnce({ port: node.listenPort }, { path: "/direct" });
   assert.equal(response.headers.get("x-generation"), "second");
   const a2 = startContainer(node, "a2", { version: "1.39.3" });
-  await a2.waitForEvent("stands_by");
+  await a2.waitForEvent("standby_began");
   // Kill only the Envoy: its supervisor keeps running and lets the other slot take over.
   const before = b.log.events.length;
   const newest = [...b.findEnvoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
   Deno.kill(newest[1], "SIGKILL");
-  await a2.waitForEvent("fails_over");
+  await a2.waitForEvent("failover_began");
   await a2.waitForLive(0);
-  await b.waitForEvent("stands_by", undefined, undefined, before);
+  await b.waitForEvent("standby_began", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
   // Kill both containers: the slot that served last starts first.
   await Promise.all([a2.kill(), b.kill()]);
   const b3 = startContainer(node, "b3");
   const a3 = startContainer(node, "a3", { version: "1.39.3" });
   await a3.waitForLive(0);
-  await b3.waitForEvent("stands_by");
+  await b3.waitForEvent("standby_began");
   assert.deepEqual(b3.eventsNamed("epoch_spawned"), []);
 });
 
@@ -168,7 +168,7 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   assert.equal(await a.stop(), 0);
   await b.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(b.eventsNamed("fails_over"), []);
+  assert.deepEqual(b.eventsNamed("failover_began"), []);
   await using otherNode = createNodeWithBootstrap();
   const off = ["--slot-failover", "off"];
   const first = startContainer(otherNode, "a", { flags: off });
@@ -223,7 +223,10 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
     const { code, stdout, stderr } = await to.command("takeover", "--drained", "--wait");
     assert.equal(code, 0, stderr);
     assert.match(stdout, /epoch 0 is serving, epoch 0 has exited/);
-    assert.deepEqual([from.eventsNamed("makes_way").length, (await from.status()).phase], [1, "standing_by"]);
+    assert.deepEqual([from.eventsNamed("stopping_for_takeover").length, (await from.status()).phase], [
+      1,
+      "standing_by",
+    ]);
     await until("the new slot is ready", async () => (await to.status()).ready);
   }
   // This Envoy passes preflight but exits at startup.

@@ -29,7 +29,7 @@ for (const count of [2, 3]) {
     }
     assert.equal((await serverInfo({ port: node.adminPort })).epoch, count - 1);
     // No epoch may have crashed or outlived its parent shutdown time.
-    assert.equal(pods.flatMap((pod) => pod.eventsNamed("newest_died", "predecessor_overdue")).length, 0);
+    assert.equal(pods.flatMap((pod) => pod.eventsNamed("serving_epoch_died", "predecessor_overdue")).length, 0);
     for (const pod of pods) assert.equal(await pod.stop(), 0);
   });
 }
@@ -114,7 +114,7 @@ Deno.test("a joining pod waits for an unreachable control plane while the old po
   await xds.stop();
   const c = node.startPod("c", { bootstrap, flags: ["--control-plane-wait", "1s"] });
   assert.equal((await within("the joining pod's exit", c.exit)).code, 4);
-  assert.match(c.log.tail(), /control_plane_away: epoch 1 of another supervisor/);
+  assert.match(c.log.tail(), /control_plane_unreachable: epoch 1 of another supervisor/);
   assert.equal((await b.status()).ready, true);
 });
 
@@ -152,7 +152,7 @@ Deno.test("while epoch.lock is held, heartbeats are skipped and logged but pods 
     await old.waitForEvent("superseded");
   }
   const next = node.pods.at(-1)!;
-  await next.waitForEvent("publish_back");
+  await next.waitForEvent("publish_restored");
   await next.waitForReady();
 });
 

@@ -32,9 +32,9 @@ Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain unt
   await next.waitForLive(1);
   await old.waitForEvent("successor_attached");
   old.signal("SIGTERM");
-  await old.waitForEvent("stop_asked", ({ times }) => times === 1);
+  await old.waitForEvent("stop_requested", ({ times }) => times === 1);
   old.signal("SIGTERM");
-  await old.waitForEvent("stop_asked", ({ times }) => times === 2);
+  await old.waitForEvent("stop_requested", ({ times }) => times === 2);
   await assertStreamCompletes(held);
   assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.waitForReady();
@@ -60,7 +60,7 @@ Deno.test("after SIGTERM, the old pod keeps serving while its successor waits fo
   const readiness = watchReadiness(node.pods, node.listenPort);
   await until("the successor has sent an xDS request", () => xds.requests.length > 0);
   old.signal("SIGTERM");
-  const stopEvent = await old.waitForEvent("stop_asked");
+  const stopEvent = await old.waitForEvent("stop_requested");
   // The old pod must still be running after ten seconds in which the new one cannot serve.
   await until("ten seconds have passed", () => Date.now() - stopEvent.receivedAtMs > 10_000, { everyMs: 200 });
   assert.equal(old.exitStatus, undefined);
@@ -183,7 +183,7 @@ Deno.test("the new pod's Envoy keeps serving with a stand-in parent if the old p
   await third.waitForReady();
   const { failures } = await traffic.stop();
   assert.deepEqual(failures, []);
-  assert.equal(next.eventsNamed("newest_died").length, 0);
+  assert.equal(next.eventsNamed("serving_epoch_died").length, 0);
   const { state, epoch } = await serverInfo({ port: node.adminPort });
   assert.deepEqual({ state, epoch }, { state: "LIVE", epoch: 2 });
 });

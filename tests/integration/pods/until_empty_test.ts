@@ -44,7 +44,7 @@ Deno.test("until_empty between pods: the old pod's Envoy ends with its last conn
     old = next;
   }
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("newest_died", "stand_in_failed")), []);
+  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("serving_epoch_died", "stand_in_failed")), []);
   assert.equal(await old.stop(), 0);
 });
 
@@ -66,7 +66,7 @@ Deno.test("until_empty between pods: kill -9 of the old pod, which a connection 
   next.signal("SIGHUP");
   await next.waitForEvent("handoff_done");
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed"), []);
+  assert.deepEqual(next.eventsNamed("serving_epoch_died", "stand_in_failed"), []);
 });
 
 Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ended with what it holds, and hands over itself", async () => {
@@ -90,7 +90,7 @@ Deno.test("drain --finish between pods: the new pod has the old pod's Envoy ende
   next.signal("SIGHUP");
   await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("newest_died", "stand_in_failed", "peer_lost"), []);
+  assert.deepEqual(next.eventsNamed("serving_epoch_died", "stand_in_failed", "peer_lost"), []);
 });
 
 Deno.test("until_empty between slots: a takeover there and back ends with the last connection, nothing fails", async () => {
@@ -110,8 +110,8 @@ Deno.test("until_empty between slots: a takeover there and back ends with the la
     const { code, stderr } = await to.command("takeover");
     assert.equal(code, 0, stderr);
     await from.waitForEvent("predecessor_empty", undefined, undefined, since);
-    await from.waitForEvent("stands_by", undefined, undefined, since);
+    await from.waitForEvent("standby_began", undefined, undefined, since);
   }
   assertNoFailures(await traffic.stop());
-  assert.deepEqual([a, b].flatMap((one) => one.eventsNamed("newest_died", "stand_in_failed", "peer_lost")), []);
+  assert.deepEqual([a, b].flatMap((one) => one.eventsNamed("serving_epoch_died", "stand_in_failed", "peer_lost")), []);
 });

@@ -60,7 +60,7 @@ Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails 
   assert.match(stderr, /^refused \(child_died\): epoch 0 exited before LIVE: exit code 41$/m);
   await epochd.waitForEvent("service_gap");
   assert.deepEqual((await serverInfo(fixture.admin)).version, "1.40.0");
-  assert.deepEqual(findEvents(epochd, "newest_died").map(({ answer }) => answer), ["rollback"]);
+  assert.deepEqual(findEvents(epochd, "serving_epoch_died").map(({ answer }) => answer), ["rollback"]);
 });
 
 Deno.test("SIGTERM during restart --drained stops epochd normally and fails the command", async () => {
@@ -72,7 +72,7 @@ Deno.test("SIGTERM during restart --drained stops epochd normally and fails the 
   const command = epochd.command("restart", "--drained", "--wait");
   await epochd.waitForEvent("drain_began");
   epochd.signal("SIGTERM");
-  await epochd.waitForEvent("stop_asked");
+  await epochd.waitForEvent("stop_requested");
   // The drain ends once there are no more connections.
   await traffic.stop();
   const { code, stderr } = await command;

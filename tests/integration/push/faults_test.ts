@@ -306,7 +306,7 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     Deno.removeSync(crash);
     await until("only one Envoy is running", () => epochd.envoyPids().length === 1);
   }
-  assert.deepEqual(findEvents(epochd, "newest_died").map(({ answer }) => answer), ["rollback", "rollback"]);
+  assert.deepEqual(findEvents(epochd, "serving_epoch_died").map(({ answer }) => answer), ["rollback", "rollback"]);
 });
 
 Deno.test("push --drained installs an incompatible Envoy and rolls it back if it crashes on probation", async () => {

@@ -143,6 +143,6 @@ Deno.test("push is refused without --binary-dir", async () => {
   const epochd = await fixture.start();
   const { code, stderr } = await epochd.command("push", envoyPath("1.39.3"));
   assert.equal(code, 1);
-  assert.match(stderr, /slots_off.*--binary-dir/);
+  assert.match(stderr, /binary_dir_unset.*--binary-dir/);
   await until("Envoy is LIVE", async () => (await serverInfo(fixture.admin)).state === "LIVE");
 });

@@ -139,7 +139,7 @@ Deno.test("--watch-binary rolls back a stored binary that crashes on probation a
   switchCurrentLink(fixture, digest);
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
   Deno.writeTextFileSync(crash, "");
-  await epochd.waitForEvent("newest_died", ({ answer }) => answer === "rollback");
+  await epochd.waitForEvent("serving_epoch_died", ({ answer }) => answer === "rollback");
   await until("the current link is reset", () => readStoreLink(fixture, "current") === good);
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
 });

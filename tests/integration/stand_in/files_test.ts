@@ -16,8 +16,8 @@ const ANSWER = "000000000000000412021a00";
 const TERMINATE = "00000000000000040a022a00";
 
 /** For epoch 4 of base id 7: its slot is 1, its successor's 2. */
-async function run(path: string, boundMs = 60_000): Promise<{ readonly code: number; readonly stderr: string }> {
-  const args = ["7", "4", `${boundMs}`, path];
+async function run(path: string, timeoutMs = 60_000): Promise<{ readonly code: number; readonly stderr: string }> {
+  const args = ["7", "4", `${timeoutMs}`, path];
   const { code, stderr } = await new Deno.Command(program, { args, stdin: "null" }).output();
   return { code, stderr: new TextDecoder().decode(stderr) };
 }

@@ -35,10 +35,10 @@ interface Standing extends AsyncDisposable {
 
 /** Stands in for epoch 4 of a free base id: its slot is 1, its successor's 2. */
 async function stand(
-  { boundMs = 60_000, path = program, baseId = freeBaseId(), more = [] as readonly string[] } = {},
+  { timeoutMs = 60_000, path = program, baseId = freeBaseId(), more = [] as readonly string[] } = {},
 ): Promise<Standing> {
   const child = new Deno.Command(path, {
-    args: [`${baseId}`, "4", `${boundMs}`, ...more],
+    args: [`${baseId}`, "4", `${timeoutMs}`, ...more],
     stdin: "null",
     stdout: "null",
     stderr: "piped",
@@ -198,7 +198,7 @@ Deno.test("stand-in: two hundred questions in a row do not block the successor",
 });
 
 Deno.test("stand-in: ends when its time is over", async () => {
-  await using standing = await stand({ boundMs: 300 });
+  await using standing = await stand({ timeoutMs: 300 });
   assert.equal((await within("its end", standing.exit)).code, exitCodes.boundOver);
 });
 

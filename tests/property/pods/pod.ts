@@ -151,7 +151,7 @@ export class Pod {
         }
         return node.signal(envoy, effect.signal);
       }
-      case "ask_identity": {
+      case "query_identity": {
         const { attempt } = effect;
         const askedAtMs = node.scheduler.nowMs;
         return this.#schedule(1, 30, () => {
@@ -162,25 +162,25 @@ export class Pod {
           this.submit({ kind: "identity", attempt, askedAtMs, answer });
         });
       }
-      case "ask_inventory": {
+      case "query_inventory": {
         const askedAtMs = node.scheduler.nowMs;
         return this.#schedule(1, 30, () => {
           const inventory = node.identity() === undefined ? undefined : { listeners: 1, clusters: 1 };
           this.submit({ kind: "inventory", attempt: effect.attempt, askedAtMs, inventory });
         });
       }
-      case "ask_connections":
+      case "query_connections":
         return this.#schedule(1, 30, () => {
           this.submit({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
         });
-      case "ask_held":
+      case "query_remaining_connections":
         return this.#schedule(1, 30, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           if (envoy === undefined) return;
           const held = this.#drains.countConnections(effect.attempt, node.random.between(0, 1), node.scheduler.nowMs);
           this.submit({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
         });
-      case "ask_vitals":
+      case "query_vitals":
         return this.#schedule(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           const alive = envoy !== undefined;
@@ -192,7 +192,7 @@ export class Pod {
         const ok = envoy !== undefined && node.holdsAdmin(envoy);
         if (ok && effect.form === "listeners") node.drain(envoy, this.settings.drainTimeMs);
         return this.#schedule(1, 30, () => {
-          this.submit({ kind: "drain_answered", attempt: effect.attempt, ok, detail: "drain" });
+          this.submit({ kind: "drain_result", attempt: effect.attempt, ok, detail: "drain" });
         });
       }
       case "repair_segment":
@@ -215,7 +215,7 @@ export class Pod {
         });
       case "release_handoff_lock":
         return this.#lock.release();
-      case "ask_for_end":
+      case "request_slot_stop":
         return this.#schedule(0, 5, () => {
           if (effect.isAsked && !this.hasExited) node.stopRequestedBy = this.index;
           else if (node.stopRequestedBy === this.index) node.stopRequestedBy = undefined;
@@ -252,7 +252,7 @@ export class Pod {
     }
   }
 
-  #startStandIn({ attempt, epoch, boundMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
+  #startStandIn({ attempt, epoch, timeoutMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
     const ended: StandIn["ended"] = (end) => {
       this.#schedule(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
     };
@@ -267,7 +267,7 @@ export class Pod {
       } else if (!this.node.bindStandIn(one)) {
         return ended({ kind: "name_taken", problem: "another process has the name" });
       }
-      this.node.scheduler.schedule(boundMs, () => this.node.endStandIn(one, { kind: "bound_over" }));
+      this.node.scheduler.schedule(timeoutMs, () => this.node.endStandIn(one, { kind: "bound_over" }));
     });
   }
 

@@ -71,7 +71,11 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     ),
     jitter: fc.constantFrom(0, 1),
   }),
-  named_file_changed: fc.record({ kind: kind("named_file_changed"), path: text, jitter: fc.constantFrom(0, 1) }),
+  referenced_file_changed: fc.record({
+    kind: kind("referenced_file_changed"),
+    path: text,
+    jitter: fc.constantFrom(0, 1),
+  }),
   watch: fc.record({
     kind: kind("watch"),
     subject,
@@ -125,7 +129,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
         upstreamRequests: share,
         handshakes: share,
         upstreamConnections: share,
-        slowRequests: share.map((one) => ({ ...one, boundMs: 250 })),
+        slowRequests: share.map((one) => ({ ...one, thresholdMs: 250 })),
         failedListeners: fc.nat(1),
       }),
       { nil: undefined },
@@ -187,7 +191,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     detail: text,
     listens: fc.record({ admin: fc.boolean(), traffic: fc.boolean() }),
   }, { requiredKeys: ["kind", "attempt", "alive", "detail"] }),
-  drain_answered: fc.record({ kind: kind("drain_answered"), attempt, ok: fc.boolean(), detail: text }),
+  drain_result: fc.record({ kind: kind("drain_result"), attempt, ok: fc.boolean(), detail: text }),
   segment_repaired: fc.record({
     kind: kind("segment_repaired"),
     attempt,
@@ -207,20 +211,20 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   gate_found: fc.record({
     kind: kind("gate_found"),
     record: fc.record({
-      place: fc.constantFrom({}, { keptFor: "why" }, undefined),
-      admitted: fc.constantFrom("b0", undefined),
+      lock: fc.constantFrom({}, { keptFor: "why" }, undefined),
+      approved: fc.constantFrom("b0", undefined),
     }),
   }),
-  gate_answered: fc.record({
-    kind: kind("gate_answered"),
+  gate_response: fc.record({
+    kind: kind("gate_response"),
     answer: fc.oneof(
       fc.record({ kind: kind("open"), digest: fc.option(digest, { nil: undefined }) }),
       fc.record({ kind: kind("closed"), why: text }),
       fc.record({ kind: kind("away"), problem: text }),
     ),
   }),
-  gate_left: fc.record({ kind: kind("gate_left"), problem: fc.option(text, { nil: undefined }) }),
-  release_place: fc.record({ kind: kind("release_place") }),
+  fleet_lock_released: fc.record({ kind: kind("fleet_lock_released"), problem: fc.option(text, { nil: undefined }) }),
+  force_release_fleet_lock: fc.record({ kind: kind("force_release_fleet_lock") }),
   settings: fc.record({ kind: kind("settings") }),
   links_written: fc.record({ kind: kind("links_written") }),
   handoff_lock: fc.record({ kind: kind("handoff_lock"), attempt, taken: fc.boolean() }),

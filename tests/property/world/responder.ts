@@ -14,7 +14,16 @@ import type { Random } from "./random.ts";
 
 type Query = Extract<
   Effect,
-  { kind: "ask_identity" | "ask_inventory" | "ask_held" | "ask_traffic" | "ask_connections" | "ask_vitals" | "drain" }
+  {
+    kind:
+      | "query_identity"
+      | "query_inventory"
+      | "query_remaining_connections"
+      | "query_traffic"
+      | "query_connections"
+      | "query_vitals"
+      | "drain";
+  }
 >;
 
 export class Responder {
@@ -45,7 +54,7 @@ export class Responder {
     const { attempt } = query;
     const askedAtMs = this.#nowMs;
     switch (query.kind) {
-      case "ask_identity": {
+      case "query_identity": {
         return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "identity",
           attempt,
@@ -55,7 +64,7 @@ export class Responder {
             : { kind: "answered", identity: answer },
         }));
       }
-      case "ask_inventory": {
+      case "query_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
         return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "inventory",
@@ -64,7 +73,7 @@ export class Responder {
           inventory: typeof answer === "string" ? undefined : { ...connected, listeners: 1, clusters: 2 },
         }));
       }
-      case "ask_held": {
+      case "query_remaining_connections": {
         const envoy = this.envoys.find(attempt);
         return this.respondAfter(1, 30, () => {
           const held = this.seesSockets && envoy?.draining
@@ -73,7 +82,7 @@ export class Responder {
           this.submit({ kind: "held", attempt, held });
         });
       }
-      case "ask_traffic": {
+      case "query_traffic": {
         const { slowRequestMs } = query;
         return this.#queryAdmin(() => this.envoys.identity(), () => {
           const { adminHolder: envoy } = this.envoys;
@@ -81,14 +90,14 @@ export class Responder {
           return { kind: "traffic", attempt, askedAtMs, traffic };
         });
       }
-      case "ask_connections": {
+      case "query_connections": {
         return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
           kind: "connections",
           attempt,
           connections: typeof answer === "string" ? undefined : { active: this.connections, total: 10 },
         }));
       }
-      case "ask_vitals": {
+      case "query_vitals": {
         const envoy = this.envoys.find(attempt);
         return this.respondAfter(1, 10, () => {
           const alive = envoy !== undefined && envoy.state !== "dead" && envoy.frozen !== "stopped";
@@ -99,7 +108,7 @@ export class Responder {
       }
       case "drain": {
         return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
-          kind: "drain_answered",
+          kind: "drain_result",
           attempt,
           ok: typeof answer !== "string",
           detail: "drain",
@@ -134,7 +143,7 @@ export class Responder {
   }
 
   /** Returns counters for ten requests per second. As in Envoy, histograms only reflect the last flush. */
-  #traffic({ behaviour }: Envoy, boundMs?: number): TrafficCounters {
+  #traffic({ behaviour }: Envoy, thresholdMs?: number): TrafficCounters {
     const all = Math.floor(this.#nowMs / 100);
     const none = { all: 0, bad: 0 };
     const flush = Math.floor(this.#nowMs / this.flushMs);
@@ -142,7 +151,7 @@ export class Responder {
     const slowRequests = { all: flushed, bad: behaviour === "serves_slowly" ? flushed : 0 };
     return {
       flush,
-      slowRequests: boundMs === undefined ? undefined : { boundMs, ...slowRequests },
+      slowRequests: thresholdMs === undefined ? undefined : { thresholdMs, ...slowRequests },
       requests: { all, bad: behaviour === "serves_badly" ? all : 0 },
       upstreamRequests: none,
       handshakes: none,

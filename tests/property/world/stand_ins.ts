@@ -50,7 +50,7 @@ export class StandIns {
     return this.#living.some((one) => one.isUp && one.epoch % 3 === slot);
   }
 
-  begin(attempt: number, epoch: number, boundMs: number, awaits: boolean): void {
+  begin(attempt: number, epoch: number, timeoutMs: number, awaits: boolean): void {
     const one: StandIn = { attempt, epoch, isReady: false, isUp: false };
     this.#living.push(one);
     this.most = Math.max(this.most, this.#living.length);
@@ -73,7 +73,7 @@ export class StandIns {
       this.began(attempt);
     };
     scheduler.schedule(random.between(1, 25), take);
-    scheduler.schedule(boundMs, () => this.#end(one, { kind: "bound_over" }));
+    scheduler.schedule(timeoutMs, () => this.#end(one, { kind: "bound_over" }));
   }
 
   /** Its successor has told it to. */

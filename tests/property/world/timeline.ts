@@ -12,7 +12,7 @@ import type { World } from "./world.ts";
 
 export function formatTimeline(world: World): string[] {
   const lines = world.trace.flatMap(({ event, after, effects, facts }) => {
-    const factLines = facts.filter(({ kind }) => kind !== "late_answer").map(formatFact);
+    const factLines = facts.filter(({ kind }) => kind !== "stale_event").map(formatFact);
     const effectLines = effects.filter(({ kind }) => kind === "signal" || kind === "spawn").map((effect) =>
       JSON.stringify(effect)
     );

@@ -230,12 +230,12 @@ export class World {
         this.#checkSignalAllowed(envoy, effect.signal);
         return this.envoys.signal(envoy, effect.signal, "core");
       }
-      case "ask_identity":
-      case "ask_inventory":
-      case "ask_held":
-      case "ask_traffic":
-      case "ask_connections":
-      case "ask_vitals":
+      case "query_identity":
+      case "query_inventory":
+      case "query_remaining_connections":
+      case "query_traffic":
+      case "query_connections":
+      case "query_vitals":
       case "drain":
         return this.responder.respondTo(effect);
       case "repair_segment": {
@@ -252,7 +252,7 @@ export class World {
         if (effect.awaits !== true && this.envoys.living.some(({ epoch }) => epoch === effect.epoch)) {
           this.#recordViolation("stands_beside", `epoch ${effect.epoch} is still running`);
         }
-        return this.standIns.begin(effect.attempt, effect.epoch, effect.boundMs, effect.awaits === true);
+        return this.standIns.begin(effect.attempt, effect.epoch, effect.timeoutMs, effect.awaits === true);
       case "end_stand_in":
         return this.standIns.kill(effect.attempt);
       case "write_marker":
@@ -272,16 +272,16 @@ export class World {
           this.submit({ kind: "links_written" });
         });
       }
-      case "ask_gate":
-        return this.fleet?.acquire(effect.serving, (answer) => this.submit({ kind: "gate_answered", answer }));
-      case "leave_gate":
-        return this.fleet?.release((problem) => this.submit({ kind: "gate_left", problem }));
-      case "keep_place":
+      case "request_approval":
+        return this.fleet?.acquire(effect.serving, (answer) => this.submit({ kind: "gate_response", answer }));
+      case "release_fleet_lock":
+        return this.fleet?.release((problem) => this.submit({ kind: "fleet_lock_released", problem }));
+      case "save_fleet_lock":
         return this.fleet?.persistLock(effect.why);
-      case "keep_admitted":
+      case "save_approved_bootstrap":
         return this.fleet?.persistApproved(effect.bootstrap);
-      case "keep_refused":
-      case "ask_refused":
+      case "save_rolled_back":
+      case "read_rolled_back":
         return;
       case "set_timer":
         return this.#timers.set(effect.name, effect.afterMs);
@@ -329,8 +329,8 @@ export class World {
   #checkSignalAllowed(envoy: Envoy, signal: string): void {
     const successor = this.envoys.successorOf(envoy);
     if (envoy.state === "dead" || successor === undefined || signal === "SIGCONT") return;
-    const boundMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
-    const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= boundMs;
+    const timeoutMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
+    const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= timeoutMs;
     if (signal === "SIGKILL" && isOverdue) return;
     // A predecessor may be signalled if its stand-in is ready and it is empty or the user finished its drain.
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;

@@ -10,7 +10,7 @@ const records: readonly RecordedFact[] = [
     wallMs: 0,
     fact: { kind: "content_unusable", subject: "bootstrap", problem: "a\n\nb: ü" },
   },
-  { seq: 2, service: "edge", wallMs: 0, fact: { kind: "marker_back" } },
+  { seq: 2, service: "edge", wallMs: 0, fact: { kind: "marker_restored" } },
 ];
 
 Deno.test("the event stream parser returns the same records however the stream is split into chunks", () => {
@@ -30,6 +30,6 @@ Deno.test("the event stream parser returns the same records however the stream i
 Deno.test("a record is formatted as a server-sent event with id, event and data", () => {
   assert.equal(
     formatEvent(records[1]!),
-    'id: 2\nevent: marker_back\ndata: {"seq":2,"service":"edge","wallMs":0,"fact":{"kind":"marker_back"},"level":"info","message":"the ready marker file can be written again"}\n\n',
+    'id: 2\nevent: marker_restored\ndata: {"seq":2,"service":"edge","wallMs":0,"fact":{"kind":"marker_restored"},"level":"info","message":"the ready marker file can be written again"}\n\n',
   );
 });

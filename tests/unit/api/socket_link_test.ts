@@ -22,7 +22,7 @@ function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>
   })();
   const logged: SupervisorFact[] = [];
   const log = (fact: SupervisorFact) => void logged.push(fact);
-  const link = new SocketLink({ place: paths, socket, log, pollMs: 20, takeover });
+  const link = new SocketLink({ location: paths, socket, log, pollMs: 20, takeover });
   let isStopped = false;
   return {
     logged,

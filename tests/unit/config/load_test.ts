@@ -261,10 +261,10 @@ Deno.test("invalid gate URLs, invalid gate groups and conflicting gate flags are
   );
   assert.deepEqual(group, ['--gate-group "edge nodes": expected letters, digits, `.` and `-`']);
   const two = await loadConfigErrors(
-    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-approved": "/run/admitted" }),
+    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-approved": "/run/approved" }),
   );
   assert.deepEqual(two, [
-    "--gate-approved /run/admitted: only one gate can be configured, expected either this or --gate-url",
+    "--gate-approved /run/approved: only one gate can be configured, expected either this or --gate-url",
   ]);
   const alone = await loadConfigErrors(withEnvoyFlags(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
   assert.deepEqual(alone, [

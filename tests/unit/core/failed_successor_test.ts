@@ -38,7 +38,7 @@ function runSuccessorDeath(
   }, { attempts: 3, listenerHealth });
   const repaired = transition(reaped, REPAIRED, settings);
   const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", listens, atMs: 2_002 };
-  const isQueried = repaired.effects.some(({ kind }) => kind === "ask_vitals");
+  const isQueried = repaired.effects.some(({ kind }) => kind === "query_vitals");
   const facts = [...repaired.facts, ...isQueried ? transition(repaired.state, vitals, settings).facts : []];
   return facts.map(({ kind }) => kind);
 }
@@ -46,20 +46,20 @@ function runSuccessorDeath(
 Deno.test("a successor that left INITIALIZING set counts as having died after LIVE if its parent has closed its listeners", () => {
   for (const tookAdmin of [false, true]) {
     const facts = runSuccessorDeath(tookAdmin, LISTENING, CLOSED);
-    assert.ok(facts.includes("newest_died") && !facts.includes("handoff_failed"), facts.join());
+    assert.ok(facts.includes("serving_epoch_died") && !facts.includes("handoff_failed"), facts.join());
   }
 });
 
 Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin interface", () => {
   for (const listens of [{ admin: false, traffic: true }, undefined]) {
     const facts = runSuccessorDeath(true, LISTENING, listens);
-    assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
+    assert.ok(facts.includes("admin_lost") && !facts.includes("serving_epoch_died"), facts.join());
   }
 });
 
 Deno.test("closed listeners are no evidence that the successor was LIVE if the parent was not listening before the handoff", () => {
   for (const listenerHealth of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
     const facts = runSuccessorDeath(true, listenerHealth, CLOSED);
-    assert.ok(facts.includes("admin_lost") && !facts.includes("newest_died"), facts.join());
+    assert.ok(facts.includes("admin_lost") && !facts.includes("serving_epoch_died"), facts.join());
   }
 });

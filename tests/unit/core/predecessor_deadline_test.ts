@@ -27,7 +27,7 @@ function applyEvent(state: State, happening: EventData, atMs = 3_000) {
   const { effects, facts, state: next } = transition(state, { ...happening, atMs }, SHORT);
   const getTimerMs = (name: TimerName) =>
     effects.flatMap((effect) => effect.kind === "set_timer" && effect.name === name ? [effect.afterMs] : []).at(-1);
-  const loggedDeadlinesMs = facts.flatMap((fact) => fact.kind === "predecessor_overdue" ? [fact.boundMs] : []);
+  const loggedDeadlinesMs = facts.flatMap((fact) => fact.kind === "predecessor_overdue" ? [fact.timeoutMs] : []);
   return { next, getTimerMs, loggedDeadlinesMs };
 }
 

@@ -35,9 +35,9 @@ const makeTraffic = (shares: Partial<Record<Signal, Share>> = {}, failedListener
   failedListeners,
 });
 const makeRequestTraffic = (bad: number, all: number) => makeTraffic({ requests: badOutOf(bad, all) });
-const makeSlowTraffic = (bad: number, all: number, boundMs = 250): Traffic => ({
+const makeSlowTraffic = (bad: number, all: number, thresholdMs = 250): Traffic => ({
   ...makeRequestTraffic(0, all),
-  slowRequests: { ...badOutOf(bad, all), boundMs },
+  slowRequests: { ...badOutOf(bad, all), thresholdMs },
 });
 /** Returns traffic that is the same in both halves of the verdict window. */
 const withEqualHalves = (all: Traffic): JudgedTraffic => ({ ...all, halves: [all, all] });
@@ -208,7 +208,7 @@ const any = fc.record({
   upstreamRequests: share,
   handshakes: share,
   upstreamConnections: share,
-  slowRequests: share.map((one) => ({ ...one, boundMs: 250 })),
+  slowRequests: share.map((one) => ({ ...one, thresholdMs: 250 })),
   failedListeners: fc.nat(2),
 });
 
@@ -220,7 +220,7 @@ Deno.test("an epoch with the same error rates as its predecessor never gets a ba
       upstreamRequests: more(before.upstreamRequests),
       handshakes: more(before.handshakes),
       upstreamConnections: more(before.upstreamConnections),
-      slowRequests: { ...more(before.slowRequests), boundMs: 250 },
+      slowRequests: { ...more(before.slowRequests), thresholdMs: 250 },
       failedListeners: before.failedListeners,
     };
     assert.notEqual(compareTraffic(before, withEqualHalves(after), TERMS).outcome, "bad");
@@ -283,9 +283,9 @@ Deno.test("slow request counts survive stats flushes and use only samples with t
     sampleAtFlush(10, makeSlowTraffic(10, 100)),
     sampleAtFlush(15, makeSlowTraffic(20, 200)),
   ];
-  assert.deepEqual(countedBetween(samples).slowRequests, { boundMs: 250, bad: 20, all: 200 });
+  assert.deepEqual(countedBetween(samples).slowRequests, { thresholdMs: 250, bad: 20, all: 200 });
   const changed = [sampleAtFlush(5, makeSlowTraffic(90, 100, 50)), ...samples.slice(1)];
-  assert.deepEqual(countedBetween(changed).slowRequests, { boundMs: 250, bad: 10, all: 100 });
+  assert.deepEqual(countedBetween(changed).slowRequests, { thresholdMs: 250, bad: 10, all: 100 });
   assert.equal(countedBetween([...samples, sampleAtFlush(20, makeRequestTraffic(0, 900))]).slowRequests, undefined);
 });
 

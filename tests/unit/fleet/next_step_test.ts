@@ -39,19 +39,19 @@ Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold t
   const world = createStableFleet(4);
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(runUntilIdle(world), [
-    "pod-node1 admit two,one",
+    "pod-node1 approve two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
     "wait for the hold period to end (pod-node1)",
     "pod-node1 arrive",
-    "pod-node2 admit two,one",
-    "pod-node3 admit two,one",
+    "pod-node2 approve two,one",
+    "pod-node3 approve two,one",
     "wait for epochd to load the bootstrap (pod-node2)",
     "wait for the verdict (pod-node2)",
     "wait for the hold period to end (pod-node2)",
     "pod-node2 arrive",
     "pod-node3 arrive",
-    "pod-node4 admit two,one",
+    "pod-node4 approve two,one",
     "wait for epochd to load the bootstrap (pod-node4)",
     "wait for the verdict (pod-node4)",
     "wait for the hold period to end (pod-node4)",
@@ -66,11 +66,11 @@ Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never
   const world = createStableFleet(4, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(runUntilIdle(world), [
-    "pod-node1 admit two,one",
+    "pod-node1 approve two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
     "wait for the verdict (pod-node1)",
     "pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before",
-    "pod-node1 admit one",
+    "pod-node1 approve one",
     "pod-node1 forget bootstrap",
     "wait for a new target or a resume",
   ]);
@@ -93,7 +93,7 @@ Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops 
     return runUntilIdle(world);
   };
   const again = resume();
-  assert.equal(again[0], `pod-node1 admit two@${world.spec.resumedAtMs},one`);
+  assert.equal(again[0], `pod-node1 approve two@${world.spec.resumedAtMs},one`);
   assert.ok(again.includes("pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before"), again.join("\n"));
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
   // Remove the cause of the bad verdict, as if a broken upstream had been fixed.
@@ -108,8 +108,8 @@ Deno.test("a new pod starts with the fleet's last proven bootstrap and gets a ch
   runUntilIdle(world);
   for (const at of [0, 3]) world.recreatePod(at);
   assert.deepEqual(runUntilIdle(world), [
-    "pod-node1 admit one",
-    "pod-node4 admit one",
+    "pod-node1 approve one",
+    "pod-node4 approve one",
     "wait for a new target or a resume",
   ]);
   assert.deepEqual([...world.exposed.get("bad")!], ["node1"]);
@@ -321,7 +321,7 @@ Deno.test("all nodes of a wave start in one reconcile pass, and never more than 
 Deno.test("an unusable standby in an unchanged pod blocks the rollout only until it recovers", () => {
   const world = createStableFleet(2);
   const { fleet } = world;
-  const b = { kind: "stands_by", able: "no", refusals: [{ detail: "a typo" }] } as const;
+  const b = { kind: "standby_began", able: "no", refusals: [{ detail: "a typo" }] } as const;
   // The ConfigMap has been fixed, but kubelet has not yet updated the pods.
   const step = nextStep({
     ...fleet,
@@ -344,7 +344,7 @@ Deno.test("a node that took a change without approval does not count as the cana
   const world = createStableFleet(5, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
   applyWithoutApproval(world, 4);
-  assert.deepEqual(runUntilIdle(world).filter((line) => line.includes("admit two")), ["pod-node1 admit two,one"]);
+  assert.deepEqual(runUntilIdle(world).filter((line) => line.includes("approve two")), ["pod-node1 approve two,one"]);
 });
 
 Deno.test("a named canary that took a change without approval must still pass its checks", () => {
@@ -357,7 +357,7 @@ Deno.test("a named canary that took a change without approval must still pass it
     "wait for the verdict (pod-node3)",
     "wait for the hold period to end (pod-node3)",
     "pod-node3 arrive",
-    "pod-node1 admit two,one",
-    "pod-node2 admit two,one",
+    "pod-node1 approve two,one",
+    "pod-node2 approve two,one",
   ]);
 });

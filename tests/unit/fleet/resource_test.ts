@@ -79,7 +79,7 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
     mark: undefined,
   }]);
   const standby = parseServiceStatus({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
-  assert.deepEqual(standby, { kind: "stands_by", able: "no", refusals: [{ detail: "why" }] });
+  assert.deepEqual(standby, { kind: "standby_began", able: "no", refusals: [{ detail: "why" }] });
   assert.equal(parseServiceStatus({ phase: "starting" }).kind, "busy");
   assert.equal(parseFirstServiceStatus({}).kind, "silent");
 });

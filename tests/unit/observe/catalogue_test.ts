@@ -32,7 +32,7 @@ Deno.test("a log entry flattens a refusal into its name and detail", () => {
 
 Deno.test("a log entry flattens an exit status into its code and signal", () => {
   const { fields } = describeFact({
-    kind: "newest_died",
+    kind: "serving_epoch_died",
     epoch: 3,
     exit: { code: 137, signal: "SIGKILL" },
     answer: "exit",

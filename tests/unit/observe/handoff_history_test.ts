@@ -66,7 +66,7 @@ Deno.test("a handoff in progress is listed first and recorded as cut_short on sh
   const { history, emit } = createHistoryRecorder(dir.path, () => Promise.resolve(undefined));
   emit(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
   await until("both handoffs are listed", async () => (await history.recent(["edge"], 5)).length === 2);
-  assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome), ["under_way", "done"]);
+  assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome), ["in_progress", "done"]);
   await history.close();
   assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome).sort(), ["cut_short", "done"]);
 });

@@ -42,7 +42,7 @@ Deno.test("a handoff becomes one history entry with its digests, versions and du
   }]);
 });
 
-Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from under_way to cut_short", () => {
+Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from in_progress to cut_short", () => {
   const refusal = { name: "live_timeout", detail: "x" } as const;
   const failed = recordHandoffs(began, {
     kind: "handoff_failed",
@@ -57,7 +57,7 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from u
   assert.deepEqual(failed.entries[0]?.refusal, refusal);
   assert.deepEqual(failed.tracker.closeAll(), []);
   const open = recordHandoffs(began).tracker;
-  assert.equal(open.inProgress()[0]?.outcome, "under_way");
+  assert.equal(open.inProgress()[0]?.outcome, "in_progress");
   assert.equal(open.closeAll()[0]?.outcome, "cut_short");
   assert.deepEqual(open.inProgress(), []);
 });

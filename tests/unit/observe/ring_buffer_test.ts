@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { FactBuffer, type RecordedFact } from "../../../lib/observe/record.ts";
 
 function makeRecord(seq: number): RecordedFact {
-  return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_back" } };
+  return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_restored" } };
 }
 
 function createFilledRing(capacity: number, count: number): FactBuffer {

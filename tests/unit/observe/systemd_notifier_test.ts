@@ -111,8 +111,8 @@ Deno.test("a shutdown sends STOPPING=1 once and no RELOADING=1 or READY=1 afterw
   using fixture = createNotifyFixture();
   await fixture.emit(live);
   fixture.lines();
-  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
-  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 2 });
+  await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 1 });
+  await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 2 });
   fixture.notifier.supervisor({ kind: "signal_received", signal: "SIGHUP" });
   fixture.notifier.supervisor({ kind: "supervisor_exited", exitCode: 0 });
   await fixture.emit(live);
@@ -125,7 +125,7 @@ Deno.test("MAINPID is the last message after handing over to a new epochd", asyn
   fixture.lines();
   fixture.notifier.supervisor({ kind: "upgrade_handed_over", pid: 42 });
   fixture.notifier.supervisor({ kind: "supervisor_exited", exitCode: 0 });
-  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
+  await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 1 });
   assert.deepEqual(fixture.lines(), ["MAINPID=42"]);
 });
 
@@ -147,7 +147,7 @@ Deno.test("a repeated sd_notify failure is logged only once", async () => {
   let problem: string | undefined = "nobody";
   using fixture = createNotifyFixture({ send: () => problem });
   await fixture.emit(live);
-  await fixture.emit({ kind: "stop_asked", source: "SIGTERM", times: 1 });
+  await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 1 });
   assert.deepEqual(fixture.problems, ["nobody"]);
   problem = undefined;
 });

@@ -32,13 +32,13 @@ Deno.test("metrics include events from before the first scrape, even those evict
   const telemetry = observeFakeSupervisor(control, dir.path);
   telemetry.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
-    control.emit({ kind: "late_answer", of: "identity", attempt: i });
+    control.emit({ kind: "stale_event", of: "identity", attempt: i });
     // The first subscriber is the object under test. The second is its metrics registry, which is loaded lazily.
     if (i === 550) await until("the metrics registry has subscribed", () => control.observers === 2);
   }
-  for (let i = 0; i < 900; i++) control.emit({ kind: "late_answer", of: "identity", attempt: i });
+  for (let i = 0; i < 900; i++) control.emit({ kind: "stale_event", of: "identity", attempt: i });
   const { text } = await telemetry.metrics();
-  assert.match(text, /^epochd_late_answers_total\{service="edge"\} 1500$/m);
+  assert.match(text, /^epochd_stale_events_total\{service="edge"\} 1500$/m);
   assert.match(text, /^epochd_api_requests_total\{route="\/v1\/status",method="GET",code="200"\} 1$/m);
   await telemetry.close();
 });
@@ -71,7 +71,7 @@ Deno.test("a handoff appears in the history with its caller, both while in progr
   telemetry.recordRequester("r1", "unix socket");
   control.emit(facts.began);
   const [open] = await telemetry.handoffs(5);
-  assert.deepEqual([open?.outcome, open?.who], ["under_way", "unix socket"]);
+  assert.deepEqual([open?.outcome, open?.who], ["in_progress", "unix socket"]);
   control.emit(facts.live);
   control.emit(facts.done);
   await telemetry.close();

@@ -40,26 +40,29 @@ Deno.test("the bootstrap's ConfigMap and key are derived from epochd's arguments
   const withMore = makeSlotContainer("envoy-a");
   withMore.args = [...args, "--gate-bootstrap", "/etc/more/envoy.yaml"];
   withMore.volumeMounts.push({ name: "more", mountPath: "/etc/more" });
-  const volumes = [...spec.volumes!, { name: "more", configMap: { name: "edge-admitted", optional: true } }];
+  const volumes = [...spec.volumes!, { name: "more", configMap: { name: "edge-approved", optional: true } }];
   const location = findBootstrapSource({ containers: [withMore], volumes });
-  assert.deepEqual(location?.forNewPods, { configMap: "edge-admitted", key: "envoy.yaml" });
+  assert.deepEqual(location?.forNewPods, { configMap: "edge-approved", key: "envoy.yaml" });
   assert.equal(findBootstrapSource({ containers: [{ name: "x" }] }), undefined);
   assert.equal(findBootstrapSource({ ...spec, volumes: [{ name: "boot", emptyDir: {} }] }), undefined);
 });
 
 Deno.test("rollout state written to a pod's annotations can be read back by the next leader", () => {
   const mark = { aspect: "bootstrap", target: "bootstrap:ab", sinceMs: 1_700_000_000_123, arrived: false } as const;
-  const patch = buildPodPatch({ kind: "change", pod: "p", action: { kind: "admit", digests: ["ab", "cd"] }, mark }, {});
+  const patch = buildPodPatch(
+    { kind: "change", pod: "p", action: { kind: "approve", digests: ["ab", "cd"] }, mark },
+    {},
+  );
   const { metadata } = patch as { metadata: { annotations: Record<string, string> } };
-  const { changeMarkers: moves, approvals: admitted } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, {
+  const { changeMarkers, approvals: approved } = toFleetPod({ metadata: { name: "p", ...metadata }, spec }, {
     spec,
   }, {});
   const { aspect, ...move } = mark;
-  assert.deepEqual([moves, admitted], [{ [aspect]: move }, ["ab", "cd"]]);
+  assert.deepEqual([changeMarkers, approved], [{ [aspect]: move }, ["ab", "cd"]]);
 });
 
 Deno.test("a container that is about to be restarted with a new image does not count as the standby slot", () => {
-  const standby = { kind: "stands_by", able: "yes", refusals: [] } as const;
+  const standby = { kind: "standby_began", able: "yes", refusals: [] } as const;
   const makePodStatus = (containerID: string) => ({ containerStatuses: [{ name: "envoy-b", containerID }] as never });
   const before = { metadata: { name: "p" }, spec, status: makePodStatus("old") };
   const action = { kind: "set_image", slot: "b", image: "envoy:2" } as const;
@@ -70,7 +73,7 @@ Deno.test("a container that is about to be restarted with a new image does not c
     toFleetPod({ metadata: { name: "p", ...metadata }, spec, status: makePodStatus(id) }, { spec }, { b: standby })
       .slotStatuses.b
       ?.kind;
-  assert.deepEqual([getSlotState("old"), getSlotState("new")], ["silent", "stands_by"]);
+  assert.deepEqual([getSlotState("old"), getSlotState("new")], ["silent", "standby_began"]);
 });
 
 Deno.test("an image pulled for an earlier rollout is pulled again, because the node may have removed it", () => {

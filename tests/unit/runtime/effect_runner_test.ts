@@ -5,7 +5,7 @@ import { EffectRunner, type ServicePorts } from "../../../lib/runtime/service/ef
 import { Timers } from "../../../lib/runtime/service/timers.ts";
 import { SystemClock } from "../../../lib/adapters/system/clock.ts";
 
-for (const kind of ["ask_identity", "ask_inventory"] as const) {
+for (const kind of ["query_identity", "query_inventory"] as const) {
   Deno.test(`periodic ${kind} requests are coalesced into one in flight and one queued per epoch`, async () => {
     const responders: (() => void)[] = [];
     const fakeAdminRequest = () => new Promise<undefined>((resolve) => responders.push(() => resolve(undefined)));

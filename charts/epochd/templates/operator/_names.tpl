@@ -3,8 +3,8 @@
 {{- end }}
 
 {{- /* Renders the name of the ConfigMap with the bootstrap that new pods start with. */ -}}
-{{- define "epochd.admittedName" -}}
-{{- printf "%s-admitted" (include "epochd.fullname" . | trunc 54 | trimSuffix "-") -}}
+{{- define "epochd.approvedName" -}}
+{{- printf "%s-approved" (include "epochd.fullname" . | trunc 54 | trimSuffix "-") -}}
 {{- end }}
 
 {{- /* The operator's labels. They must not match the selector of the Envoy pods. */ -}}

@@ -35,7 +35,7 @@ rules:
   # Publish the bootstrap for new pods. The admission policy only allows a copy of the desired bootstrap.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ include "epochd.admittedName" . }}]
+    resourceNames: [{{ include "epochd.approvedName" . }}]
     verbs: [get, patch]
   # Set pod annotations and slot images. The admission policy restricts `patch` to those fields.
   - apiGroups: [""]

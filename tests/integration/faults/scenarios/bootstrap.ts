@@ -213,7 +213,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const since = fixture.markLog();
     Deno.removeSync(fixture.bootstrapPath);
     fixture.writeBootstrapText(good);
-    await fixture.waitForEvent("content_back", undefined, since);
+    await fixture.waitForEvent("content_restored", undefined, since);
     assert.equal(fixture.countEvents("epoch_spawned"), 1);
     assert.equal(await fixture.applyValidChange(), 1);
     return "no handoff; epoch 0 kept serving, also after the file was restored";

@@ -112,7 +112,7 @@ export const scenarios: readonly Scenario[] = [{
     for (;;) {
       const since = fixture.markLog();
       Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-      const { answer } = await fixture.waitForEvent("newest_died", undefined, since);
+      const { answer } = await fixture.waitForEvent("serving_epoch_died", undefined, since);
       if (answer !== "revival") break;
       revivals++;
       await fixture.waitForEvent("epoch_live", undefined, since);
@@ -168,7 +168,7 @@ export const scenarios: readonly Scenario[] = [{
     for (const action of ["restart", "restart", "budget_used_up"]) {
       const since = fixture.markLog();
       Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-      assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).answer, action);
+      assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, action);
       if (action === "restart") await fixture.waitForEvent("epoch_live", undefined, since);
     }
     assert.equal(fixture.countEvents("restart_paused"), 1);
@@ -199,7 +199,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.markLog();
     for (const epoch of [1, 0]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
     // Before this event, the status can still show the dead epoch as the only serving one.
-    await fixture.waitForEvent("newest_died", undefined, since);
+    await fixture.waitForEvent("serving_epoch_died", undefined, since);
     // If epochd sees epoch 1 exit first, it has already restarted it by the time it sees epoch 0 exit.
     const serves = waitForSingleEpoch(fixture).then(({ epoch }) => epoch);
     const ended = fixture.epochd.exit.then(() => undefined);
@@ -230,11 +230,11 @@ export const scenarios: readonly Scenario[] = [{
     fixture.epochd.log.onEvent(({ event, epoch }) => {
       if (event !== "epoch_spawned" || epoch !== 1) return;
       // Kill only once: the later handoff may spawn another epoch 1.
-      if (fixture.countEvents("newest_died", since) === 0) Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+      if (fixture.countEvents("serving_epoch_died", since) === 0) Deno.kill(fixture.getEpochPid(0), "SIGKILL");
       held.releaseAll();
     });
     fixture.epochd.signal("SIGHUP");
-    await fixture.waitForEvent("newest_died", undefined, since);
+    await fixture.waitForEvent("serving_epoch_died", undefined, since);
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
     assert.equal(await fixture.applyValidChange(), epoch + 1);
@@ -247,7 +247,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing();
     await postQuitQuitQuit(fixture);
     await assertExitsCleanly(fixture, 1);
-    const died = await fixture.waitForEvent("newest_died", undefined, 0);
+    const died = await fixture.waitForEvent("serving_epoch_died", undefined, 0);
     assert.deepEqual([died.exitCode, died.answer], [0, "exit"]);
     return "exit 1";
   },
@@ -282,7 +282,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.sighupAndWait();
     const since = fixture.markLog();
     Deno.kill(fixture.getEpochPid(1), "SIGTERM");
-    await fixture.waitForEvent("newest_died", undefined, since);
+    await fixture.waitForEvent("serving_epoch_died", undefined, since);
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
     assert.equal(await fixture.applyValidChange(), epoch + 1);

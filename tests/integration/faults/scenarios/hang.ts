@@ -82,7 +82,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.deepEqual([ready, note], [false, "the serving epoch is unresponsive"]);
     const again = fixture.markLog();
     stopped.resume();
-    await fixture.waitForEvent("admin_back", undefined, again);
+    await fixture.waitForEvent("admin_restored", undefined, again);
     await fixture.waitForEvent("ready_changed", (event) => event.ready === true, again);
     await fixture.assertHealthy(0);
     assert.equal(await fixture.applyValidChange(), 1);
@@ -96,7 +96,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.markLog();
     context.use(pauseProcess(fixture.getEpochPid(0)));
     await detectHangWithShortWatchdog(fixture, since);
-    assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).exitSignal, "SIGKILL");
+    assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).exitSignal, "SIGKILL");
     await fixture.waitForEvent("epoch_live", undefined, since);
     await fixture.assertHealthy(0);
     assert.equal(await fixture.applyValidChange(), 1);
@@ -111,7 +111,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.markLog();
     context.use(pauseProcess(fixture.getEpochPid(1)));
     await detectHangWithShortWatchdog(fixture, since);
-    assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).answer, "revival");
+    assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
     assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 1);
     await fixture.assertHealthy(1);
     return "killed and restarted as epoch 1";
@@ -154,7 +154,10 @@ export const scenarios: readonly Scenario[] = [{
     stopped?.resume();
     await fixture.waitForEvent("handoff_done", undefined, since);
     await fixture.assertHealthy(1);
-    assert.deepEqual([fixture.countEvents("newest_died", since), fixture.countEvents("handoff_failed", since)], [0, 0]);
+    assert.deepEqual([fixture.countEvents("serving_epoch_died", since), fixture.countEvents("handoff_failed", since)], [
+      0,
+      0,
+    ]);
     return "epoch 1 serves";
   },
 }, {
@@ -221,9 +224,9 @@ export const scenarios: readonly Scenario[] = [{
     const hung = await fixture.waitForEvent("epoch_hung", undefined, since);
     assert.ok(Number(hung.silentMs) < MAX_RECOVERY_MS, `the hang was detected only after ${hung.silentMs} ms`);
     stopped.resume();
-    await fixture.waitForEvent("admin_back", undefined, since);
+    await fixture.waitForEvent("admin_restored", undefined, since);
     disk.empty();
-    await fixture.waitForEvent("marker_back", undefined, since);
+    await fixture.waitForEvent("marker_restored", undefined, since);
     await fixture.waitForMoreRequests();
     const live = await fixture.sighupAndWait();
     assert.equal(live.to, 1);
@@ -241,7 +244,7 @@ export const scenarios: readonly Scenario[] = [{
     await waitForHangDetection(fixture, since, 1_000);
     const again = fixture.markLog();
     envoy.setBehaviour({ admin: "answer" });
-    await fixture.waitForEvent("admin_back", undefined, again);
+    await fixture.waitForEvent("admin_restored", undefined, again);
     await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, again);
     return "not ready while the admin was unresponsive";
   },

@@ -51,7 +51,7 @@ async function waitForRecovery(
 ): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
   const { fate } = await until("epochd has noticed the killed successor", () => {
     const events = fixture.epochd.log.events.slice(since);
-    const outcomeEvent = events.find(({ event }) => event === "handoff_failed" || event === "newest_died");
+    const outcomeEvent = events.find(({ event }) => event === "handoff_failed" || event === "serving_epoch_died");
     return outcomeEvent !== undefined &&
       { fate: outcomeEvent.event === "handoff_failed" ? "failed" as const : "revived" as const };
   });

@@ -101,7 +101,7 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
       await waitForStandInTermination(fixture, 0);
       await fixture.assertHealthy(1);
       assert.equal((await fixture.sighupAndWait()).to, 2);
-      assert.equal(fixture.countEvents("newest_died") + fixture.countEvents("epoch_hung"), 0);
+      assert.equal(fixture.countEvents("serving_epoch_died") + fixture.countEvents("epoch_hung"), 0);
     });
     return "epoch 1 outlived the ten seconds and terminated the stand-in; epoch 2 followed";
   },
@@ -121,7 +121,7 @@ const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") 
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     const last = await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
     assert.match(String(last.problem), /^run \/nowhere\/.*epochd-stand-in.*: no such file/);
-    const { exitSignal } = await fixture.waitForEvent("newest_died", undefined, since);
+    const { exitSignal } = await fixture.waitForEvent("serving_epoch_died", undefined, since);
     assert.equal(exitSignal, "SIGABRT");
     await fixture.assertHealthy(0);
     return "epoch 1 aborted and was restarted as epoch 0";
@@ -143,7 +143,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
         await waitForStandInTermination(fixture, epoch, since);
       }
       await fixture.waitForMoreRequests();
-      assert.equal(fixture.countEvents("newest_died"), 0);
+      assert.equal(fixture.countEvents("serving_epoch_died"), 0);
     });
     return "six predecessors killed; epoch 7 serves";
   },
@@ -216,7 +216,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
       if (waitMs === undefined) break;
       pid = Number((await fixture.waitForEvent("stand_in_began", undefined, since)).pid);
     }
-    const { exitSignal } = await fixture.waitForEvent("newest_died", undefined, 0);
+    const { exitSignal } = await fixture.waitForEvent("serving_epoch_died", undefined, 0);
     assert.equal(exitSignal, "SIGABRT");
     await fixture.assertHealthy(0);
     assert.equal((await fixture.sighupAndWait()).to, 1);
@@ -266,7 +266,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     await fixture.assertHealthy(1);
     assert.equal((await fixture.sighupAndWait()).to, 2);
     await waitForStandInTermination(fixture, 0, since);
-    assert.equal(fixture.countEvents("newest_died"), 0);
+    assert.equal(fixture.countEvents("serving_epoch_died"), 0);
     return "stand-in restarted; epoch 1 kept serving; epoch 2 followed";
   },
 }, {
@@ -276,7 +276,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
     const since = fixture.markLog();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    await fixture.waitForEvent("newest_died", undefined, since);
+    await fixture.waitForEvent("serving_epoch_died", undefined, since);
     resumePredecessor();
     await fixture.assertHealthy(0);
     await until("the stand-in has exited", () => !isAlive(standIn));
@@ -304,7 +304,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     assert.equal((await fixture.sighupAndWait()).to, 2);
     await waitForStandInTermination(fixture, 0, since);
     await fixture.waitForMoreRequests();
-    assert.equal(fixture.countEvents("newest_died"), 0);
+    assert.equal(fixture.countEvents("serving_epoch_died"), 0);
     return "stand-in restarted; epoch 2 followed";
   },
 }];

@@ -62,7 +62,7 @@ async function fetchGeneration(fixture: ScenarioFixture): Promise<string> {
 }
 
 async function waitForRollback(fixture: ScenarioFixture, since: number): Promise<number> {
-  assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).answer, "rollback");
+  assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "rollback");
   const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
   assert.ok(Number(refusedMs) < MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
   return Math.round(Number(refusedMs));
@@ -111,7 +111,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ extraArguments });
     // The drain outlasts the 1 s rollback window.
     const since = await applyBootstrapAndCrash(fixture, { drained: true });
-    assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).answer, "restart");
+    assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "restart");
     await fixture.waitForEvent("service_gap", undefined, since);
     assert.equal(await fetchGeneration(fixture), "bad");
     await fixture.assertHealthy(0);
@@ -123,7 +123,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ parentShutdownTimeMs: 8_000 });
     const since = await applyBootstrapAndCrash(fixture, { drained: false });
-    assert.equal((await fixture.waitForEvent("newest_died", undefined, since)).answer, "revival");
+    assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
     await fixture.waitForEvent("service_gap", undefined, since);
     assert.equal(await fetchGeneration(fixture), "bad");
     return "restarted as epoch 1 with the same bootstrap";
@@ -137,7 +137,7 @@ export const scenarios: readonly Scenario[] = [{
     await waitForRollback(fixture, since);
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     assert.equal(
-      (await fixture.waitForEvent("newest_died", ({ answer }) => answer !== "rollback", since)).answer,
+      (await fixture.waitForEvent("serving_epoch_died", ({ answer }) => answer !== "rollback", since)).answer,
       "exit",
     );
     assert.equal((await fixture.epochd.exit).code, 1);

@@ -40,7 +40,7 @@ export const scenarios: readonly Scenario[] = [
       const since = fixture.markLog();
       fixture.epochd.signal("SIGHUP");
       const awaited = await fixture.waitForEvent("control_plane_awaited", undefined, since);
-      assert.deepEqual([awaited.epoch, awaited.boundMs], [1, 30_000]);
+      assert.deepEqual([awaited.epoch, awaited.timeoutMs], [1, 30_000]);
       assert.equal((await fixture.fetchStatus()).step, "awaiting_control_plane");
       assert.equal(fixture.countEvents("epoch_spawned", since), 0);
       await xds.start();
@@ -57,17 +57,17 @@ export const scenarios: readonly Scenario[] = [
       await xds.stop();
       const result = await fixture.epochd.command("restart", "--wait=live", "--json");
       assert.equal(result.code, 1);
-      assert.equal(JSON.parse(result.stdout).refusal, "control_plane_away");
+      assert.equal(JSON.parse(result.stdout).refusal, "control_plane_unreachable");
       assert.match(result.stderr, /disconnected from its control plane/);
       const failed = await fixture.waitForEvent("handoff_failed", undefined, 0);
-      assert.equal(failed.refusal, "control_plane_away");
+      assert.equal(failed.refusal, "control_plane_unreachable");
       await fixture.waitForEvent("retry_planned", undefined, 0);
       await fixture.waitForMoreRequests();
       assert.equal(fixture.countEvents("epoch_spawned"), 1);
       await xds.start();
       await fixture.waitForEvent("handoff_live", undefined, 0);
       await assertServesAllResources(fixture, 1);
-      return "refused (control_plane_away); a later retry succeeded";
+      return "refused (control_plane_unreachable); a later retry succeeded";
     },
   },
   {
@@ -175,9 +175,9 @@ export const scenarios: readonly Scenario[] = [
       const since = fixture.markLog();
       fixture.epochd.signal("SIGHUP");
       const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
-      assert.equal(failed.refusal, "control_plane_away");
+      assert.equal(failed.refusal, "control_plane_unreachable");
       assert.equal(fixture.countEvents("epoch_spawned"), 1);
-      return "refused (control_plane_away)";
+      return "refused (control_plane_unreachable)";
     },
   },
   {

@@ -126,7 +126,7 @@ export const scenarios: readonly Scenario[] = [
         await fixture.waitForEvent("drain_began", undefined, 0);
         fixture.epochd.signal("SIGTERM");
         await assertExitsWithZero(fixture);
-        assert.equal((await fixture.waitForEvent("drain_ended", undefined, 0)).why, "asked_twice");
+        assert.equal((await fixture.waitForEvent("drain_ended", undefined, 0)).why, "second_signal");
         assert.equal((await stream.outcome).kind, "broken");
       }
       return "exited immediately and logged the reason";
@@ -187,7 +187,7 @@ export const scenarios: readonly Scenario[] = [
       await Promise.all([fixture.traffic.stop(), dynamicTraffic.stop()]);
       const since = fixture.markLog();
       fixture.epochd.signal("SIGTERM");
-      await fixture.waitForEvent("stop_asked", undefined, since);
+      await fixture.waitForEvent("stop_requested", undefined, since);
       fixture.epochd.signal("SIGTERM");
       await assertExitsWithZero(fixture);
       const order = listSignalsAndExits(fixture, since);

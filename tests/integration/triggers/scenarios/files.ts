@@ -225,7 +225,7 @@ export const scenarios: readonly Scenario[] = [
       await fixture.assertHealthy(0);
       const back = fixture.markLog();
       testCase.restoreFile(fixture.bootstrapPath, text);
-      await fixture.waitForEvent("content_back", undefined, back);
+      await fixture.waitForEvent("content_restored", undefined, back);
       assert.equal(fixture.countEvents("epoch_spawned"), 1, "restoring the same content must not start a handoff");
       assert.equal(await fixture.applyValidChange(), 1);
       return `refused (${testCase.refusal}); recovered after the file was restored`;
@@ -240,9 +240,9 @@ export const scenarios: readonly Scenario[] = [
       await fixture.waitForEvent("content_unusable", undefined, since);
       assert.equal(await fixture.applyValidChange(), 1);
       assert.equal(
-        fixture.countEvents("content_back", since),
+        fixture.countEvents("content_restored", since),
         0,
-        "content_back is only for a file that returns unchanged",
+        "content_restored is only for a file that returns unchanged",
       );
       assert.equal(fixture.countEvents("content_changed", since), 1);
       return "one handoff to the new content";

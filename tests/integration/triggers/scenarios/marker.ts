@@ -51,7 +51,7 @@ async function assertNotReadyUntilRepaired(
   await fixture.waitForMoreRequests();
   const since = fixture.markLog();
   await repair();
-  await fixture.waitForEvent("marker_back", undefined, since);
+  await fixture.waitForEvent("marker_restored", undefined, since);
   assert.equal((await probeMarker(marker)).code, 0);
   assert.equal((await fixture.fetchStatus()).ready, true);
   assert.equal(getLastLoggedReadiness(fixture), true);
@@ -219,7 +219,7 @@ export const scenarios: readonly Scenario[] = [
       assertVictimFileUnchanged(directory);
       const since = fixture.markLog();
       remove(marker);
-      await fixture.waitForEvent("marker_back", undefined, since);
+      await fixture.waitForEvent("marker_restored", undefined, since);
       assert.equal((await probeMarker(marker)).code, 0);
       await fixture.waitForMoreRequests();
       return "nothing overwritten; ready again once the path was free";

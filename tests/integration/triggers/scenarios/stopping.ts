@@ -32,7 +32,7 @@ async function assertCleanShutdown(fixture: ScenarioFixture, signals = 1): Promi
   const since = fixture.markLog();
   for (let sent = 1; sent <= signals; sent++) {
     fixture.epochd.signal("SIGTERM");
-    await fixture.waitForEvent("stop_asked", (event) => event.times === sent, since);
+    await fixture.waitForEvent("stop_requested", (event) => event.times === sent, since);
   }
   const { code } = await within("epochd's exit", fixture.epochd.exit, EXIT_TIMEOUT_MS);
   assert.equal(code, 0);

@@ -63,8 +63,8 @@ Deno.test("slow requests are counted from the histogram bins at or above the thr
   const rows = [{ name: "http.a.no_route", value: 1 }, { histograms: { supported_percentiles: [50], details } }];
   const slowBy = [1, 33, 34, 110, 120, 240, 250, 254, 255, 1_200, 1_300].map((ms) => countSlowRequests(rows, ms).bad);
   assert.deepEqual(slowBy, [126, 126, 124, 124, 120, 120, 112, 112, 96, 64, 0]);
-  assert.deepEqual(countSlowRequests(rows, 250), { boundMs: 250, all: 127, bad: 112 });
-  assert.deepEqual(countSlowRequests([], 250), { boundMs: 250, all: 0, bad: 0 });
+  assert.deepEqual(countSlowRequests(rows, 250), { thresholdMs: 250, all: 127, bad: 112 });
+  assert.deepEqual(countSlowRequests([], 250), { thresholdMs: 250, all: 0, bad: 0 });
 });
 
 Deno.test("histograms are requested from Envoy only if a slow request threshold is set", () => {

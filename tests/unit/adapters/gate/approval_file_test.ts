@@ -14,7 +14,7 @@ const OTHER = "0123456789abcdef".repeat(4);
 
 Deno.test("a new bootstrap is approved only if the approval file lists its digest or *", async () => {
   await using directory = tempDir();
-  const [bootstrapPath, path] = [directory.at("envoy.yaml"), directory.at("admitted")];
+  const [bootstrapPath, path] = [directory.at("envoy.yaml"), directory.at("approved")];
   Deno.writeTextFileSync(bootstrapPath, "admin: {}\n");
   const digest = sha256("admin: {}\n");
   const file = new ApprovalFile(path, () => bootstrapPath);

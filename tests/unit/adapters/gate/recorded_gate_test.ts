@@ -30,9 +30,9 @@ class FakeGateBackend implements GateBackend {
 Deno.test("a fleet lock that may be held stays recorded until it is released", async () => {
   await using directory = tempDir();
   const backend = new FakeGateBackend();
-  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).load()).record.place;
+  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).load()).record.lock;
   const gate = new RecordedGate(directory.path, backend);
-  assert.deepEqual((await gate.load()).record, { place: undefined });
+  assert.deepEqual((await gate.load()).record, { lock: undefined });
   backend.result = { kind: "closed", why: "taken" };
   await gate.requestApproval(undefined);
   assert.equal(await readRecordedLock(), undefined);
@@ -72,7 +72,7 @@ Deno.test("the fleet lock is not requested if gate.json cannot be written", asyn
 Deno.test("the last approved bootstrap is tried for two starts, and then the configured one", async () => {
   await using directory = tempDir();
   const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).load();
-  const readApprovedBootstrap = async () => (await startSupervisor()).record.admitted;
+  const readApprovedBootstrap = async () => (await startSupervisor()).record.approved;
   const gate = new RecordedGate(directory.path, new FakeGateBackend());
   await gate.recordApproved("b0.yaml");
   assert.equal(await readApprovedBootstrap(), "b0.yaml");
@@ -80,12 +80,12 @@ Deno.test("the last approved bootstrap is tried for two starts, and then the con
   await gate.recordApproved("b0.yaml");
   assert.deepEqual([await readApprovedBootstrap(), await readApprovedBootstrap()], ["b0.yaml", "b0.yaml"]);
   assert.deepEqual(await startSupervisor(), {
-    record: { place: undefined },
+    record: { lock: undefined },
     first: { from: "configured", givenUp: "b0.yaml" },
   });
   assert.equal(await readApprovedBootstrap(), "b0.yaml");
   const slot = await new RecordedGate(directory.path, new FakeGateBackend()).load(true);
-  assert.deepEqual(slot, { record: { place: undefined } });
+  assert.deepEqual(slot, { record: { lock: undefined } });
 });
 
 Deno.test("a node without gate.json starts with the fleet's last bootstrap, or reports why it cannot", async () => {
@@ -103,16 +103,16 @@ Deno.test("a node without gate.json starts with the fleet's last bootstrap, or r
   const name = `${sha256("{}")}.yaml`;
   for (const isSlot of [false, true]) {
     const { record, first } = await startSupervisor(isSlot);
-    assert.deepEqual([record.admitted, first?.from], [name, "fleet"]);
+    assert.deepEqual([record.approved, first?.from], [name, "fleet"]);
   }
   assert.equal(Deno.readTextFileSync(directory.at(`bootstrap/${name}`)), "{}");
 });
 
 Deno.test("a corrupt gate.json counts as empty", async () => {
   await using directory = tempDir();
-  for (const text of ["", "{", "null", "7", `{"place":7,"admitted":[]}`]) {
+  for (const text of ["", "{", "null", "7", `{"lock":7,"approved":[]}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);
     const { record } = await new RecordedGate(directory.path, new FakeGateBackend()).load();
-    assert.deepEqual(record, { place: undefined }, text);
+    assert.deepEqual(record, { lock: undefined }, text);
   }
 });

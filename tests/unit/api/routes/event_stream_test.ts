@@ -6,7 +6,7 @@ import { until, within } from "../../../support/until.ts";
 import { FakeControl } from "../support/fake_control.ts";
 import { sendRaw, sendRequest, startTestApi } from "../support/test_server.ts";
 
-const SAMPLE_FACT: Fact = { kind: "marker_back" };
+const SAMPLE_FACT: Fact = { kind: "marker_restored" };
 
 async function openEventStream(path: string, afterSeq?: number): Promise<EventStream> {
   const result = await createApiClient(path).events({ afterSeq });

@@ -12,13 +12,13 @@ const PATH = "/v1/services/edge/gate/release";
 
 function makeControlHoldingLock(onRelease: (control: FakeControl) => void): FakeControl {
   const control = new FakeControl();
-  control.services = { edge: { ...servingStatus, gate: { place: "kept", forMs: 1, why: "it died" } } };
+  control.services = { edge: { ...servingStatus, gate: { lock: "kept", forMs: 1, why: "it died" } } };
   control.onRelease = () => onRelease(control);
   return control;
 }
 
 Deno.test("POST gate/release responds once the gate has released the lock", async () => {
-  const control = makeControlHoldingLock((control) => control.emit({ kind: "gate_left", heldMs: 1 }));
+  const control = makeControlHoldingLock((control) => control.emit({ kind: "fleet_lock_released", heldMs: 1 }));
   await using api = await startTestApi({}, control);
   const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.deepEqual([status, JSON.parse(body)], [200, { service: "edge", outcome: "released" }]);
@@ -26,7 +26,7 @@ Deno.test("POST gate/release responds once the gate has released the lock", asyn
 });
 
 Deno.test("POST gate/release returns 503 with the reason if the gate is unreachable", async () => {
-  const unreachable = { kind: "gate_away", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
+  const unreachable = { kind: "gate_unreachable", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
   await using api = await startTestApi({}, makeControlHoldingLock((control) => control.emit(unreachable)));
   const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.equal(status, 503);

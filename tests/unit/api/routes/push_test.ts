@@ -182,7 +182,7 @@ Deno.test("push: each refusal is returned with its name and the matching HTTP st
     ["signature_missing", 422],
     ["disk_full", 507],
     ["upload_broken", 400],
-    ["slots_off", 409],
+    ["binary_dir_unset", 409],
     ["hot_restart_version_differs", 409],
   ] as const;
   for (const [name, status] of cases) {

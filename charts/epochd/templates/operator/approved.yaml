@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "epochd.admittedName" . }}
+  name: {{ include "epochd.approvedName" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "epochd.operatorSelector" . | nindent 4 }}
