@@ -15,7 +15,7 @@ import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round, spread } from "./support/sample.ts";
 
 const ROUNDS = 12;
-const RATIO = 1.25;
+const RATIO = 1.2;
 const DEBOUNCE_MS = 500;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 

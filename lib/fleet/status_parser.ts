@@ -31,7 +31,7 @@ const serviceSchema = z.object({
     refusal: z.object({ name: word, detail: text }),
     bootstrapDigest: word.optional(),
     mark: word.optional(),
-    stands: z.boolean().optional(),
+    isCurrent: z.boolean().optional(),
   })).max(100).default([]),
 });
 
@@ -62,7 +62,7 @@ function parseService(value: unknown): SlotStatus {
 }
 
 function toSlotStatus({ phase, step, note = "", epochs, verdict, refused }: Service): SlotStatus {
-  const refusals = refused.filter(({ stands }) => stands !== false).map(toRefusedChange);
+  const refusals = refused.filter(({ isCurrent }) => isCurrent !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
     return { kind: "standby_began", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };

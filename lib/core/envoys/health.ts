@@ -37,7 +37,7 @@ export function healthAfterAdminResponse(
   if (askedAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
   if (answer.kind === "answered" && answer.identity.epoch === epoch.number) {
     if (health.kind === "hung" || health.kind === "admin_lost") {
-      b.report({ kind: "admin_restored", epoch: epoch.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_restored", epoch: epoch.number, unresponsiveMs: b.nowMs - health.sinceMs });
     }
     return { kind: "answering" };
   }
@@ -66,7 +66,7 @@ export function markHung(
   detail: string,
 ): Extract<Health, { kind: "hung" }> {
   const policy = b.settings.onHang;
-  b.report({ kind: "epoch_hung", epoch: epoch.number, silentMs: b.nowMs - sinceMs, policy, detail });
+  b.report({ kind: "epoch_hung", epoch: epoch.number, unresponsiveMs: b.nowMs - sinceMs, policy, detail });
   // The serving epoch has no successor, so killing it harms no other Envoy. A stopped process would ignore SIGTERM.
   if (policy === "kill") b.perform({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
   return { kind: "hung", sinceMs, by: "admin", lost: undefined };

@@ -105,11 +105,11 @@ export function onGateResponse(b: StepBuilder, response: GateResponse): void {
   }
 }
 
-function markApproved(b: StepBuilder, isAway: boolean): void {
+function markApproved(b: StepBuilder, isUnreachable: boolean): void {
   const { gate } = b.state;
   if (gate?.request === undefined) return;
   updateGate(b, gate, { request: { ...gate.request, isApproved: true } });
-  b.report({ kind: "gate_passed", waitedMs: b.nowMs - gate.request.sinceMs, isAway });
+  b.report({ kind: "gate_passed", waitedMs: b.nowMs - gate.request.sinceMs, isUnreachable });
 }
 
 /**
@@ -119,10 +119,10 @@ function markApproved(b: StepBuilder, isAway: boolean): void {
 function onGateUnreachable(b: StepBuilder, request: ApprovalRequest, problem: string): void {
   const { gateWaitMs, gateWhenUnreachable: policy } = b.settings;
   const unreachableSinceMs = request.unreachableSinceMs ?? b.nowMs;
-  const awayMs = b.nowMs - unreachableSinceMs;
-  const isOver = awayMs >= gateWaitMs;
+  const unreachableMs = b.nowMs - unreachableSinceMs;
+  const isOver = unreachableMs >= gateWaitMs;
   const shouldReport = request.unreachableSinceMs === undefined || (isOver && request.isOverdue !== true);
-  if (shouldReport) b.report({ kind: "gate_unreachable", problem, awayMs, policy });
+  if (shouldReport) b.report({ kind: "gate_unreachable", problem, unreachableMs, policy });
   const now: ApprovalRequest = {
     ...request,
     why: problem,
@@ -130,7 +130,7 @@ function onGateUnreachable(b: StepBuilder, request: ApprovalRequest, problem: st
     ...(isOver ? { isOverdue: true } : {}),
     ...(policy === "go" ? { proceedsAtMs: unreachableSinceMs + gateWaitMs } : {}),
   };
-  if (!isOver || policy === "wait") return retryAfterBackoff(b, now, isOver ? undefined : gateWaitMs - awayMs);
+  if (!isOver || policy === "wait") return retryAfterBackoff(b, now, isOver ? undefined : gateWaitMs - unreachableMs);
   const { gate } = b.state;
   if (gate !== undefined) updateGate(b, gate, { request: now, digest: undefined });
   markApproved(b, true);
@@ -213,7 +213,7 @@ export function onFleetLockReleased(b: StepBuilder, problem: string | undefined)
     if (lock?.isCertain) b.report({ kind: "fleet_lock_released", heldMs: b.nowMs - lock.sinceMs });
     return;
   }
-  if (lock.failedReleases === 0) b.report({ kind: "gate_unreachable", problem, awayMs: 0, policy: "wait" });
+  if (lock.failedReleases === 0) b.report({ kind: "gate_unreachable", problem, unreachableMs: 0, policy: "wait" });
   updateGate(b, gate, { activity: "backoff", lock: { ...lock, failedReleases: lock.failedReleases + 1 } });
   b.setTimer("gate", gateBackoffMs(lock.failedReleases));
 }

@@ -143,7 +143,7 @@ export function onAdminChecked(
   if (askedAtMs < step.sinceMs) return;
   if (answer.kind === "answered" && answer.identity.epoch === from.number) {
     if (health.kind === "admin_lost") {
-      b.report({ kind: "admin_restored", epoch: from.number, silentMs: b.nowMs - health.sinceMs });
+      b.report({ kind: "admin_restored", epoch: from.number, unresponsiveMs: b.nowMs - health.sinceMs });
     }
     return finishFailedHandoff(b, phase, step.refusal, step.plan, { kind: "answering" });
   }

@@ -402,7 +402,13 @@ function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
     return b.setPhase({ ...phase, health: { kind: "silent", sinceMs, lost } });
   }
   // Only report the hang, even with `on_hang: kill`: killing this epoch would also abort an attached successor.
-  b.report({ kind: "epoch_hung", epoch: phase.from.number, silentMs: b.nowMs - sinceMs, policy: "report", detail });
+  b.report({
+    kind: "epoch_hung",
+    epoch: phase.from.number,
+    unresponsiveMs: b.nowMs - sinceMs,
+    policy: "report",
+    detail,
+  });
   b.setPhase({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
 }
 

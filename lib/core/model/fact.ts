@@ -29,14 +29,14 @@ export type Fact =
   }
   /** The gate did not approve: another node holds the lock, or the rollout has not reached this node. */
   | { readonly kind: "gate_closed"; readonly why: string }
-  /** The gate has been unreachable for `awayMs`. */
+  /** The gate has been unreachable for `unreachableMs`. */
   | {
     readonly kind: "gate_unreachable";
     readonly problem: string;
-    readonly awayMs: number;
+    readonly unreachableMs: number;
     readonly policy: "wait" | "go";
   }
-  | { readonly kind: "gate_passed"; readonly waitedMs: number; readonly isAway: boolean }
+  | { readonly kind: "gate_passed"; readonly waitedMs: number; readonly isUnreachable: boolean }
   /** A change failed on this node, which keeps the fleet lock. */
   | { readonly kind: "fleet_lock_kept"; readonly why: string }
   | { readonly kind: "fleet_lock_released"; readonly heldMs: number }
@@ -179,11 +179,11 @@ export type Fact =
   | { readonly kind: "update_rejected"; readonly epoch: number; readonly subscriptions: readonly string[] }
   | { readonly kind: "update_accepted"; readonly epoch: number }
   | { readonly kind: "epoch_restored"; readonly epoch: number }
-  | { readonly kind: "admin_restored"; readonly epoch: number; readonly silentMs: number }
+  | { readonly kind: "admin_restored"; readonly epoch: number; readonly unresponsiveMs: number }
   | {
     readonly kind: "epoch_hung";
     readonly epoch: number;
-    readonly silentMs: number;
+    readonly unresponsiveMs: number;
     readonly policy: "report" | "kill";
     readonly detail: string;
   }
@@ -235,7 +235,7 @@ export type Fact =
   | { readonly kind: "handoff_lock_awaited"; readonly waitedMs: number }
   | {
     readonly kind: "predecessor_search_began";
-    readonly slots: readonly number[];
+    readonly socketIndexes: readonly number[];
     readonly timeoutMs: number;
     readonly why: string;
   }

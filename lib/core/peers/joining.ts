@@ -285,7 +285,7 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
   const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
   if (mayWait) {
     if (!phase.hasReportedWait) {
-      b.report({ kind: "predecessor_search_began", slots: seen.socketIndexes, timeoutMs, why: decision });
+      b.report({ kind: "predecessor_search_began", socketIndexes: seen.socketIndexes, timeoutMs, why: decision });
     }
     b.setPhase({
       ...phase,

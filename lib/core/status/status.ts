@@ -123,7 +123,7 @@ export interface ServiceStatus {
     readonly mark?: string;
     readonly agoMs: number;
     /** `false` if the refusal is obsolete: a later requested epoch is LIVE, or the watched file has changed. */
-    readonly stands?: false;
+    readonly isCurrent?: false;
   }[];
   readonly watch: readonly {
     readonly subject: "bootstrap" | "binary";
@@ -140,5 +140,5 @@ export function isHealthyStandby({ phase, step }: ServiceStatus): boolean {
 
 /** Returns the refusals that still need an operator's attention. A recovery or rollback does not make one obsolete. */
 export function currentRefusals({ refused }: ServiceStatus): ServiceStatus["refused"] {
-  return refused.filter(({ stands }) => stands !== false);
+  return refused.filter(({ isCurrent }) => isCurrent !== false);
 }

@@ -37,7 +37,7 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
       binaryDigest: refused.binaryDigest,
       mark: refused.mark,
       agoMs: nowMs - refused.atMs,
-      stands: isRefusalCurrent(state, refused) ? undefined : false,
+      isCurrent: isRefusalCurrent(state, refused) ? undefined : false,
     })),
     watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
       const mode = state.watch[subject];

@@ -352,15 +352,15 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   admin_restored: {
     level: "info",
-    fields: { epoch: "number", silentMs: "ms" },
+    fields: { epoch: "number", unresponsiveMs: "ms" },
     message: (fact) =>
-      `the admin interface of epoch ${fact.epoch} is responding again after ${formatDuration(fact.silentMs)}`,
+      `the admin interface of epoch ${fact.epoch} is responding again after ${formatDuration(fact.unresponsiveMs)}`,
   },
   epoch_hung: {
     level: "error",
-    fields: { epoch: "number", silentMs: "ms", policy: "text", detail: "text" },
+    fields: { epoch: "number", unresponsiveMs: "ms", policy: "text", detail: "text" },
     message: (fact) =>
-      `epoch ${fact.epoch} has been unresponsive for ${formatDuration(fact.silentMs)}; ` +
+      `epoch ${fact.epoch} has been unresponsive for ${formatDuration(fact.unresponsiveMs)}; ` +
       `${fact.policy === "kill" ? "killing it" : "the service is not ready until it responds"}: ${fact.detail}`,
   },
   predecessor_overdue: {
@@ -375,22 +375,22 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   gate_unreachable: {
     // The first failure is only a warning, because the gate may just be restarting.
-    level: (fact) => fact.awayMs === 0 ? "warn" : "error",
-    fields: { problem: "text", awayMs: "ms", policy: "text" },
-    message: ({ problem, awayMs, policy }) => {
-      const what = awayMs === 0
+    level: (fact) => fact.unreachableMs === 0 ? "warn" : "error",
+    fields: { problem: "text", unreachableMs: "ms", policy: "text" },
+    message: ({ problem, unreachableMs, policy }) => {
+      const what = unreachableMs === 0
         ? "the fleet gate is unreachable"
-        : `the fleet gate has been unreachable for ${formatDuration(awayMs)}`;
+        : `the fleet gate has been unreachable for ${formatDuration(unreachableMs)}`;
       return `${what}; the hot restart ${
         policy === "wait" ? "waits for it" : "proceeds without it after gate_wait"
       }: ${problem}`;
     },
   },
   gate_passed: {
-    level: (fact) => fact.isAway ? "warn" : "info",
-    fields: { waitedMs: "ms", isAway: "boolean" },
-    message: ({ waitedMs, isAway }) =>
-      isAway
+    level: (fact) => fact.isUnreachable ? "warn" : "info",
+    fields: { waitedMs: "ms", isUnreachable: "boolean" },
+    message: ({ waitedMs, isUnreachable }) =>
+      isUnreachable
         ? `proceeding with the hot restart without approval, because the fleet gate is unreachable after ${
           formatDuration(waitedMs)
         }`
@@ -577,9 +577,9 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   predecessor_search_began: {
     level: "warn",
-    fields: { slots: "list", timeoutMs: "ms", why: "text" },
+    fields: { socketIndexes: "list", timeoutMs: "ms", why: "text" },
     message: (fact) =>
-      `an Envoy is already running on this base id (socket index ${fact.slots.join(", ")}); ` +
+      `an Envoy is already running on this base id (socket index ${fact.socketIndexes.join(", ")}); ` +
       `waiting up to ${formatDuration(fact.timeoutMs)} to identify its supervisor before starting (${fact.why})`,
   },
   predecessor_found: {

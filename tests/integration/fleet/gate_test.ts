@@ -134,7 +134,7 @@ Deno.test("with --gate-when-unreachable go, a handoff proceeds although the lock
   node.editBootstrap({ generation: "second" });
   await waitForHandoff(epochd, 1);
   const passed = await epochd.waitForEvent("gate_passed");
-  assert.equal(passed.isAway, true);
+  assert.equal(passed.isUnreachable, true);
   // The server granted the lock, but its response was lost.
   assert.equal(server.holders.size, 1);
   server.fault = undefined;

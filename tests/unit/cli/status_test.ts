@@ -109,12 +109,12 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
 });
 
 Deno.test("the status text omits refusals that a later successful handoff has superseded", () => {
-  const renderWithRefusal = (more: { readonly stands?: false }) => {
+  const renderWithRefusal = (more: { readonly isCurrent?: false }) => {
     const refused = service.refused.map((one) => ({ ...one, ...more }));
     return formatStatus({ ...status, services: { edge: { ...service, refused } } }, 91_000, createPainter(false));
   };
   assert.match(renderWithRefusal({}), /refused 1m0s ago/);
-  assert.doesNotMatch(renderWithRefusal({ stands: false }), /refused/);
+  assert.doesNotMatch(renderWithRefusal({ isCurrent: false }), /refused/);
 });
 
 Deno.test("the status text shows `not ready` and `stopping`, in colour only if colour is enabled", () => {

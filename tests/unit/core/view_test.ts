@@ -73,7 +73,7 @@ Deno.test("the status lists refusals with their age", () => {
     { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 },
     2_000,
   );
-  assert.equal(later.refused[0]?.stands, false);
+  assert.equal(later.refused[0]?.isCurrent, false);
 });
 
 Deno.test("the status shows why a trigger is queued and when it will start", () => {
@@ -119,7 +119,7 @@ Deno.test("a refusal stays current until a requested epoch is LIVE or the file c
   const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
   const refused = [{ refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
   const isRefusalCurrent = (more: Partial<State>) =>
-    statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.stands !== false;
+    statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.isCurrent !== false;
   const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
   assert.deepEqual([isRefusalCurrent({}), isRefusalCurrent(seen("b1")), isRefusalCurrent(seen("b0"))], [
     true,

@@ -69,7 +69,7 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
   assert.deepEqual(verdict({ outcome: "bad", why: "5xx", back: { kind: "serves", epoch: 3 } }), { kind: "good" });
   const refused = [
     { refusal: { name: "verdict_bad", detail: "5xx" }, bootstrapDigest: "x", agoMs: 40 },
-    { refusal: { name: "bootstrap_invalid", detail: "y" }, agoMs: 50, stands: false },
+    { refusal: { name: "bootstrap_invalid", detail: "y" }, agoMs: 50, isCurrent: false },
   ];
   const reading = parseServiceStatus({ refused });
   assert.deepEqual("refusals" in reading && reading.refusals, [{

@@ -222,7 +222,10 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.markLog();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     const hung = await fixture.waitForEvent("epoch_hung", undefined, since);
-    assert.ok(Number(hung.silentMs) < MAX_RECOVERY_MS, `the hang was detected only after ${hung.silentMs} ms`);
+    assert.ok(
+      Number(hung.unresponsiveMs) < MAX_RECOVERY_MS,
+      `the hang was detected only after ${hung.unresponsiveMs} ms`,
+    );
     stopped.resume();
     await fixture.waitForEvent("admin_restored", undefined, since);
     disk.empty();

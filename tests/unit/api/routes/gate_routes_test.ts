@@ -26,7 +26,12 @@ Deno.test("POST gate/release responds once the gate has released the lock", asyn
 });
 
 Deno.test("POST gate/release returns 503 with the reason if the gate is unreachable", async () => {
-  const unreachable = { kind: "gate_unreachable", problem: "connection refused", awayMs: 0, policy: "wait" } as const;
+  const unreachable = {
+    kind: "gate_unreachable",
+    problem: "connection refused",
+    unreachableMs: 0,
+    policy: "wait",
+  } as const;
   await using api = await startTestApi({}, makeControlHoldingLock((control) => control.emit(unreachable)));
   const { status, body } = await sendRequest(api.path, "POST", PATH);
   assert.equal(status, 503);
