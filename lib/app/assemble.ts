@@ -29,7 +29,7 @@ import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
-import { RefusedFile } from "../adapters/files/refused_file.ts";
+import { RefusedBootstrapsFile } from "../adapters/files/refused_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
 import { NativeStandIns } from "../adapters/processes/stand_in_process.ts";
 import { LastMessages } from "../adapters/reasons/last_messages.ts";
@@ -50,9 +50,12 @@ import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 
 export interface ServiceAdapters {
   readonly ports: ServicePorts;
-  /** The fleet gate. Undefined if none is configured. */
+  /**
+   * Approves hot restarts across the fleet, through a lock server or a file of approvals. Undefined if neither is
+   * configured.
+   */
   readonly gate: RecordedGate | undefined;
-  readonly refused: RefusedFile;
+  readonly refused: RefusedBootstrapsFile;
   readonly marker: FileReadyMarker | undefined;
   /** The binary store. Undefined unless `binary_dir` is set. */
   readonly binaryStore: FileBinaryStore | undefined;
@@ -61,8 +64,8 @@ export interface ServiceAdapters {
   /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
   preflightForBinary(executable: string): Preflight;
   /**
-   * Counts the connections of the serving epoch and of its draining predecessor. `hasParent` is true until the epoch
-   * has told its parent, or a stand-in, to terminate.
+   * Counts the connections of the serving Envoy and of its draining predecessor. `hasParent` is true until the serving
+   * Envoy has sent the hot restart terminate request to its parent.
    */
   countConnections(epoch: Epoch, hasParent: boolean): Promise<ConnectionCount | undefined>;
   readonly staleCount: StaleConnectionCounter;
@@ -73,7 +76,10 @@ export interface ServiceAdapters {
    * Finishes hashing the binaries that are held open and closes them, so that a deleted binary frees its disk space.
    */
   closeBinaries(): Promise<void>;
-  /** Maps a plan's binary ID to the binary's SHA-256. Returns the ID unchanged until the hash has been computed. */
+  /**
+   * Maps the internal ID of an Envoy binary to its SHA-256, for display. Returns the ID unchanged until the hash has
+   * been computed.
+   */
   shownDigest(digest: string): string;
   /** Returns a file watcher for the bootstrap or the binary, using the current settings. */
   createWatcher(subject: WatchedFile): WatchedContent;
@@ -83,7 +89,7 @@ export interface ServiceAdapters {
   applyConfig(config: ServiceConfig): void;
 }
 
-/** How this supervisor identifies itself to peers on the same base ID and to the fleet gate. */
+/** How this supervisor identifies itself to other supervisors on the same base ID and to the fleet's lock server. */
 export interface SupervisorIdentity {
   readonly instance: string;
   readonly pod: string;
@@ -96,18 +102,19 @@ export interface SupervisorIdentity {
 /**
  * Creates the adapters of one service. Starts nothing.
  *
- * @param chosenConcurrency The number of Envoy workers, unless a peer's epoch with another number is joined.
+ * @param chosenConcurrency The number of Envoy workers. A hot restart from another supervisor's Envoy keeps that
+ * Envoy's number instead.
  * @param checks Shared by all services, so that each binary is checked only once.
  */
 export function createServiceAdapters(
-  first: ServiceConfig,
+  initialConfig: ServiceConfig,
   chosenConcurrency: number,
   self: SupervisorIdentity,
   emit: (fact: SupervisorFact) => void,
   checks: EnvoyChecks,
 ): ServiceAdapters {
-  let config = first;
-  // Settings adopted from a peer's epoch when joining it. They override the configured ones.
+  let config = initialConfig;
+  // Settings copied from another supervisor's Envoy when hot restarting from it. They override the configured ones.
   let adopted: Parameters<ServicePorts["adopt"]>[0] = {};
   const concurrency = () => adopted.concurrency ?? chosenConcurrency;
   const parentShutdownTimeMs = (settings: ServiceConfig) =>
@@ -152,7 +159,8 @@ export function createServiceAdapters(
         const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
         if (ended.length > 0) emit({ kind: "orphans_terminated", pids: ended.map(String), baseId: config.baseId });
         const obstacle = await segment.checkFirstStart(layout);
-        // Another user's socket files are out of reach, so a pod that should join tries a cold start. Name the cause.
+        // If the running Envoy belongs to another user, a new pod cannot see its socket files and tries to start epoch
+        // 0 instead of hot restarting. Report the user mismatch, not just that the base ID is in use.
         const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";
         return (isJoinMissed ? await segment.checkJoin() : undefined) ?? obstacle;
       },
@@ -165,8 +173,8 @@ export function createServiceAdapters(
     return { preflight, flags };
   };
   /**
-   * Writes the preload library and returns its path. It is loaded into Envoy, so the directories' permissions are
-   * checked again at each spawn.
+   * Writes epochd's LD_PRELOAD library to disk and returns its path. Envoy runs this code, so the directories'
+   * permissions are checked again at each spawn.
    */
   const preloadLibrary = () => {
     const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
@@ -184,7 +192,7 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.getPlanFlags(plan));
+  const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.getValidatedEnvoyFlags(plan));
   const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,
@@ -198,16 +206,17 @@ export function createServiceAdapters(
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
   );
   const processes = new EnvoyProcesses({
-    flagsOf: (plan) => preflight.getPlanFlags(plan),
+    flagsOf: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
     restoreBootstrap: (path) => snapshots.restore(path),
     sockets,
     starter,
     environment: (epoch) => ({
-      ...(launches === undefined ? orphans.environment() : {}),
+      ...(launches === undefined ? orphans.getSupervisorTagEnv() : {}),
       ...preloadEnv(preloadLibrary(), {
         lastMessage: lastMessages.prepareFile(epoch),
-        // On a shared base ID, this supervisor's death must not bring down a peer's Envoy.
+        // On a shared base ID, Envoy gets SIGKILL instead of SIGTERM when this supervisor dies, so that its exit does
+        // not bring down another supervisor's Envoy.
         followsSupervisor: config.crossPod && launches === undefined,
       }),
     }),
@@ -215,8 +224,8 @@ export function createServiceAdapters(
   });
   const admin = new EnvoyAdmin({
     holder,
-    // Keep the timeout short. Requests are sequential, and the first timeout resumes a stopped predecessor before its
-    // successor is considered hung.
+    // Keep the admin timeout short. If the new Envoy is blocked on a suspended (SIGSTOP) parent, the first timeout
+    // makes epochd resume that parent, which must happen before the new Envoy is considered hung.
     timeoutMs: 1_000,
     pids: () => processes.living,
   });
@@ -224,7 +233,7 @@ export function createServiceAdapters(
   const { gateBootstrap } = config;
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
   const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, snapshotFleetBootstrap);
-  const refused = new RefusedFile(config.stateDir);
+  const refused = new RefusedBootstrapsFile(config.stateDir);
   const standIns = new NativeStandIns(
     config.baseId,
     standInProgram,
@@ -253,7 +262,7 @@ export function createServiceAdapters(
     adopted = taken;
     const { concurrency: given = chosenConcurrency } = taken;
     if (given !== chosenConcurrency) {
-      emit({ kind: "concurrency_chosen", concurrency: given, why: explainAdoptedConcurrency(chosenConcurrency) });
+      emit({ kind: "concurrency_chosen", concurrency: given, why: explainInheritedConcurrency(chosenConcurrency) });
     }
   };
   return {
@@ -278,16 +287,17 @@ export function createServiceAdapters(
     isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
     countConnections: async ({ number, plan, pid }, hasParent) => {
-      const stale = hasParent ? await staleCount.getStaleCount((parent) => parent.number === number - 1) : 0;
+      const stale = hasParent ? await staleCount.countStaleConnections((parent) => parent.number === number - 1) : 0;
       return await countConnections(admin, plan.admin, pid, stale);
     },
     staleCount,
     envoyMetrics,
     onHandoffStart: (epoch) => {
-      // If this fails, the successor's next stats flush provides the connection count.
-      if (config.drain === "until_empty") idle.watch(epoch).catch(() => {});
+      // Record the old Envoy's connection counts, to end its drain early if it stays idle. If this fails, the new
+      // Envoy's next stats flush provides the count.
+      if (config.drain === "until_empty") idle.recordBaseline(epoch).catch(() => {});
     },
-    closeBinaries: () => binaries.hashPending(),
+    closeBinaries: () => binaries.hashPendingBinaries(),
     shownDigest: (digest) => binaries.resolveSha256(digest),
     createWatcher: (subject) =>
       new ContentWatch({
@@ -297,7 +307,7 @@ export function createServiceAdapters(
     preflightForConfig: (requested) => createGeneration(requested).preflight,
     applyConfig(next) {
       config = next;
-      preflight.switchTo(createGeneration(next));
+      preflight.applyConfig(createGeneration(next));
     },
   };
 }
@@ -311,14 +321,14 @@ function createGateBackend(
   return gateApproved === undefined ? undefined : new ApprovalFile(gateApproved, bootstrapPath);
 }
 
-function createLaunchRecords(stateDir: string, bootId: string, segment: SharedMemory): LaunchRecords {
+function createLaunchRecords(stateDir: string, bootId: string, sharedMemory: SharedMemory): LaunchRecords {
   const initializing = async () => {
-    const look = await segment.inspect();
+    const look = await sharedMemory.inspect();
     return look.kind === "present" && look.initializing === true;
   };
   return new LaunchRecords({ stateDir, pidScope: readPidScope(bootId) ?? bootId, isInitializing: initializing });
 }
 
-function explainAdoptedConcurrency(requested: number): string {
+function explainInheritedConcurrency(requested: number): string {
   return `adopted from the joined epoch instead of the configured ${requested}: only a start without a predecessor can change it`;
 }

@@ -59,18 +59,22 @@ export class ServiceBinaries implements Binaries {
   }
 
   async push(name: string, upload: Upload, options: SwitchOptions): Promise<SwitchResult | undefined> {
-    return await this.#withSwitch(name, (change) => change.push(upload, options));
+    return await this.#withBinarySwitch(name, (change) => change.push(upload, options));
   }
 
-  async rollBack(name: string, to: string | undefined, options: SwitchOptions): Promise<SwitchResult | undefined> {
-    return await this.#withSwitch(name, (change) => change.rollBack(to, options));
+  async rollBack(
+    name: string,
+    targetDigest: string | undefined,
+    options: SwitchOptions,
+  ): Promise<SwitchResult | undefined> {
+    return await this.#withBinarySwitch(name, (change) => change.rollBack(targetDigest, options));
   }
 
   async list(name: string) {
-    return await this.#withSwitch(name, (change) => change.list());
+    return await this.#withBinarySwitch(name, (change) => change.list());
   }
 
-  async #withSwitch<T>(
+  async #withBinarySwitch<T>(
     name: string,
     act: (change: BinarySwitch) => Promise<T>,
   ): Promise<T | { readonly kind: "refused"; readonly refusal: Refusal } | undefined> {
@@ -83,8 +87,8 @@ export class ServiceBinaries implements Binaries {
 }
 
 /**
- * Checks that a handoff to the binary at `path` could succeed, and returns its Envoy version or a refusal. The checks
- * that run the least of the binary come first.
+ * Checks that a hot restart into the binary at `path` could succeed, and returns its Envoy version or a refusal. It
+ * checks the ELF header first, then runs `--version`, and validates the bootstrap last.
  */
 async function checkExecutable(
   service: Service,

@@ -35,7 +35,10 @@ import { describeError } from "../base/errors.ts";
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_TIMEOUT_MS = 1_000;
 
-/** Maximum delay of the API's start while no epoch has been spawned, for example while searching for a peer's epoch. */
+/**
+ * The API starts after the first Envoy is spawned, or after this long if none is, for example while epochd looks for
+ * another pod's Envoy to take over from.
+ */
 const API_WAIT_MS = 1_000;
 
 type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
@@ -204,10 +207,10 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
 }
 
 /**
- * Resolves once an Envoy is spawned, the slot goes on standby, the supervisor stops or `API_WAIT_MS` passes. Work that
- * Envoy's start does not need waits for this.
+ * Resolves once an Envoy is spawned, this container goes on standby, the supervisor stops or `API_WAIT_MS` passes.
+ * Non-essential startup work waits for this, so that it does not delay Envoy.
  */
-function waitForFirstSpawn(supervisor: Supervisor, ended: Promise<unknown>): Promise<void> {
+function waitForFirstSpawn(supervisor: Supervisor, supervisorStopped: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
     const go = () => {
       clearTimeout(timer);
@@ -215,11 +218,12 @@ function waitForFirstSpawn(supervisor: Supervisor, ended: Promise<unknown>): Pro
       resolve();
     };
     const timer = setTimeout(go, API_WAIT_MS);
-    // Defer with a timer: facts are emitted during a state transition, which must not wait for imports.
+    // Resolve from a timer: this listener runs inside a state transition, which the module imports that follow must not
+    // delay.
     const unsubscribe = supervisor.subscribe(({ fact }) => {
       if (fact.kind === "epoch_spawned" || fact.kind === "standby_began") setTimeout(go);
     });
-    void ended.then(go);
+    void supervisorStopped.then(go);
   });
 }
 
@@ -228,7 +232,8 @@ function waitForFirstSpawn(supervisor: Supervisor, ended: Promise<unknown>): Pro
  * reach the previous supervisor's API. Otherwise returns undefined.
  */
 function waitForApiTakeover(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
-  // A standby slot needs its API immediately, to receive the takeover request.
+  // Do not wait in a pod with two epochd containers: the standby one needs its API immediately, to receive the request
+  // to take over.
   if (!Object.values(services).some(({ crossPod, slot }) => crossPod && slot === undefined)) return undefined;
   const awaited = new Set(Object.keys(services));
   return new Promise((resolve) => {
@@ -268,11 +273,11 @@ function createSignalHandlers(
 async function serveApi(
   supervisor: Supervisor,
   configuration: Configuration,
-  observed: Telemetry,
+  telemetry: Telemetry,
   binaries: Binaries,
   upgrade: UpgradeControl,
   log: Log,
-  turn: Promise<void> | undefined,
+  readyToTakeOverSocket: Promise<void> | undefined,
 ): Promise<RunningApi | undefined> {
   const { apiSocket: path } = configuration.running.config;
   try {
@@ -281,11 +286,11 @@ async function serveApi(
       path,
       control: supervisor,
       configuration,
-      telemetry: observed,
+      telemetry: telemetry,
       binaries,
       upgrade,
       log,
-      takeover: turn,
+      takeover: readyToTakeOverSocket,
     });
   } catch (error) {
     // Keep serving without the API. epochd still reacts to signals and file changes.

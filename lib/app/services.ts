@@ -58,7 +58,8 @@ export class Services implements RunningServices {
     }
     const adapters = this.#createAdapters(name, config);
     const { marker } = adapters;
-    // Keep an existing ready marker during an epochd upgrade and in a pod with slots: it belongs to the serving Envoy.
+    // Keep an existing readiness file during an epochd upgrade and in a pod with two epochd containers: it belongs to
+    // the serving Envoy.
     const stale = this.succeeds || config.slot !== undefined ? undefined : marker;
     const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale(() => {
       this.log.supervisor({ kind: "stale_marker_removed", path: stale.path });
@@ -74,14 +75,14 @@ export class Services implements RunningServices {
       new SwitchedLinks(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
     const ports = { ...adapters.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
-    this.#followEpochs(name, service, adapters);
-    // If the base ID is in use, this start will be refused. Do not count it, because the state directory may belong to
-    // the running supervisor.
+    this.#subscribeToEpochChanges(name, service, adapters);
+    // If the base ID is in use, this start will be refused. Do not record it as a start attempt, because the state
+    // directory may belong to the running supervisor.
     const isCounted = config.crossPod || !await adapters.isBaseIdInUse();
     const { refused, instead } = await adapters.refused.loadAtStartup(config.envoyConfig, { isCounted });
     if (instead !== undefined) this.#logFallbackBootstrap(name, instead);
     service.submit({ kind: "refused_found", refused, first: instead?.first });
-    const begun = await adapters.gate?.load(config.slot !== undefined, { isCounted });
+    const begun = await adapters.gate?.loadAtStartup(config.slot !== undefined, { isCounted });
     if (begun !== undefined) {
       this.#logInitialBootstrap(name, begun);
       service.submit({ kind: "gate_found", record: begun.record });
@@ -93,9 +94,13 @@ export class Services implements RunningServices {
     const entry: ServiceEntry = { config, service, adapters, watches, scrapes };
     this.#entries.set(name, entry);
     if (config.slotFile !== undefined) {
-      const { first, close } = watchSlotFile(config.slotFile, (named) => this.#onSlotFileChange(name, service, named));
+      const { first, close } = watchSlotFile(
+        config.slotFile,
+        (named) => this.#onActiveContainerChange(name, service, named),
+      );
       watches.add(close);
-      // Read the slot file before starting, so that the slot which it does not name lets the other one start first.
+      // Before starting, read which of the pod's two containers is selected to serve, so that the unselected one lets
+      // the other start first.
       await first;
     }
     this.binaries.add(name, { service, adapters, links });
@@ -123,7 +128,7 @@ export class Services implements RunningServices {
    * Updates the metrics adapters as the service's epochs change. Also hashes a new binary shortly after LIVE, so that
    * hashing does not delay the start.
    */
-  #followEpochs(name: string, service: Service, adapters: ServiceAdapters): void {
+  #subscribeToEpochChanges(name: string, service: Service, adapters: ServiceAdapters): void {
     const { closeBinaries, shownDigest, envoyMetrics, staleCount, onHandoffStart } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
@@ -154,11 +159,11 @@ export class Services implements RunningServices {
     });
   }
 
-  #onSlotFileChange(name: string, service: Service, named: SlotSelection): void {
-    if (named.kind === "unusable") {
-      return this.log.supervisor({ kind: "slot_file_unusable", service: name, problem: named.problem });
+  #onActiveContainerChange(name: string, service: Service, selection: SlotSelection): void {
+    if (selection.kind === "unusable") {
+      return this.log.supervisor({ kind: "slot_file_unusable", service: name, problem: selection.problem });
     }
-    service.submit({ kind: "slot_named", slot: named.kind === "named" ? named.slot : undefined });
+    service.submit({ kind: "slot_named", slot: selection.kind === "named" ? selection.slot : undefined });
   }
 
   /** Starts the file watches of every service. */
@@ -170,7 +175,8 @@ export class Services implements RunningServices {
   async close(): Promise<void> {
     const all = [...this.#entries.values()];
     for (const { watches } of all) watches.close();
-    // A marker removal may still be pending. This one is queued behind it.
+    // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
+    // it.
     await Promise.all([
       ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.close()]),
       this.binaries.close(),
@@ -194,7 +200,7 @@ export class Services implements RunningServices {
       hotRestartVersion: newest?.hotRestartVersion,
     }, signal);
     if (full.kind === "refused") return full.refusal;
-    // A new service also needs a free base ID, unless it joins a peer's epoch.
+    // A new service also needs a free base ID, unless it hot restarts from another pod's Envoy.
     if (entry !== undefined || config.crossPod) return undefined;
     const first = await preflight.run({ depth: "first", provenKeys: [], joining: false }, signal);
     return first.kind === "refused" ? first.refusal : undefined;

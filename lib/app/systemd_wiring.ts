@@ -10,9 +10,9 @@ import type { UpgradeStatus } from "../runtime/upgrade/upgrade_status.ts";
  */
 export function connectToSystemd(
   supervisor: Supervisor,
-  upgrade: () => UpgradeStatus | undefined,
+  getUpgradeStatus: () => UpgradeStatus | undefined,
   emit: (fact: SupervisorFact) => void,
-  predecessorLives: (() => boolean) | undefined,
+  isOldSupervisorRunning: (() => boolean) | undefined,
 ): SystemdNotifier | undefined {
   const address = Deno.env.get("NOTIFY_SOCKET") ?? "";
   if (address === "") return undefined;
@@ -27,13 +27,13 @@ export function connectToSystemd(
     send: (text) => socket.send(text),
     monotonicUsec: () => socket.monotonicUsec(),
     status: () => {
-      const upgradeStatus = upgrade();
-      return { ...supervisor.status(), ...(upgradeStatus && { upgrade: upgradeStatus }) };
+      const upgradeStatus = getUpgradeStatus();
+      return { ...supervisor.status(), ...(upgradeStatus && { getUpgradeStatus: upgradeStatus }) };
     },
     checkEventQueues: (seen) => supervisor.whenQueuesProcessed(seen),
     onError: problem,
     pid: Deno.pid,
-    isMain: () => predecessorLives?.() !== true,
+    isMain: () => isOldSupervisorRunning?.() !== true,
     watchdogMs,
   });
 }

@@ -32,7 +32,7 @@ export function wireUpgrade(
     services: () => running().services,
     readEnvironment: () => inspectUpgradeEnvironment(isInPod()),
     checkConfiguration: async () =>
-      await refuseDuringProbation(binaries, Object.keys(running().services)) ??
+      await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     checkExecutable: async (executable) =>
       await verifyEpochdSignature(executable, running().upgradePublicKeys) ?? await checkEpochdExecutable(executable),
@@ -50,10 +50,10 @@ export function wireUpgrade(
 }
 
 /**
- * Refuses an upgrade while a pushed binary is on probation. The new supervisor would consider the probation interrupted
- * and roll the binary back.
+ * Refuses an epochd upgrade while a newly pushed Envoy binary is still being monitored for automatic rollback. The new
+ * supervisor would take the uncommitted switch for a crash and roll the binary back.
  */
-async function refuseDuringProbation(
+async function refuseIfBinarySwitchPending(
   binaries: Binaries,
   services: readonly string[],
 ): Promise<UpgradeRefusal | undefined> {

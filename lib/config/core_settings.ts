@@ -2,7 +2,10 @@ import type { Settings } from "../core/model/settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 
 const DEBOUNCE_MAX_MS = 5_000;
-/** A third of the age at which the probe considers the ready marker stale, so that two writes may fail. */
+/**
+ * How often the readiness file is rewritten: a third of the age at which the readiness probe considers it stale, so
+ * that two writes may fail.
+ */
 const MARKER_REFRESH_MS = 2_000;
 const RETRY_BACKOFF_MS = 1_000;
 

@@ -115,7 +115,7 @@ export async function loadRunConfig(
     flagService: names.length > 1 ? undefined : names[0] ?? defaultServiceName,
     configPath,
   };
-  const checked = checkSections(sections, origin);
+  const checked = validateConfigSections(sections, origin);
   if (checked.kind === "refused") return checked;
   const { config, fields } = checked;
   return {
@@ -134,7 +134,11 @@ export async function loadRunConfig(
  *
  * @param where The name of the configuration's source in error messages. Defaults to the path of epochd.yaml.
  */
-export function checkSections(sections: Sections, origin: ConfigOrigin, where = origin.configPath): CheckedConfig {
+export function validateConfigSections(
+  sections: Sections,
+  origin: ConfigOrigin,
+  where = origin.configPath,
+): CheckedConfig {
   const protoPath = findProtoKey(sections);
   if (protoPath !== undefined) {
     const name = protoPath.join(".");
@@ -164,7 +168,7 @@ function findProtoKey(value: unknown, path: readonly string[] = []): readonly st
   return undefined;
 }
 
-/** Depth of section, service and setting. The schema rejects any deeper mapping. */
+/** The deepest key nesting in epochd.yaml: `services.NAME.SETTING`. The schema rejects any deeper mapping. */
 const MAX_KEY_DEPTH = 3;
 
 function checkAndBuildConfig(
@@ -322,21 +326,26 @@ function mergeFlags(
 }
 
 /**
- * Applies defaults and flags to the service `name`. Without a file (`always`), the flags alone define the service. If
- * the file defines only other services, this one was removed and is not recreated.
+ * Applies defaults and flags to the service `name`. With `isAlwaysCreated` (there is no epochd.yaml), the flags alone
+ * define the service. If the file defines only other services, this one was removed and is not recreated.
  */
-function mergeService(services: Sections, name: string, values: DefaultsAndFlags, always: boolean): Sections {
+function mergeService(services: Sections, name: string, values: DefaultsAndFlags, isAlwaysCreated: boolean): Sections {
   const isThere = Object.hasOwn(services, name);
-  if (!isThere && !always && Object.keys(services).length > 0) return {};
-  return mergeSection(isThere ? services[name] : undefined, values, always, name);
+  if (!isThere && !isAlwaysCreated && Object.keys(services).length > 0) return {};
+  return mergeSection(isThere ? services[name] : undefined, values, isAlwaysCreated, name);
 }
 
 /** The defaults that the file's values override, and the flags that override the file's values. */
 type DefaultsAndFlags = readonly [under: Sections, over: Sections];
 
-function mergeSection(section: unknown, [under, above]: DefaultsAndFlags, always: boolean, name: string): Sections {
+function mergeSection(
+  section: unknown,
+  [under, above]: DefaultsAndFlags,
+  isAlwaysCreated: boolean,
+  name: string,
+): Sections {
   const fields = asMapping(section);
-  if (fields === undefined || (!always && Object.keys({ ...under, ...above }).length === 0)) return {};
+  if (fields === undefined || (!isAlwaysCreated && Object.keys({ ...under, ...above }).length === 0)) return {};
   return { [name]: { ...under, ...fields, ...above } };
 }
 

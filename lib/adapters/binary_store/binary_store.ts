@@ -19,7 +19,7 @@ import { buildStatKey, readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
 import { type MinisignKey } from "../../base/minisign.ts";
 import { readPublicKeys } from "./minisign_keys.ts";
-import { StoreLinks } from "./links.ts";
+import { StoreSymlinks } from "./links.ts";
 import { isDigest, StoreLayout } from "./store_layout.ts";
 import {
   checkSignature,
@@ -46,7 +46,8 @@ export interface BinaryStoreSettings {
 /** Pruning keeps this many of the newest stored binaries, in addition to the current, previous and running ones. */
 const KEEP_NEWEST_COUNT = 3;
 /**
- * Timeout for the store's lock. Another supervisor holds it briefly at startup, and while a new binary is on probation.
+ * Timeout for the binary store's lock. Another supervisor holds it briefly at startup, and for as long as a newly
+ * pushed Envoy binary can still be rolled back automatically.
  */
 const LOCK_TIMEOUT_MS = 500;
 const TRASH_PREFIX = ".old-";
@@ -73,7 +74,7 @@ export function createBinaryStore(config: {
 /** Receives, verifies, lists and prunes stored Envoy binaries, and switches the symlink that selects one. */
 export class FileBinaryStore implements BinaryStore {
   readonly #files: StoreLayout;
-  readonly #links: StoreLinks;
+  readonly #links: StoreSymlinks;
   readonly #lock: FileLock;
   /**
    * Cache of successful verifications: maps a digest to the file's stat and the ids of the public keys that were used.
@@ -86,7 +87,7 @@ export class FileBinaryStore implements BinaryStore {
     files = new StoreLayout(directory),
   ) {
     this.#files = files;
-    this.#links = new StoreLinks(this.#files.root);
+    this.#links = new StoreSymlinks(this.#files.root);
     this.#lock = new FileLock(join(this.#files.root, ".lock"));
   }
 
@@ -106,8 +107,8 @@ export class FileBinaryStore implements BinaryStore {
     const unsafe = await this.#files.checkRoot();
     if (unsafe !== undefined) return { problem: unsafe.detail };
     try {
-      // Repair nothing without the lock. Either another supervisor is switching binaries and still needs its temporary
-      // files, or this user has read-only access and another tool fills the store.
+      // Skip crash recovery if the binary store cannot be locked. Either another supervisor is switching binaries and
+      // still needs its temporary files, or this user has read-only access and another tool fills the store.
       if (await this.lock() !== undefined) return { repairs: [] };
       return { repairs: await this.#repairAfterCrash() };
     } catch (error) {
@@ -118,7 +119,7 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   async resolveExecutable(installed = this.settings().installed): Promise<Executable> {
-    const { current } = await this.#links.read();
+    const { current } = await this.#links.readTargets();
     if (current === undefined) {
       const hasInvalidLink = await Deno.lstat(join(this.#files.root, "current")).then(() => true, () => false);
       if (!hasInvalidLink) return { kind: "found", path: installed };
@@ -215,7 +216,7 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   links(): Promise<LinkTargets> {
-    return this.#links.read();
+    return this.#links.readTargets();
   }
 
   async switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal> {
@@ -224,17 +225,17 @@ export class FileBinaryStore implements BinaryStore {
     );
   }
 
-  async revertSwitch(trial: PendingSwitch): Promise<boolean | string> {
-    return await this.#links.rollBack(trial).catch(describeError);
+  async revertSwitch(pendingSwitch: PendingSwitch): Promise<boolean | string> {
+    return await this.#links.rollBack(pendingSwitch).catch(describeError);
   }
 
   async commitSwitch(): Promise<string | undefined> {
-    return await this.#links.removeRecord().then(() => undefined, describeError);
+    return await this.#links.removePendingSwitch().then(() => undefined, describeError);
   }
 
-  async pointCurrentAt(path: string): Promise<string | undefined> {
-    const now = await this.#links.read();
-    const digest = this.digestOf(path);
+  async pointCurrentAt(binaryPath: string): Promise<string | undefined> {
+    const now = await this.#links.readTargets();
+    const digest = this.digestOf(binaryPath);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
     const links: LinkTargets = { current: digest, previous };
@@ -242,7 +243,7 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   async list(runningPath: string | undefined): Promise<readonly StoredBinary[]> {
-    const { current, previous } = await this.#links.read();
+    const { current, previous } = await this.#links.readTargets();
     const binaries: StoredBinary[] = [];
     for (const digest of await this.#listDigests()) {
       const entry = await this.#files.checkFile(digest);
@@ -267,17 +268,17 @@ export class FileBinaryStore implements BinaryStore {
   /**
    * Deletes old stored binaries.
    *
-   * @param running Paths of binaries that an epoch is running or may be restarted from. These are kept.
+   * @param runningPaths Paths of binaries that an epoch is running or may be restarted from. These are kept.
    */
-  async prune(running: readonly string[]): Promise<void> {
-    const { current, previous } = await this.#links.read();
-    const record = await this.#links.readRecord();
+  async prune(runningPaths: readonly string[]): Promise<void> {
+    const { current, previous } = await this.#links.readTargets();
+    const record = await this.#links.readPendingSwitch();
     const { before, proven } = record ?? {};
     const named = [record?.digest, before?.current, before?.previous, proven?.current, proven?.previous];
     const kept = new Set([current, previous, ...named]);
     const binaries = await this.list(undefined);
     for (const { digest } of binaries.slice(KEEP_NEWEST_COUNT)) {
-      if (kept.has(digest) || running.includes(this.#files.binaryPath(digest))) continue;
+      if (kept.has(digest) || runningPaths.includes(this.#files.binaryPath(digest))) continue;
       // Rename before deleting, so that a partly deleted binary never appears under its digest.
       const trashPath = join(this.#files.root, `${TRASH_PREFIX}${crypto.randomUUID()}`);
       await Deno.rename(this.#files.directoryPath(digest), trashPath).catch(() => {});
@@ -295,13 +296,15 @@ export class FileBinaryStore implements BinaryStore {
       await removeDirectory(join(root, name));
       repairs.push(`removed ${name}, left over from an interrupted push`);
     }
-    const trial = await this.#links.readRecord();
-    const back = trial === undefined ? undefined : await this.#links.rollBackAfterCrash(trial);
-    if (trial !== undefined && back !== undefined) {
+    const pendingSwitch = await this.#links.readPendingSwitch();
+    const back = pendingSwitch === undefined ? undefined : await this.#links.rollBackAfterCrash(pendingSwitch);
+    if (pendingSwitch !== undefined && back !== undefined) {
       const to = back.current ?? this.settings().installed;
-      repairs.push(`rolled back to ${to}: ${trial.digest ?? this.settings().installed} had not passed probation`);
+      repairs.push(
+        `rolled back to ${to}: ${pendingSwitch.digest ?? this.settings().installed} had not passed probation`,
+      );
     }
-    const { current, previous } = await this.#links.read();
+    const { current, previous } = await this.#links.readTargets();
     const problem = current === undefined ? undefined : await this.verify(current);
     if (current !== undefined && problem !== undefined) {
       const isGood = previous !== undefined && await this.verify(previous) === undefined;

@@ -17,11 +17,12 @@ type Links = LinkTargets;
 type LinkName = keyof Links;
 
 /**
- * Parses trial.json. Returns undefined if any field is invalid, so that a partial record never causes a rollback.
+ * Parses trial.json, the record of an uncommitted switch to another Envoy binary. Returns undefined if any field is
+ * invalid, so that a partial record never causes a rollback.
  *
  * @throws {SyntaxError} If the text is not JSON.
  */
-export function parseTrial(text: string): PendingSwitch | undefined {
+export function parsePendingSwitch(text: string): PendingSwitch | undefined {
   const { digest, before, proven } = JSON.parse(text) as Partial<PendingSwitch>;
   if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) {
     return undefined;
@@ -30,14 +31,14 @@ export function parseTrial(text: string): PendingSwitch | undefined {
 }
 
 /** Reads and atomically updates the symlinks that select the current and the previous stored binary. */
-export class StoreLinks {
+export class StoreSymlinks {
   constructor(private readonly root: string) {}
 
   /**
    * Returns the digests that the symlinks point to. A target that is not a digest is ignored, so no link can lead
    * outside the store.
    */
-  async read(): Promise<Links> {
+  async readTargets(): Promise<Links> {
     const links: { current?: string; previous?: string } = {};
     const [current, previous] = await Promise.all([this.#readTarget("current"), this.#readTarget("previous")]);
     if (current !== undefined) links.current = current;
@@ -46,61 +47,61 @@ export class StoreLinks {
   }
 
   /**
-   * Points `current` at `digest` and `previous` at the old binary. trial.json is written first, so that it exists
-   * before any link changes.
+   * Points the `current` symlink at the binary `digest`, and `previous` at the old binary. The switch is first recorded
+   * in trial.json, so that it can be rolled back after a crash.
    *
-   * @throws {Error} If a write fails. The links and any earlier trial.json are restored.
+   * @throws {Error} If a write fails. The symlinks and any earlier trial.json are restored.
    */
   async switchTo(digest: string | undefined): Promise<PendingSwitch> {
-    const before = await this.read();
-    const earlier = await this.readRecord();
-    const isOnTrial = earlier !== undefined && earlier.digest === before.current;
-    const trial: PendingSwitch = {
+    const before = await this.readTargets();
+    const earlierSwitch = await this.readPendingSwitch();
+    const isOnTrial = earlierSwitch !== undefined && earlierSwitch.digest === before.current;
+    const pendingSwitch: PendingSwitch = {
       before,
       digest,
-      proven: isOnTrial ? earlier.proven ?? earlier.before : undefined,
+      proven: isOnTrial ? earlierSwitch.proven ?? earlierSwitch.before : undefined,
     };
-    await this.#writeRecord(trial);
+    await this.#writePendingSwitch(pendingSwitch);
     try {
       if (before.current !== digest) await this.#setTarget("previous", before.current);
       await this.#setTarget("current", digest);
     } catch (error) {
-      await this.undoSwitch(trial, earlier).catch(() => {});
+      await this.undoSwitch(pendingSwitch, earlierSwitch).catch(() => {});
       throw error;
     }
-    return trial;
+    return pendingSwitch;
   }
 
   /**
-   * Restores both symlinks to `to` and removes trial.json. Returns false and leaves the symlinks alone if another tool
-   * has changed `current` in the meantime.
+   * Points the `current` and `previous` symlinks back at `restoredTargets` and removes the record of the switch.
+   * Returns false and leaves the symlinks alone if another tool has changed `current` in the meantime.
    */
-  async rollBack({ digest, before }: PendingSwitch, to: Links = before): Promise<boolean> {
-    const now = await this.read();
+  async rollBack({ digest, before }: PendingSwitch, restoredTargets: Links = before): Promise<boolean> {
+    const now = await this.readTargets();
     // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
     // restored one.
-    const isOurs = [digest, before.current, to.current].includes(now.current);
+    const isOurs = [digest, before.current, restoredTargets.current].includes(now.current);
     if (isOurs) {
-      await this.#setTarget("current", to.current);
-      await this.#setTarget("previous", to.previous);
+      await this.#setTarget("current", restoredTargets.current);
+      await this.#setTarget("previous", restoredTargets.previous);
     }
-    await this.removeRecord();
+    await this.removePendingSwitch();
     return isOurs;
   }
 
   /**
-   * Rolls back a switch that a killed epochd left unfinished, to the last binary that passed probation. Returns the
-   * restored targets, or undefined if another tool has changed `current`.
+   * Rolls back a binary switch that a killed epochd left uncommitted, to the last known good binary. Returns the
+   * restored symlink targets, or undefined if another tool has changed the `current` symlink.
    */
-  async rollBackAfterCrash(trial: PendingSwitch): Promise<LinkTargets | undefined> {
-    const to = trial.proven ?? trial.before;
-    return await this.rollBack(trial, to) ? to : undefined;
+  async rollBackAfterCrash(pendingSwitch: PendingSwitch): Promise<LinkTargets | undefined> {
+    const to = pendingSwitch.proven ?? pendingSwitch.before;
+    return await this.rollBack(pendingSwitch, to) ? to : undefined;
   }
 
-  /** Undoes a failed switch: restores the symlinks and the trial.json that existed before it. */
-  async undoSwitch(trial: PendingSwitch, earlier: PendingSwitch | undefined): Promise<boolean> {
-    const isOurs = await this.rollBack(trial);
-    if (earlier !== undefined) await this.#writeRecord(earlier);
+  /** Undoes a failed binary switch: restores the symlinks, and the record of any earlier uncommitted switch. */
+  async undoSwitch(pendingSwitch: PendingSwitch, earlierSwitch: PendingSwitch | undefined): Promise<boolean> {
+    const isOurs = await this.rollBack(pendingSwitch);
+    if (earlierSwitch !== undefined) await this.#writePendingSwitch(earlierSwitch);
     return isOurs;
   }
 
@@ -110,15 +111,15 @@ export class StoreLinks {
     await this.#setTarget("current", links.current);
   }
 
-  async readRecord(): Promise<PendingSwitch | undefined> {
+  async readPendingSwitch(): Promise<PendingSwitch | undefined> {
     try {
-      return parseTrial(await readText(this.#recordPath));
+      return parsePendingSwitch(await readText(this.#recordPath));
     } catch {
       return undefined;
     }
   }
 
-  async removeRecord(): Promise<void> {
+  async removePendingSwitch(): Promise<void> {
     try {
       await Deno.remove(this.#recordPath);
     } catch (error) {
@@ -150,8 +151,8 @@ export class StoreLinks {
     await syncDirectory(this.root);
   }
 
-  async #writeRecord(trial: PendingSwitch): Promise<void> {
-    await replaceFile(this.#recordPath, `${JSON.stringify(trial)}\n`);
+  async #writePendingSwitch(pendingSwitch: PendingSwitch): Promise<void> {
+    await replaceFile(this.#recordPath, `${JSON.stringify(pendingSwitch)}\n`);
     await syncDirectory(this.root);
   }
 }

@@ -112,24 +112,29 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
  * Returns a refusal if the minisign signature `text` is missing or was not made by one of `keys`. If `keys` is empty,
  * nothing is checked.
  *
- * @param subject Names the signed file in the refusal.
+ * @param signedFileName Names the signed file in the refusal.
  */
 export async function checkSignature(
   text: string | undefined,
   keys: readonly MinisignKey[],
   signed: Parameters<typeof verifySignature>[2],
-  subject: string,
+  signedFileName: string,
 ): Promise<Refusal | undefined> {
   if (keys.length === 0) return undefined;
   if (text === undefined) {
     const ids = keys.map(({ id }) => id).join(", ");
-    return refusal("signature_missing", `${subject} has no signature, but binary_public_keys requires one by ${ids}`);
+    return refusal(
+      "signature_missing",
+      `${signedFileName} has no signature, but binary_public_keys requires one by ${ids}`,
+    );
   }
   const signature = parseSignature(text);
   const problem = signature === undefined
     ? "is not a minisign signature"
     : await verifySignature(signature, keys, signed).catch((error) => describeError(error));
-  return problem === undefined ? undefined : refusal("signature_invalid", `the signature of ${subject} ${problem}`);
+  return problem === undefined
+    ? undefined
+    : refusal("signature_invalid", `the signature of ${signedFileName} ${problem}`);
 }
 
 /**
@@ -153,8 +158,8 @@ function checkBinarySize(bytes: number, { maxBytes }: UploadPolicy): Refusal | u
 /**
  * Refuses an oversized signature at upload time. Otherwise it would be stored and then fail every later verification.
  */
-function checkSignatureSize(text = ""): Refusal | undefined {
-  const { length } = new TextEncoder().encode(text);
+function checkSignatureSize(signature = ""): Refusal | undefined {
+  const { length } = new TextEncoder().encode(signature);
   if (length <= MAX_SIGNATURE_BYTES) return undefined;
   const expected = `expected a minisign signature of at most ${MAX_SIGNATURE_BYTES}`;
   return refusal("signature_invalid", `the signature of the pushed binary has ${length} bytes: ${expected}`);

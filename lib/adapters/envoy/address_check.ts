@@ -66,7 +66,8 @@ export async function checkAddresses(
 }
 
 /**
- * A possible obstacle to binding an address. `forbidden` does not apply if the socket is inherited from a predecessor.
+ * A possible obstacle to binding an address. `forbidden` (no permission to bind) does not matter if the new Envoy
+ * inherits the socket in a hot restart.
  */
 type BindObstacle =
   | { readonly kind: "in_use" }
@@ -109,7 +110,7 @@ async function confirmBindConflict(
   { of, socket }: StaticAddress,
   obstacle: BindObstacle,
   envoys: RunningEnvoys,
-  bound: BoundSockets,
+  boundSockets: BoundSockets,
   procDir: string,
 ): Promise<Refusal | undefined> {
   if (await isInOtherNetworkNamespace(envoys, procDir)) return undefined;
@@ -119,7 +120,7 @@ async function confirmBindConflict(
   if (obstacle.kind === "impossible") {
     return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }
-  const existing = await bound.findConflicts(socket);
+  const existing = await boundSockets.findConflicts(socket);
   if (obstacle.kind === "forbidden" && existing.length === 0) {
     return refusal("address_unavailable", `bind ${text} for ${of}: ${obstacle.cause}`);
   }
@@ -128,7 +129,7 @@ async function confirmBindConflict(
     return pids.length === 0 ? envoys.hasInvisibleProcess : pids.some((pid) => envoys.pids.includes(pid));
   };
   for (const one of existing) if (one.isExact && await isHeldByEnvoy(one)) return undefined;
-  const others = existing.filter((one) => !mayShare(socket, one));
+  const others = existing.filter((one) => !mayShareUdpAddress(socket, one));
   // For a unix socket or a UDP port, only the kernel's socket table proves a conflict. For TCP, the failed test bind is
   // proof enough, even if no owner is visible.
   const isTcp = socket.kind === "inet" && socket.protocol === "tcp";
@@ -141,7 +142,7 @@ async function confirmBindConflict(
  * Whether Envoy might share a UDP address with an existing socket. That requires the same user and SO_REUSEPORT on
  * both; the existing socket's option is not visible, so it is assumed. For TCP, the test bind has already decided.
  */
-function mayShare(socket: StaticAddress["socket"], { uid }: BoundSocket): boolean {
+function mayShareUdpAddress(socket: StaticAddress["socket"], { uid }: BoundSocket): boolean {
   return socket.kind === "inet" && socket.protocol === "udp" && socket.reusePort && uid === Deno.uid();
 }
 
@@ -160,13 +161,13 @@ function formatProcessName(pid: number, procDir: string): string {
 }
 
 async function findRunningEnvoys(
-  read: AddressCheckOptions["sockets"],
+  listSockets: AddressCheckOptions["sockets"],
   procDir: string,
-  likely: Iterable<number>,
+  likelyPids: Iterable<number>,
 ): Promise<RunningEnvoys> {
   try {
-    const sockets = await read();
-    const pids = await findSocketOwnerPids(sockets, procDir, likely);
+    const sockets = await listSockets();
+    const pids = await findSocketOwnerPids(sockets, procDir, likelyPids);
     return { pids, hasInvisibleProcess: sockets.length > 0 && pids.length === 0 };
   } catch {
     return { pids: [], hasInvisibleProcess: true };

@@ -83,9 +83,13 @@ export class EnvoyAdmin implements Admin {
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,
-    ageMs?: number,
+    envoyAgeMs?: number,
   ): Promise<Inventory | undefined> {
-    const stats = await this.#getStats(admin, pid, buildGaugesUrl(buildInventoryFilter(controlPlaneClusters ?? [])));
+    const stats = await this.#getStats(
+      admin,
+      pid,
+      buildGaugesUrl(buildResourceStatsFilter(controlPlaneClusters ?? [])),
+    );
     const listeners = stats?.get("listener_manager.total_listeners_active");
     const clusters = stats?.get("cluster_manager.active_clusters");
     if (stats === undefined || listeners === undefined || clusters === undefined) return undefined;
@@ -104,12 +108,12 @@ export class EnvoyAdmin implements Admin {
     if (counters === undefined) return undefined;
     const subscriptions = await this.#addListenerError(admin, pid, parseSubscriptions(stats, counters));
     const found = { listeners, clusters, ...controlPlane, subscriptions };
-    if (ageMs === undefined || subscriptions.every(({ isAnswered }) => isAnswered)) return found;
+    if (envoyAgeMs === undefined || subscriptions.every(({ isAnswered }) => isAnswered)) return found;
     const now = Date.now();
     const waiting = {
       subscriptions,
       updatedAt: (name: string) => stats.get(`${name}.update_time`) ?? 0,
-      startedAt: now - ageMs,
+      startedAt: now - envoyAgeMs,
       now,
       sources: await this.#getBody(admin, pid, CONFIG_SOURCES_URL),
       listeners: await this.#getBody(admin, pid, DYNAMIC_LISTENERS_URL),
@@ -138,8 +142,8 @@ export class EnvoyAdmin implements Admin {
     return why === undefined ? subscriptions : subscriptions.map((one) => one === lds ? { ...one, why } : one);
   }
 
-  async #getBody(admin: AdminAddress, pid: number | undefined, target: string): Promise<string | undefined> {
-    const result = await this.request(admin, pid, "GET", target);
+  async #getBody(admin: AdminAddress, pid: number | undefined, urlPath: string): Promise<string | undefined> {
+    const result = await this.request(admin, pid, "GET", urlPath);
     return result.kind === "reply" && result.status === 200 ? result.body : undefined;
   }
 
@@ -151,11 +155,11 @@ export class EnvoyAdmin implements Admin {
   async queryTraffic(
     admin: AdminAddress,
     pid?: number,
-    question: TrafficQuery = {},
+    query: TrafficQuery = {},
   ): Promise<TrafficCounters | undefined> {
-    const rows = parseStatRows(await this.#getBody(admin, pid, buildTrafficStatsUrl(question)) ?? "");
+    const rows = parseStatRows(await this.#getBody(admin, pid, buildTrafficStatsUrl(query)) ?? "");
     if (rows === undefined) return undefined;
-    const { slowRequestMs: thresholdMs } = question;
+    const { slowRequestMs: thresholdMs } = query;
     return {
       ...summarizeTraffic(toStatMap(rows)),
       ...(thresholdMs && { slowRequests: countSlowRequests(rows, thresholdMs) }),
@@ -164,10 +168,10 @@ export class EnvoyAdmin implements Admin {
 
   async drain(
     admin: AdminAddress,
-    form: "fail_health" | "listeners",
+    drainMethod: "fail_health" | "listeners",
     pid?: number,
   ): Promise<{ readonly ok: boolean; readonly detail: string }> {
-    const target = form === "fail_health" ? "/healthcheck/fail" : "/drain_listeners?graceful";
+    const target = drainMethod === "fail_health" ? "/healthcheck/fail" : "/drain_listeners?graceful";
     const result = await this.request(admin, pid, "POST", target);
     if (result.kind === "none") return { ok: false, detail: result.detail };
     return {
@@ -192,9 +196,9 @@ export class EnvoyAdmin implements Admin {
   async #getStats(
     admin: AdminAddress,
     pid: number | undefined,
-    target: string,
+    urlPath: string,
   ): Promise<ReadonlyMap<string, number> | undefined> {
-    const result = await this.request(admin, pid, "GET", target);
+    const result = await this.request(admin, pid, "GET", urlPath);
     return result.kind === "reply" && result.status === 200 ? parseStats(result.body) : undefined;
   }
 
@@ -249,7 +253,7 @@ export function buildGaugesUrl(filter: string): string {
 }
 
 /** Builds the stats filter for listener, cluster and xDS state. Envoy replaces `:` with `_` in stat names. */
-function buildInventoryFilter(controlPlaneClusters: readonly string[]): string {
+function buildResourceStatsFilter(controlPlaneClusters: readonly string[]): string {
   const names = controlPlaneClusters.map((name) => name.replaceAll(":", "_").replaceAll(/[^\w]/g, "\\$&"));
   const rows = [
     "control_plane\\.connected_state",

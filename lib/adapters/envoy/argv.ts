@@ -6,7 +6,7 @@
 
 import { hasFlag, splitArgs } from "../../config/rules/envoy_args.ts";
 
-/** The settings that become Envoy command-line flags. They are the same for every epoch started from one plan. */
+/** The settings that become Envoy command-line flags. They do not depend on the restart epoch. */
 export interface EpochFlags {
   readonly baseId: number;
   readonly concurrency: number;

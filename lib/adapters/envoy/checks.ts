@@ -65,15 +65,15 @@ export class EnvoyChecks {
   /**
    * Runs `envoy --mode validate` with the flags of a real start, and returns a refusal if it fails.
    *
-   * @param files A fingerprint of the files that the bootstrap refers to. It is part of the cache key.
+   * @param filesFingerprint A fingerprint of the files that the bootstrap refers to. It is part of the cache key.
    */
   async validate(
     plan: Plan,
     flags: EpochFlags,
-    files: string,
+    filesFingerprint: string,
     signal: AbortSignal,
   ): Promise<{ readonly refusal: Refusal | undefined; readonly cached: boolean }> {
-    const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), files].join("\n");
+    const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), filesFingerprint].join("\n");
     const { value, cached } = await this.#validations.get(
       key,
       signal,
@@ -203,7 +203,7 @@ class AsyncCache<T> {
   ): Promise<{ readonly value: T; readonly cached: boolean }> {
     const known = this.#results.get(key);
     if (known !== undefined || this.#results.has(key)) return { value: known as T, cached: true };
-    const computation = this.#inFlight.get(key) ?? this.#start(key, compute);
+    const computation = this.#inFlight.get(key) ?? this.#startComputation(key, compute);
     computation.waiting++;
     const onAbort = () => {
       if (--computation.waiting > 0) return;
@@ -220,7 +220,7 @@ class AsyncCache<T> {
     }
   }
 
-  #start(key: string, compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>) {
+  #startComputation(key: string, compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>) {
     const end = new AbortController();
     const answer = compute(end.signal).then(({ value, final }) => {
       if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);

@@ -40,7 +40,10 @@ export async function countConnections(
   return draining === undefined ? { active } : { active, draining: Math.max(0, draining - staleCount) };
 }
 
-/** Envoy updates both of these gauges only at a stats flush (1.40.0), so the uptime identifies the flush. */
+/**
+ * Envoy updates both gauges only at a stats flush (1.40.0), so `server.uptime` tells which flush the connection count
+ * is from.
+ */
 const FLUSH_GAUGES = "^server\\.(parent_connections|uptime)$";
 
 /**
@@ -54,26 +57,30 @@ export async function readPredecessorConnections(
   { pid, admin }: EnvoyEndpoint & { readonly pid: number },
   successor: EnvoyEndpoint,
   hasStoppedListening: boolean,
-  witness: IdlePredecessorDetector,
-  stale: StaleConnectionCounter,
+  idleDetector: IdlePredecessorDetector,
+  staleCounter: StaleConnectionCounter,
 ): Promise<RemainingConnections | undefined> {
   const listening = hasStoppedListening ? { admin: false, traffic: false } : await readListenerPresence(pid, admin);
-  const last = await readLastStatsFlush(envoy, successor, await stale.getStaleCount((epoch) => epoch.pid === pid));
+  const last = await readParentConnectionsGauge(
+    envoy,
+    successor,
+    await staleCounter.countStaleConnections((epoch) => epoch.pid === pid),
+  );
   const sockets = last?.connections === 0 ? await countAcceptedConnections(pid, admin) : last?.connections;
   if (listening === undefined || last === undefined || sockets === undefined) return undefined;
   const listens = listening.admin || listening.traffic;
-  const isIdle = !listens && sockets === 0 && await witness.isIdle(pid);
+  const isIdle = !listens && sockets === 0 && await idleDetector.isIdle(pid);
   return { ...last, listens, sockets, ...(isIdle ? { isIdle } : {}) };
 }
 
-async function readLastStatsFlush(
+async function readParentConnectionsGauge(
   envoy: EnvoyAdmin,
   { admin, pid }: EnvoyEndpoint,
-  staleCount: number,
+  staleConnectionCount: number,
 ): Promise<Pick<RemainingConnections, "connections" | "flush"> | undefined> {
   const reply = await envoy.request(admin, pid, "GET", buildGaugesUrl(FLUSH_GAUGES));
   const stats = reply.kind === "reply" && reply.status === 200 ? parseStats(reply.body) : undefined;
   const [connections, flush] = [stats?.get("server.parent_connections"), stats?.get("server.uptime")];
   if (connections === undefined || flush === undefined) return undefined;
-  return { connections: Math.max(0, connections - staleCount), flush };
+  return { connections: Math.max(0, connections - staleConnectionCount), flush };
 }

@@ -2,21 +2,21 @@ import type { Plan } from "../../core/model/epoch.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { EpochFlags } from "./argv.ts";
 
-/** A preflight for one version of the configuration, with the Envoy flags of that version. */
+/** The pre-start checks and the Envoy flags for one version of the configuration. */
 export interface PreflightWithFlags {
   readonly preflight: Preflight;
   readonly flags: () => EpochFlags;
 }
 
 /**
- * How many plans' flags are remembered. Only the running plan, the last good one and those in progress can still be
- * started.
+ * For how many validated combinations of binary and bootstrap (plans) the Envoy flags are remembered. Only the running
+ * one, the last good one and those in progress can still be started.
  */
 const MAX_REMEMBERED_PLANS = 16;
 
 /**
- * Delegates to the preflight of the current configuration. It remembers the flags that each plan was checked with, so
- * that a plan started again after a configuration change still runs with those flags.
+ * Runs the pre-start checks with the current configuration. Remembers the Envoy flags that each binary and bootstrap
+ * was checked with, so that restarting them after a configuration change still uses those flags.
  */
 export class CurrentPreflight implements Preflight {
   readonly #flagsByPlanKey = new Map<string, EpochFlags>();
@@ -24,8 +24,8 @@ export class CurrentPreflight implements Preflight {
   constructor(private generation: PreflightWithFlags) {}
 
   /** Switches to a new configuration. A preflight that is already running is not affected. */
-  switchTo(generation: PreflightWithFlags): void {
-    this.generation = generation;
+  applyConfig(preflightForNewConfig: PreflightWithFlags): void {
+    this.generation = preflightForNewConfig;
   }
 
   async run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome> {
@@ -43,11 +43,11 @@ export class CurrentPreflight implements Preflight {
     return { ...outcome, plan: { ...outcome.plan, drainTimeMs, parentShutdownTimeMs } };
   }
 
-  prune(keepDigests: readonly string[]): Promise<void> {
-    return this.generation.preflight.prune(keepDigests);
+  prune(bootstrapDigestsToKeep: readonly string[]): Promise<void> {
+    return this.generation.preflight.prune(bootstrapDigestsToKeep);
   }
 
-  getPlanFlags({ key }: Plan): EpochFlags {
+  getValidatedEnvoyFlags({ key }: Plan): EpochFlags {
     return this.#flagsByPlanKey.get(key) ?? this.generation.flags();
   }
 }

@@ -60,8 +60,8 @@ type StepResult<T> = { readonly kind: "ok"; readonly value: T } | { readonly kin
  */
 export class EnvoyPreflight implements Preflight {
   /**
-   * For each plan key, a fingerprint of the bootstrap's referenced files when the plan last passed. It is lost when the
-   * settings change.
+   * For each validated combination of binary, bootstrap and flags, a fingerprint of the files that the bootstrap
+   * referenced at that time. The map is discarded when the settings change.
    */
   readonly #fileStatsAtLastPass = new Map<string, string>();
 
@@ -110,9 +110,10 @@ export class EnvoyPreflight implements Preflight {
       if (obstacle !== undefined) return toRefusedOutcome(obstacle);
     }
     const snapshot = await snapshots.save(bootstrap.digest, bootstrapPath, bootstrap.bytes);
-    // A full disk is not the bootstrap's fault, so the refusal carries no digests that would mark it as bad.
+    // Failing to save a copy of the bootstrap (a full disk) does not make it invalid, so omit the digests that would
+    // mark it as bad.
     if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
-    const proof = await this.#computePeerFingerprint(envoyPath, bootstrap.digest, read.value.namedFiles);
+    const proof = await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, read.value.namedFiles);
     const plan: Plan = {
       proof,
       key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
@@ -134,13 +135,13 @@ export class EnvoyPreflight implements Preflight {
       const foreign = await this.options.checkJoin?.();
       if (foreign !== undefined) return toRefusedOutcome(foreign);
       if (plan.proof !== undefined && plan.proof === request.proven) {
-        return this.#recordPass(plan, files, "runs_elsewhere");
+        return this.#recordSuccessfulValidation(plan, files, "runs_elsewhere");
       }
     }
-    if (request.depth === "first") return this.#recordPass(plan, files);
+    if (request.depth === "first") return this.#recordSuccessfulValidation(plan, files);
     const isProven = request.provenKeys.includes(plan.key) && (this.#fileStatsAtLastPass.get(plan.key) ?? "") === files;
     const outcome = isProven
-      ? this.#recordPass(plan, files, "live_before")
+      ? this.#recordSuccessfulValidation(plan, files, "live_before")
       : await this.#checkVersionAndValidate(plan, files, request, signal);
     if (outcome.kind === "refused") return outcome;
     const obstacle =
@@ -186,15 +187,15 @@ export class EnvoyPreflight implements Preflight {
   }
 
   /** Removes all bootstrap snapshots except those with the given digests. Errors are ignored. */
-  prune(keepDigests: readonly string[]): Promise<void> {
-    return this.options.snapshots.prune(keepDigests);
+  prune(bootstrapDigestsToKeep: readonly string[]): Promise<void> {
+    return this.options.snapshots.prune(bootstrapDigestsToKeep);
   }
 
   /**
    * Computes a hash of bootstrap, binary and flags, which lets a pod skip validation if its peer already runs the same.
    * Returns undefined if the bootstrap refers to other files, because those can differ between pods.
    */
-  async #computePeerFingerprint(
+  async #computeConfigFingerprint(
     envoyPath: string,
     bootstrapDigest: string,
     namedFiles: readonly string[],
@@ -211,13 +212,13 @@ export class EnvoyPreflight implements Preflight {
 
   async #checkVersionAndValidate(
     plan: Plan,
-    files: string,
+    filesFingerprint: string,
     request: PreflightRequest,
     signal: AbortSignal,
   ): Promise<PreflightOutcome> {
     const { checks, flags } = this.options;
     const looked = { bootstrapDigest: plan.bootstrapDigest, binaryDigest: plan.binaryDigest };
-    const validate = () => checks.validate(plan, flags(), files, signal);
+    const validate = () => checks.validate(plan, flags(), filesFingerprint, signal);
     // When taking over from another pod, run both checks in parallel: a rollout is waiting, and the new pod's CPUs are
     // idle.
     const [printed, validated] = await Promise.all([
@@ -239,11 +240,11 @@ export class EnvoyPreflight implements Preflight {
     const verdict = validated ?? await validate();
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
     if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, looked };
-    return this.#recordPass(plan, files, verdict.cached ? "checked_before" : undefined);
+    return this.#recordSuccessfulValidation(plan, filesFingerprint, verdict.cached ? "checked_before" : undefined);
   }
 
-  #recordPass(plan: Plan, files: string, known?: ValidationShortcut): PreflightOutcome {
-    this.#fileStatsAtLastPass.set(plan.key, files);
+  #recordSuccessfulValidation(plan: Plan, filesFingerprint: string, known?: ValidationShortcut): PreflightOutcome {
+    this.#fileStatsAtLastPass.set(plan.key, filesFingerprint);
     return { kind: "passed", plan, cached: known !== undefined, known };
   }
 
@@ -323,8 +324,8 @@ function describeAdminMismatch(bootstrap: AdminAddress, given: AdminAddress): st
   }; make them match or remove --admin-address`;
 }
 
-function toRefusedOutcome(name: Refusal): PreflightOutcome {
-  return { kind: "refused", refusal: name };
+function toRefusedOutcome(reason: Refusal): PreflightOutcome {
+  return { kind: "refused", refusal: reason };
 }
 
 /** Returns a string that changes whenever one of the files is modified, created or removed. */

@@ -70,8 +70,8 @@ export class SharedMemory implements Segment {
   readonly #exitWaitMs: number;
 
   /**
-   * The last healthy result of `checkVitals`, with the descriptors that proved it. While those are unchanged, the periodic
-   * check can skip the socket tables.
+   * The last successful health check of the Envoy process, with the file descriptors of its sockets. While those are
+   * unchanged, the next check need not read the socket tables in /proc/net.
    */
   #lastHealthy: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
 
@@ -300,9 +300,9 @@ export class SharedMemory implements Segment {
     }
   }
 
-  async #describeBaseIdInUse(listSockets: readonly HotRestartSocket[]): Promise<string> {
-    const slots = [...new Set(listSockets.map(({ slot }) => slot))].sort();
-    const pids = await findSocketOwnerPids(listSockets, this.#procDir);
+  async #describeBaseIdInUse(sockets: readonly HotRestartSocket[]): Promise<string> {
+    const slots = [...new Set(sockets.map(({ slot }) => slot))].sort();
+    const pids = await findSocketOwnerPids(sockets, this.#procDir);
     const owner = pids.length > 0
       ? `process ${pids.join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";

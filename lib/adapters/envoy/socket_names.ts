@@ -43,7 +43,7 @@ export class SocketNames {
    * Returns the kind of socket that this `--socket-path` implies if it differs from the configured kind, else
    * undefined.
    */
-  getKindIfNotConfigured(path: string | undefined): SocketKind | undefined {
+  getKindIfDiffersFromConfig(path: string | undefined): SocketKind | undefined {
     const kind = path === undefined ? "abstract" : "files";
     return kind === this.options.kind ? undefined : kind;
   }
@@ -77,20 +77,20 @@ export class SocketNames {
   startWithReservedName<T>(
     epoch: number,
     path: string | undefined,
-    start: () => T,
+    spawnEnvoy: () => T,
   ): { readonly started: T } | { readonly refusal: Refusal } {
-    if (path === undefined) return { started: start() };
+    if (path === undefined) return { started: spawnEnvoy() };
     const { baseId } = this.options;
     const name = getAbstractSocketName(baseId, "child", epoch);
-    const outcome = spawnWithReservedSocketName(name, start);
+    const outcome = spawnWithReservedSocketName(name, spawnEnvoy);
     if ("started" in outcome) return outcome;
     if (outcome.errno !== EADDRINUSE) {
       return { refusal: refusal("spawn_failed", `bind the abstract socket ${name}: errno ${outcome.errno}`) };
     }
-    // Any local user can bind the abstract name. That must not block a hot restart, so continue if no Envoy has bound
-    // the socket file.
+    // Any local user can take the abstract socket name that reserves this base id. That must not block a hot restart,
+    // so start without the reservation if no Envoy has bound the socket file.
     if (epoch > 0 && filterBoundSocketFiles([getSocketFilePath(this.#path, baseId, "child", epoch)]).length === 0) {
-      return { started: start() };
+      return { started: spawnEnvoy() };
     }
     const detail = `start on base id ${baseId}: another process has bound the abstract socket ${name}`;
     return { refusal: refusal(epoch === 0 ? "base_id_held" : "spawn_failed", detail) };

@@ -28,7 +28,9 @@ const TLS_FAILED = [
   "server_ssl_socket_factory.downstream_context_secrets_not_ready",
 ];
 const LISTENERS = "listener_manager.listener_create_failure";
-/** A gauge in seconds that Envoy updates only at a stats flush, so it identifies the flush. */
+/**
+ * Envoy updates its uptime gauge only at a stats flush, so a new value shows that the stats have been flushed again.
+ */
 const FLUSH = "server.uptime";
 
 /**
@@ -72,10 +74,10 @@ export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCou
   const unhealthy = sum("cluster", "upstream_cx_none_healthy");
   return {
     ...(flush === undefined ? {} : { flush }),
-    requests: toShare(sum("http", "downstream_rq_completed"), sum("http", "downstream_rq_5xx", "no_route")),
-    upstreamRequests: toShare(sum("cluster", "upstream_rq_completed"), sum("cluster", "upstream_rq_5xx")),
-    handshakes: toShare(sum("listener", "ssl.handshake") + failed, failed),
-    upstreamConnections: toShare(
+    requests: toFailureCounts(sum("http", "downstream_rq_completed"), sum("http", "downstream_rq_5xx", "no_route")),
+    upstreamRequests: toFailureCounts(sum("cluster", "upstream_rq_completed"), sum("cluster", "upstream_rq_5xx")),
+    handshakes: toFailureCounts(sum("listener", "ssl.handshake") + failed, failed),
+    upstreamConnections: toFailureCounts(
       sum("cluster", "upstream_cx_total") + unhealthy,
       sum("cluster", "upstream_cx_connect_fail") + unhealthy,
     ),
@@ -83,7 +85,7 @@ export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCou
   };
 }
 
-function toShare(all: number, bad: number): Share {
+function toFailureCounts(all: number, bad: number): Share {
   return { all, bad };
 }
 

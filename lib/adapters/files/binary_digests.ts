@@ -70,12 +70,13 @@ export class BinaryDigests {
   }
 
   /**
-   * Hashes the binaries that so far are identified only by their stat. Call it when epochd is idle. Until then,
-   * overwriting such a binary in place looks like a `touch`, but the kernel refuses that write (ETXTBSY) while an Envoy
-   * runs the binary.
+   * Hashes the binaries that so far are identified only by their stat. Call it when epochd is idle.
+   *
+   * Until a binary is hashed, overwriting it in place cannot be told from a `touch`. That is harmless while an Envoy
+   * runs it, because the kernel then refuses the write (ETXTBSY).
    */
-  hashPending(): Promise<void> {
-    return this.#queue.run(() => this.#hashAllHeld());
+  hashPendingBinaries(): Promise<void> {
+    return this.#queue.run(() => this.#hashAllOpenBinaries());
   }
 
   /** Returns the SHA-256 of the binary with this digest, or the digest itself if the binary has not been hashed yet. */
@@ -125,25 +126,30 @@ export class BinaryDigests {
     const isRacy = this.#isRecentlyModified(info);
     const stats = new Set(isRacy ? [] : [stat]);
     if (!isRacy && !this.#known.some(({ size }) => size === info.size)) {
-      return await this.#remember({ digest: `stat:${sha256(stat).slice(0, 16)}`, size: info.size, stats, held: file });
+      return await this.#addToCache({
+        digest: `stat:${sha256(stat).slice(0, 16)}`,
+        size: info.size,
+        stats,
+        held: file,
+      });
     }
     const digest = await this.#hashCached(file);
     for (const other of this.#known) {
       if (other.size !== info.size) continue;
-      other.sha256 ??= await this.#hashHeld(other);
+      other.sha256 ??= await this.#hashOpenBinary(other);
       if (other.sha256 !== digest) continue;
       for (const known of stats) other.stats.add(known);
       return other;
     }
-    return await this.#remember({ digest, size: info.size, stats, sha256: digest });
+    return await this.#addToCache({ digest, size: info.size, stats, sha256: digest });
   }
 
   /**
    * Adds a binary to the cache. Older ones are hashed and closed first, because an open descriptor keeps a replaced
    * binary's disk space in use.
    */
-  async #remember(content: KnownBinary): Promise<KnownBinary> {
-    await this.#hashAllHeld();
+  async #addToCache(content: KnownBinary): Promise<KnownBinary> {
+    await this.#hashAllOpenBinaries();
     this.#known.push(content);
     for (const oldest of this.#known.splice(0, this.#known.length - MAX_KNOWN)) closeHeldFile(oldest);
     return content;
@@ -153,15 +159,17 @@ export class BinaryDigests {
     return this.#known.find(({ stats }) => stats.has(stat));
   }
 
-  async #hashAllHeld(): Promise<void> {
-    for (const content of this.#known) if (content.held !== undefined) content.sha256 = await this.#hashHeld(content);
+  async #hashAllOpenBinaries(): Promise<void> {
+    for (const content of this.#known) {
+      if (content.held !== undefined) content.sha256 = await this.#hashOpenBinary(content);
+    }
   }
 
   /**
    * Hashes and closes a binary that is held open. If it cannot be read, returns its stat-based digest, which matches no
    * other binary.
    */
-  async #hashHeld(content: KnownBinary): Promise<string> {
+  async #hashOpenBinary(content: KnownBinary): Promise<string> {
     if (content.held === undefined) return content.digest;
     try {
       return await this.#hashCached(content.held);

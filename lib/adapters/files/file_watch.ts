@@ -42,7 +42,7 @@ function createBinaryStrategy(binaries: BinaryDigests): ReadStrategy {
       const look = await binaries.inspect(path);
       return look.kind === "usable" ? look : { kind: "unusable", problem: look.problem };
     },
-    onIdle: () => binaries.hashPending(),
+    onIdle: () => binaries.hashPendingBinaries(),
   };
 }
 
@@ -88,12 +88,12 @@ export class ContentWatch implements WatchedContent {
 
   watch(
     path: string,
-    report: ContentListener,
+    onContentChange: ContentListener,
     mode: (mode: WatchMode, why: string) => void,
   ): { close(): void } {
     const { fallback } = this.given;
     const paths = fallback === undefined ? [path] as const : [path, fallback] as const;
-    const watch = new PathWatch(paths, this.#strategy, this.#settings, report, mode);
+    const watch = new PathWatch(paths, this.#strategy, this.#settings, onContentChange, mode);
     return { close: () => watch.close() };
   }
 }
@@ -189,15 +189,15 @@ class PathWatch {
         this.#requestCheck("event");
       });
       const mounted = findMountedFile(points.paths);
-      if (mounted === undefined) this.#setMode("events", [...points.directories.keys()].join(", "));
-      else this.#setMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
+      if (mounted === undefined) this.#setWatchMode("events", [...points.directories.keys()].join(", "));
+      else this.#setWatchMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
       // A symlink may have changed between resolving the path and adding the watch, so check again.
       this.#queuedCheck = "event";
     } catch (error) {
       this.#watcher = undefined;
       // kubelet may have removed a ConfigMap's old directory after the path was resolved. In that case, retry.
       if (!hasSameDirectories(points, await this.#findWatchPoints())) this.#queuedCheck = "event";
-      else {this.#setMode(
+      else {this.#setWatchMode(
           "polling",
           `cannot watch ${[...points.directories.keys()].join(", ")}: ${describeError(error)}`,
         );}
@@ -273,7 +273,7 @@ class PathWatch {
     });
   }
 
-  #setMode(mode: WatchMode, why: string): void {
+  #setWatchMode(mode: WatchMode, why: string): void {
     if (this.#mode === mode || this.#closed) return;
     this.#mode = mode;
     this.onModeChange(mode, why);

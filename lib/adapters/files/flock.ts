@@ -61,14 +61,14 @@ export class FileLock {
     this.#held = undefined;
   }
 
-  async #acquireNow(deadline: number, releases: number): Promise<boolean> {
-    if (releases !== this.#releases) return false;
+  async #acquireNow(deadline: number, releaseCountAtStart: number): Promise<boolean> {
+    if (releaseCountAtStart !== this.#releases) return false;
     if (this.#held !== undefined) return true;
     const file = this.canTryLock
-      ? await this.#acquireByPolling(deadline, releases)
+      ? await this.#acquireByPolling(deadline, releaseCountAtStart)
       : await this.#acquireByBlocking(deadline);
     if (file === undefined) return false;
-    if (releases !== this.#releases) {
+    if (releaseCountAtStart !== this.#releases) {
       file.close();
       return false;
     }
@@ -81,13 +81,13 @@ export class FileLock {
     return await Deno.open(this.path, { read: true, write: true, create: true, mode: 0o600 });
   }
 
-  async #acquireByPolling(deadline: number, releases: number): Promise<Deno.FsFile | undefined> {
+  async #acquireByPolling(deadline: number, releaseCountAtStart: number): Promise<Deno.FsFile | undefined> {
     const file = await this.#open();
     try {
       for (;;) {
         if (await (file as unknown as TryLock).tryLock(this.#exclusive)) return file;
         const leftMs = deadline - performance.now();
-        if (leftMs <= 0 || releases !== this.#releases) break;
+        if (leftMs <= 0 || releaseCountAtStart !== this.#releases) break;
         await new Promise((resolve) => setTimeout(resolve, Math.min(RETRY_MS, leftMs)));
       }
     } catch (error) {

@@ -96,13 +96,13 @@ function readInodes(path: string): Inodes {
  * Returns whether Envoy reloads the file by itself after this change. Envoy reacts only to moves, not to edits in
  * place.
  */
-function isReloadedByEnvoy(readAgain: ReloadTrigger, before: Inodes, now: Inodes): boolean {
-  switch (readAgain) {
+function isReloadedByEnvoy(reloadTrigger: ReloadTrigger, oldInodes: Inodes, newInodes: Inodes): boolean {
+  switch (reloadTrigger) {
     case "never":
       return false;
     case "moved_over":
-      return before.entry !== now.entry;
+      return oldInodes.entry !== newInodes.entry;
     case "moved_near":
-      return before.file !== now.file;
+      return oldInodes.file !== newInodes.file;
   }
 }

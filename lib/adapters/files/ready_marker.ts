@@ -54,7 +54,7 @@ export class FileReadyMarker implements ReadyMarker {
       try {
         create();
       } catch {
-        await this.#removeTemporary().then(create);
+        await this.#removeTemporaryFile().then(create);
       }
       // Only the rename is asynchronous, because ext4 flushes the file during it. Deno's asynchronous write would also
       // create the file on the main thread, and then wake two more threads (2.6.10).
@@ -64,8 +64,8 @@ export class FileReadyMarker implements ReadyMarker {
   }
 
   /**
-   * Removes the marker if this instance wrote it. The whole text is compared, because both slots of a pod share one
-   * marker and pids repeat across PID namespaces.
+   * Removes the readiness file if this instance wrote it. The whole text is compared, because both epochd containers of
+   * a pod share the file and pids repeat across PID namespaces.
    */
   remove(): Promise<string | undefined> {
     return this.#runSerialized(async () => {
@@ -95,20 +95,20 @@ export class FileReadyMarker implements ReadyMarker {
   /**
    * Runs marker operations one at a time, in the order of the calls. Returns an error message if the operation fails.
    */
-  #runSerialized(act: () => Promise<void>, verb: string): Promise<string | undefined> {
+  #runSerialized(operation: () => Promise<void>, verbForError: string): Promise<string | undefined> {
     return this.#queue.run(async () => {
       try {
-        await act();
+        await operation();
         return undefined;
       } catch (error) {
-        if (error instanceof Deno.errors.NotFound && verb !== "write") return undefined;
-        await this.#removeTemporary();
-        return `cannot ${verb} ready marker ${this.path}: ${describeError(error)}`;
+        if (error instanceof Deno.errors.NotFound && verbForError !== "write") return undefined;
+        await this.#removeTemporaryFile();
+        return `cannot ${verbForError} ready marker ${this.path}: ${describeError(error)}`;
       }
     });
   }
 
-  async #removeTemporary(): Promise<void> {
+  async #removeTemporaryFile(): Promise<void> {
     await Deno.remove(this.#temporary).catch(() => {});
   }
 
@@ -133,7 +133,7 @@ export class FileReadyMarker implements ReadyMarker {
     if (Math.abs(sinceMs) >= FRESH_MS) return undefined;
     const writer = await readProcStat(marker.pid);
     if (writer === undefined || /[ZXx]/.test(writer.state) || !await isSupervisor(writer)) return undefined;
-    // If the process is younger than the marker, the pid has been reused.
+    // If the process started after the readiness file was written, it is not the writer: the pid has been reused.
     const writerAgeMs = await readProcessAgeMs(writer);
     return writerAgeMs !== undefined && writerAgeMs + START_SLACK_MS < sinceMs ? undefined : marker.pid;
   }

@@ -14,8 +14,8 @@ import type { RefusedBootstraps } from "../../runtime/service/ports.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
- * The rolled-back bootstraps found at startup. `instead` is set if the configured bootstrap is one of them; its `first`
- * field names the snapshot to start from.
+ * The bootstraps that were rolled back before epochd started. `instead` is set if the configured bootstrap is one of
+ * them; `instead.first` then names the saved copy of the last good bootstrap, which Envoy starts from.
  */
 export interface RefusedAtStartup {
   readonly refused: readonly RefusedBootstrap[];
@@ -26,14 +26,14 @@ interface RefusedRecord {
   readonly refused: readonly RefusedBootstrap[];
   /** File name of the last good bootstrap snapshot. */
   readonly good?: string;
-  /** How many times epochd has started from `good` since an epoch last became LIVE. */
+  /** How many times epochd has started with the last good bootstrap since an Envoy last became LIVE. */
   readonly starts: number;
 }
 
 const EMPTY_RECORD: RefusedRecord = { refused: [], starts: 0 };
 
 /** Reads and writes `refused.json`, so that a rolled-back bootstrap stays refused after epochd restarts. */
-export class RefusedFile implements RefusedBootstraps {
+export class RefusedBootstrapsFile implements RefusedBootstraps {
   readonly #path: string;
   readonly #queue = new TaskQueue();
 
@@ -42,8 +42,8 @@ export class RefusedFile implements RefusedBootstraps {
   }
 
   /**
-   * Loads the file and chooses the bootstrap for the first epoch. With `isCounted`, a start from the last good snapshot
-   * is counted as one attempt.
+   * Loads `refused.json`, and falls back to the last good bootstrap if the configured one was rolled back. With
+   * `isCounted`, that fallback increments the persisted number of start attempts.
    */
   async loadAtStartup(bootstrapPath: string, { isCounted = true } = {}): Promise<RefusedAtStartup> {
     const recorded = await this.#read();
@@ -62,8 +62,8 @@ export class RefusedFile implements RefusedBootstraps {
     return (await this.#read()).refused;
   }
 
-  save(refused: readonly RefusedBootstrap[], good: string): Promise<void> {
-    return this.#queue.run(() => this.#write({ refused, good, starts: 0 }));
+  save(refused: readonly RefusedBootstrap[], lastGoodSnapshot: string): Promise<void> {
+    return this.#queue.run(() => this.#write({ refused, good: lastGoodSnapshot, starts: 0 }));
   }
 
   /**

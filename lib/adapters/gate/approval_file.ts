@@ -4,8 +4,8 @@ import { readContent } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
 /**
- * Matches one approval: a bootstrap digest (at least the 12 digits that `epochd status` shows) or `*` for any. An
- * optional `@MARK` suffix approves a bootstrap again after it was rolled back.
+ * Matches one approval: a bootstrap digest (at least the 12 digits that `epochd status` shows) or `*` for any. To
+ * approve a bootstrap again after it was rolled back, append `@` and any new label.
  */
 const APPROVAL_PATTERN = /^(?<of>[0-9a-f]{12,64}|\*)(?:@(?<mark>[\w.:+-]{1,64}))?$/;
 
@@ -18,11 +18,14 @@ export class ApprovalFile implements GateBackend {
 
   constructor(private readonly path: string, private readonly bootstrapPath: () => string) {}
 
-  async requestApproval(serving: string | undefined, refused: readonly RefusedBootstrap[] = []): Promise<GateResponse> {
+  async requestApproval(
+    servingBootstrapDigest: string | undefined,
+    refused: readonly RefusedBootstrap[] = [],
+  ): Promise<GateResponse> {
     const bootstrap = await readContent(this.bootstrapPath());
-    // Let an unreadable bootstrap through the gate, so that preflight reports the problem.
+    // Approve an unreadable bootstrap, so that the validation before the hot restart reports the problem.
     const digest = bootstrap.kind === "read" ? bootstrap.digest : "";
-    if (digest === "" || digest === serving) return { kind: "open", digest };
+    if (digest === "" || digest === servingBootstrapDigest) return { kind: "open", digest };
     const read = await readContent(this.path);
     if (read.kind === "unusable" && read.why !== "empty") return { kind: "away", problem: read.problem };
     const text = read.kind === "read" ? new TextDecoder().decode(read.bytes) : "";

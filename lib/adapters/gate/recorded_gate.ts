@@ -13,7 +13,10 @@ import { TaskQueue } from "../../base/task_queue.ts";
 export interface GateBackend {
   /** Whether an approval is a lock that must be released afterwards. */
   readonly usesLock: boolean;
-  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
+  requestApproval(
+    servingBootstrapDigest: string | undefined,
+    refused?: readonly RefusedBootstrap[],
+  ): Promise<GateResponse>;
   releaseLock(): Promise<string | undefined>;
 }
 
@@ -22,15 +25,18 @@ interface GateFileContent extends GateRecord {
   readonly starts?: number;
 }
 
-/** The gate state that a supervisor loads at startup. */
+/** The saved state of rollout approvals (fleet lock, last approved bootstrap) that a supervisor loads at startup. */
 export interface InitialGateState {
   readonly record: GateRecord;
   /**
-   * Which bootstrap to start with. Absent for a slot of a pod that has already served, which continues with the other
-   * slot's bootstrap.
+   * Which bootstrap to start with. Absent if the pod has two alternating epochd containers and has already served: this
+   * container then continues with the other one's bootstrap.
    */
   readonly first?: FirstStart;
-  /** The error, if the fleet's last bootstrap could not be copied. */
+  /**
+   * The error message, if the bootstrap that was last rolled out to all nodes could not be copied to the state
+   * directory.
+   */
   readonly problem?: string;
 }
 
@@ -55,14 +61,14 @@ export class RecordedGate implements FleetGate {
   }
 
   /**
-   * Loads gate.json and chooses the bootstrap for the first start. With `isCounted`, that start is recorded as an
-   * attempt of the bootstrap.
+   * Loads the saved approval state from gate.json and chooses the bootstrap for the first Envoy. With
+   * `isCounted`, it increments the persisted number of attempts to start that bootstrap.
    */
-  async load(isSlot = false, { isCounted = true } = {}): Promise<InitialGateState> {
+  async loadAtStartup(isInTwoContainerPod = false, { isCounted = true } = {}): Promise<InitialGateState> {
     const { lock, approved: own, starts = 0 } = await readGateFile(this.#path);
     this.#lock = lock;
     const isByDigest = this.backend.usesLock ? {} : { isByDigest: true } as const;
-    if (own !== undefined && isSlot) return { record: { lock, ...isByDigest } };
+    if (own !== undefined && isInTwoContainerPod) return { record: { lock, ...isByDigest } };
     const taken = await this.snapshotFleetBootstrap?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = chooseFirstBootstrap({ own, fleet, starts });
@@ -74,19 +80,22 @@ export class RecordedGate implements FleetGate {
     };
   }
 
-  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse> {
+  requestApproval(
+    servingBootstrapDigest: string | undefined,
+    refused?: readonly RefusedBootstrap[],
+  ): Promise<GateResponse> {
     return this.#queue.run(async () => {
       const { backend } = this;
       const isFirstRequest = backend.usesLock && this.#lock === undefined;
       if (isFirstRequest) {
         // Record the lock before requesting it: the server may grant it even if the response is lost.
-        const problem = await this.#recordLock({});
+        const problem = await this.#persistLockState({});
         if (problem !== undefined) return { kind: "away", problem };
       }
       this.#hasRequestedLock = true;
-      const answer = await backend.requestApproval(serving, refused);
+      const answer = await backend.requestApproval(servingBootstrapDigest, refused);
       // A denial does not release a lock from an earlier request, so clear the record only for a first request.
-      if (answer.kind === "closed" && isFirstRequest) await this.#recordLock(undefined);
+      if (answer.kind === "closed" && isFirstRequest) await this.#persistLockState(undefined);
       return answer;
     });
   }
@@ -94,20 +103,20 @@ export class RecordedGate implements FleetGate {
   releaseLock(): Promise<string | undefined> {
     return this.#queue.run(async () => {
       const problem = await this.backend.releaseLock();
-      if (problem === undefined) await this.#recordLock(undefined);
+      if (problem === undefined) await this.#persistLockState(undefined);
       return problem;
     });
   }
 
-  recordFailure(keptFor: string): Promise<void> {
+  recordFailure(reasonToKeepLock: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#recordLock({ keptFor });
+      await this.#persistLockState({ keptFor: reasonToKeepLock });
     });
   }
 
-  recordApproved(approved: string): Promise<void> {
+  recordApproved(bootstrapSnapshot: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#updateFile({ approved, starts: 0 });
+      await this.#updateFile({ approved: bootstrapSnapshot, starts: 0 });
     });
   }
 
@@ -122,7 +131,7 @@ export class RecordedGate implements FleetGate {
     }
   }
 
-  async #recordLock(lock: GateRecord["lock"]): Promise<string | undefined> {
+  async #persistLockState(lock: GateRecord["lock"]): Promise<string | undefined> {
     const problem = await this.#updateFile({ lock });
     if (problem === undefined || lock === undefined) this.#lock = lock;
     return problem;

@@ -28,12 +28,12 @@ export class HttpStatusError extends Error {
  * @throws {Error} If the connection fails or another process listens on the address.
  */
 export async function connectToAdmin(
-  holders: AdminSocketVerifier,
+  socketVerifier: AdminSocketVerifier,
   admin: AdminAddress,
   pid: number | undefined,
 ): Promise<HttpConnection> {
   const checkOwner = async () => {
-    const holder = await holders.checkOwner(admin, pid);
+    const holder = await socketVerifier.checkOwner(admin, pid);
     if (holder.kind === "other") throw new Error(holder.detail);
   };
   await checkOwner();

@@ -38,7 +38,10 @@ const MAX_GZIP_BYTES = 67_108_864;
  * The epoch being scraped. Its counter offsets must be kept as long as it serves, or the exported counters would drop.
  */
 interface ScrapedEpoch extends SavedCounterOffsets {
-  /** Identifies the spawn of this epoch. Absent if another supervisor started it. */
+  /**
+   * A sequence number that distinguishes Envoy processes started with the same epoch number. Absent if another
+   * supervisor started this Envoy.
+   */
   readonly attempt?: number;
   connection: HttpConnection;
   readonly finalScrapeConnection: HttpConnection;
@@ -131,12 +134,12 @@ export class EnvoyMetrics {
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
   async #trackEpoch(
     { number, attempt, plan: { admin }, pid }: Epoch,
-    sums: CounterOffsets,
+    counterOffsets: CounterOffsets,
     connection: HttpConnection,
   ): Promise<ScrapedEpoch> {
     try {
       const finalScrapeConnection = await connectToAdmin(this.options.holder, admin, pid);
-      return { epoch: number, attempt, admin, sums, connection, finalScrapeConnection };
+      return { epoch: number, attempt, admin, sums: counterOffsets, connection, finalScrapeConnection };
     } catch (error) {
       connection.close();
       throw error;
@@ -163,9 +166,9 @@ export class EnvoyMetrics {
         getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
         getStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
-      await feedExposition(last, createFinalScrapeParser(sums));
+      await parsePrometheusStream(last, createFinalScrapeParser(sums));
       sums.startNextEpoch();
-      await feedExposition(first, createFirstScrapeParser(sums));
+      await parsePrometheusStream(first, createFirstScrapeParser(sums));
     } catch (error) {
       connection.close();
       throw error;
@@ -210,7 +213,7 @@ function closeConnections({ connection, finalScrapeConnection }: ScrapedEpoch): 
   finalScrapeConnection.close();
 }
 
-async function feedExposition(text: AsyncIterable<Uint8Array>, exposition: ExpositionParser): Promise<void> {
-  for await (const piece of text) exposition.push(piece);
-  if (!exposition.isComplete) throw new Error("Envoy's response ends in the middle of a line");
+async function parsePrometheusStream(text: AsyncIterable<Uint8Array>, parser: ExpositionParser): Promise<void> {
+  for await (const piece of text) parser.push(piece);
+  if (!parser.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }

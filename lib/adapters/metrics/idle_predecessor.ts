@@ -19,7 +19,7 @@ export class IdlePredecessorDetector {
   constructor(private readonly holder: AdminSocketVerifier) {}
 
   /** Records the connection counts of an epoch. Call this before its successor starts. */
-  async watch({ plan, pid }: Epoch): Promise<void> {
+  async recordBaseline({ plan, pid }: Epoch): Promise<void> {
     this.close();
     if (pid === undefined) return;
     const connection = await connectToAdmin(this.holder, plan.admin, pid);
@@ -29,8 +29,8 @@ export class IdlePredecessorDetector {
   }
 
   /**
-   * Whether the process has had no connection since `watch`. Call this only after it has stopped accepting, because the
-   * result is final.
+   * Whether the old Envoy has had no connection since `recordBaseline`. Call this only after it has stopped accepting,
+   * because it can be queried only once.
    */
   async isIdle(pid: number): Promise<boolean> {
     const watched = this.#watched;

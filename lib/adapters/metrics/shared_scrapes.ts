@@ -65,8 +65,8 @@ class ScrapeQueue {
     private readonly pauseFactor: number,
   ) {}
 
-  scrape(query: ScrapeQuery, gone: AbortSignal): Promise<EnvoyScrape> {
-    if (gone.aborted) return Promise.resolve(CLIENT_LEFT);
+  scrape(query: ScrapeQuery, clientDisconnected: AbortSignal): Promise<EnvoyScrape> {
+    if (clientDisconnected.aborted) return Promise.resolve(CLIENT_LEFT);
     const key = `${query.usedOnly} ${query.filter}`;
     const pause = this.#pause;
     if (pause?.lastKey === key && pause.untilMs - this.clock.nowMs() > MAX_WAIT_MS) {
@@ -76,7 +76,7 @@ class ScrapeQueue {
     this.#pending.set(key, pending);
     return new Promise((resolve) => {
       pending.clients.add(resolve);
-      gone.addEventListener("abort", () => {
+      clientDisconnected.addEventListener("abort", () => {
         pending.clients.delete(resolve);
         if (pending.clients.size === 0) this.#remove(key, pending);
         resolve(CLIENT_LEFT);

@@ -42,10 +42,10 @@ export class StaleConnectionCounter {
   }
 
   /**
-   * Returns how many stale connections the predecessor adds to its successor's gauge. Returns 0 if unknown, which can
-   * lengthen a drain but never ends it early.
+   * Returns how many connections of an already exited Envoy the draining parent still adds to its child's
+   * `server.parent_connections` gauge. Returns 0 if unknown, which can lengthen a drain but never ends it early.
    */
-  async getStaleCount(isParent: (epoch: Epoch) => boolean): Promise<number> {
+  async countStaleConnections(isParent: (epoch: Epoch) => boolean): Promise<number> {
     const parent = this.#tracked.find(({ epoch }) => isParent(epoch));
     return parent === undefined
       ? 0

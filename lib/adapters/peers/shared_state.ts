@@ -12,8 +12,8 @@ import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
- * Timeout for acquiring takeover.lock. The other slot holds it briefly while probing it, which can be slow on a busy
- * machine.
+ * Timeout for acquiring takeover.lock. The pod's other epochd container holds it briefly to test whether it is free,
+ * which can be slow on a busy machine.
  */
 const TAKEOVER_LOCK_TIMEOUT_MS = 5_000;
 /**
@@ -22,8 +22,8 @@ const TAKEOVER_LOCK_TIMEOUT_MS = 5_000;
  */
 const PROBE_TIMEOUT_MS = 50;
 /**
- * Longer timeout for probing takeover.lock, because wrongly reporting it as held would terminate the serving Envoy. Not
- * needed on runtimes that have `tryLock`.
+ * Longer timeout for testing whether takeover.lock is held. A held lock is a request to stop the serving Envoy, so a
+ * false positive is costly. Not needed on runtimes that have `tryLock`.
  */
 const TAKEOVER_PROBE_TIMEOUT_MS = 1_000;
 /**
@@ -45,7 +45,10 @@ export interface SharedPodStateOptions {
    * each `publish` call.
    */
   readonly self: () => Omit<Owner, "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "slot" | "succeeds">;
-  /** The records of epochd-launch. Set only if Envoy processes outlive their supervisor. */
+  /**
+   * The files in which the epochd-launch helper records the Envoys that it starts. Set only if Envoy processes outlive
+   * their supervisor.
+   */
   readonly launches?: LaunchRecords;
   readonly wallMs?: () => number;
 }
@@ -56,14 +59,14 @@ export class SharedPodState implements PodState {
   readonly #owner: OwnerFile;
   readonly #handoff: FileLock;
   /**
-   * takeover.lock. A slot requests that the other slot stop its Envoy by locking this file and writing to it. The
+   * By locking and writing to takeover.lock, one epochd container of a pod requests that the other stop its Envoy. The
    * kernel releases the lock if the requester dies, which withdraws the request.
    */
   readonly #takeover: FileLock;
   readonly #isHandoffInProgress: () => Promise<boolean>;
   readonly #isTakeoverRequested: () => Promise<boolean>;
   readonly #wallMs: () => number;
-  /** The pods that this supervisor has succeeded, newest first. Set by the first `publish` call. */
+  /** The earlier pods whose Envoys this supervisor has replaced, newest first. Set when owner.json is first written. */
   #succeeds: readonly string[] | undefined;
   readonly #publishQueue = new TaskQueue();
   #releasing: Promise<unknown> = Promise.resolve();
@@ -107,9 +110,9 @@ export class SharedPodState implements PodState {
     ];
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.
-    const launches = await this.options.launches?.inspectLaunches(socketIndexes);
+    const launches = await this.options.launches?.findOrphanedAndStartingEnvoys(socketIndexes);
     const identity = shouldQueryAdmin && socketIndexes.length > 0
-      ? await this.#queryIdentity(addresses, socketIndexes)
+      ? await this.#queryServerInfo(addresses, socketIndexes)
       : undefined;
     return {
       heartbeat: beat === undefined || isOtherBase
@@ -143,10 +146,10 @@ export class SharedPodState implements PodState {
   }
 
   /** Returns the pod named in the current owner.json, followed by the pods that it succeeded. */
-  async #readPredecessorPods(pod: string): Promise<readonly string[]> {
+  async #readPredecessorPods(ownPod: string): Promise<readonly string[]> {
     const before = await this.#owner.read();
     const pods = before === undefined ? [] : [before.pod, ...before.succeeds ?? []];
-    return [...new Set(pods)].filter((one) => one !== pod).slice(0, PREDECESSORS_KEPT);
+    return [...new Set(pods)].filter((one) => one !== ownPod).slice(0, PREDECESSORS_KEPT);
   }
 
   async takeHandoffLock(waitMs: number): Promise<{ readonly taken: boolean; readonly problem?: string }> {
@@ -173,7 +176,8 @@ export class SharedPodState implements PodState {
 
   async requestColdTakeover(isAsked: boolean): Promise<void> {
     if (!isAsked) return this.#takeover.release();
-    // If the lock cannot be acquired, the other slot never sees the request, and the wait for that slot times out.
+    // If the lock cannot be acquired, the pod's other container never sees the request to stop its Envoy, and the wait
+    // for that Envoy's exit times out.
     const isHeld = await this.#takeover.acquire(TAKEOVER_LOCK_TIMEOUT_MS).catch(() => false);
     if (isHeld) await Deno.writeTextFile(this.#takeover.path, "asked\n").catch(() => {});
   }
@@ -189,7 +193,7 @@ export class SharedPodState implements PodState {
    * Queries each admin address for its `/server_info`. Returns the first response whose epoch matches one of the socket
    * indexes, or else the last response.
    */
-  async #queryIdentity(
+  async #queryServerInfo(
     addresses: readonly AdminAddress[],
     socketIndexes: readonly number[],
   ): Promise<PeerObservation["identity"]> {
@@ -216,13 +220,17 @@ async function isNonEmptyFile(path: string): Promise<boolean> {
  * Returns a function that reports whether another supervisor holds the lock. All probes share one FileLock, because on
  * Deno 2.6.10 each timed-out lock attempt would occupy a thread.
  */
-function createLockProbe(own: FileLock, waitMs = PROBE_TIMEOUT_MS, whenFree = async () => {}): () => Promise<boolean> {
-  const probe = new FileLock(own.path, { shared: true });
+function createLockProbe(
+  ownLock: FileLock,
+  waitMs = PROBE_TIMEOUT_MS,
+  whenFree = async () => {},
+): () => Promise<boolean> {
+  const probe = new FileLock(ownLock.path, { shared: true });
   const queue = new TaskQueue();
   return () => {
     // Run one probe at a time, because `release()` cancels every pending acquisition of the same FileLock.
     return queue.run(async () => {
-      if (own.isHeld) return false;
+      if (ownLock.isHeld) return false;
       try {
         if (!await probe.acquire(waitMs)) return true;
         await whenFree();
@@ -238,7 +246,8 @@ function createLockProbe(own: FileLock, waitMs = PROBE_TIMEOUT_MS, whenFree = as
 
 /**
  * Returns the socket indexes (epoch modulo 3) of the running Envoys. An Envoy binds four hot restart sockets at startup
- * (1.38.3 to 1.40.0). An index with only the parent socket belongs to a stand-in and is omitted.
+ * (1.38.3 to 1.40.0). An index with only the parent socket is omitted: it belongs to the helper process that responds
+ * in place of a dead Envoy.
  */
 export function runningSocketIndexes(sockets: readonly HotRestartSocket[]): number[] {
   const isParent = ({ role, udp }: HotRestartSocket) => role === "parent" && !udp;

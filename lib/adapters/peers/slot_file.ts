@@ -1,5 +1,6 @@
 /**
- * Watches the file that selects which slot (`a` or `b`) should serve. kubelet fills it from a pod annotation.
+ * Watches the file that selects which of a pod's two epochd containers (slot `a` or `b`) should serve. kubelet fills it
+ * from a pod annotation.
  *
  * @module
  */
@@ -11,7 +12,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
 
 export type SlotSelection =
   | { readonly kind: "named"; readonly slot: PodSlot }
-  /** The pod has no annotation that selects a slot. */
+  /** The pod has no annotation that selects which of its two epochd containers should serve. */
   | { readonly kind: "none" }
   | { readonly kind: "unusable"; readonly problem: string };
 
@@ -27,8 +28,8 @@ async function readSlotFile(path: string): Promise<SlotSelection> {
 }
 
 /**
- * Calls `report` with the slot file's current content and again after each change. `first` resolves after the initial
- * report.
+ * Watches the file that names the container that should serve. Calls `report` with its current content and again after
+ * each change. `first` resolves after the initial report.
  */
 export function watchSlotFile(
   path: string,

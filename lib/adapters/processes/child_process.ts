@@ -70,7 +70,7 @@ export class EnvoyProcesses implements Processes {
       };
       return {
         kind: "spawned",
-        process: new ProcessWithExitReason(started, explainExit, sockets?.getKindIfNotConfigured(socketPath)),
+        process: new ProcessWithExitReason(started, explainExit, sockets?.getKindIfDiffersFromConfig(socketPath)),
       };
     } catch (error) {
       return { kind: "failed", refusal: execErrorToRefusal(path, error) };
@@ -90,16 +90,16 @@ export class EnvoyProcesses implements Processes {
     keepDigests: readonly string[],
   ): string | undefined {
     this.#openBinaries.prune(keepDigests);
-    return this.#openBinaries.keep(digest, path, pid);
+    return this.#openBinaries.keepOpen(digest, path, pid);
   }
 
   /**
-   * Returns the path to execute for a plan. If the binary has been replaced or deleted, falls back to a descriptor that
-   * was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
+   * Returns the path of the validated Envoy binary to execute. If the file has since been replaced or deleted, falls
+   * back to a descriptor that was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
    */
   #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string {
     if (this.options.hasDigest(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
-    const kept = this.#openBinaries.find(plan.binaryDigest);
+    const kept = this.#openBinaries.findExecutablePath(plan.binaryDigest);
     if (kept !== undefined) return kept;
     return sameBinaryAsPid === undefined ? plan.binaryPath : `/proc/${sameBinaryAsPid}/exe`;
   }

@@ -83,11 +83,11 @@ export class LaunchRecords {
     this.#procDir = options.procDir ?? "/proc";
   }
 
-  recordPath(epoch: number): string {
+  getRecordPath(epoch: number): string {
     return join(this.options.stateDir, `launched-${epoch % 3}`);
   }
 
-  recordSuffix(epoch: number): string {
+  formatEpochAndPidScope(epoch: number): string {
     return `${epoch} ${this.options.pidScope}`;
   }
 
@@ -99,7 +99,7 @@ export class LaunchRecords {
 
   readOne(epoch: number): LaunchRecord | undefined {
     try {
-      const record = parseLaunchRecord(readTextSync(this.recordPath(epoch)));
+      const record = parseLaunchRecord(readTextSync(this.getRecordPath(epoch)));
       return record?.pidScope === this.options.pidScope ? record : undefined;
     } catch {
       return undefined;
@@ -111,7 +111,7 @@ export class LaunchRecords {
    *
    * @param socketIndexes The indexes for which a hot restart parent socket exists.
    */
-  async inspectLaunches(socketIndexes: readonly number[]): Promise<Launches> {
+  async findOrphanedAndStartingEnvoys(socketIndexes: readonly number[]): Promise<Launches> {
     const records = this.readAll();
     const running = records.filter((record) => isAlive(record, this.#procDir));
     const isOrphan = ({ supervisor }: LaunchRecord) => !isAlive(supervisor, this.#procDir);
@@ -121,8 +121,8 @@ export class LaunchRecords {
     const [newest] = records;
     // Only the newest launch can still be initializing: earlier ones were LIVE or dead when it started.
     if (newest === undefined || newest !== running[0]) return { orphans };
-    // Check the workers before the flag. Envoy sets the flag before it starts workers, so a clear flag then means that
-    // it has finished.
+    // Check for worker threads before reading the INITIALIZING flag in shared memory. Envoy sets the flag before it
+    // starts workers, so a clear flag then means that initialization has finished.
     const isFinished = hasWorkers(newest.pid, this.#procDir) && !await this.options.isInitializing();
     if (isFinished) return { orphans };
     const { epoch, pid } = newest;
@@ -141,7 +141,7 @@ export class LaunchRecords {
   ): Promise<void> {
     const record = this.readAll().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
-    if (unlessLive && (await this.inspectLaunches(socketIndexes)).unfinished?.pid !== pid) return;
+    if (unlessLive && (await this.findOrphanedAndStartingEnvoys(socketIndexes)).unfinished?.pid !== pid) return;
     signalProcess(record, signal, this.#procDir);
   }
 

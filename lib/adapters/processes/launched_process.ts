@@ -34,9 +34,9 @@ export class Launcher implements ProcessStarter {
 
   /** Starts Envoy and blocks for a few milliseconds, until its exec has succeeded or failed. */
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess {
-    const record = this.records.recordPath(epoch);
+    const record = this.records.getRecordPath(epoch);
     const { code, signal } = new Deno.Command(this.path, {
-      args: ["start", record, this.records.recordSuffix(epoch), "--", path, ...args],
+      args: ["start", record, this.records.formatEpochAndPidScope(epoch), "--", path, ...args],
       env: { ...env },
       ...getDetachedSpawnOptions(),
     }).outputSync();

@@ -30,8 +30,8 @@ export class OpenBinaries {
    * Opens the binary and keeps it open. If the file at `path` has changed, opens /proc/PID/exe of the Envoy that runs
    * it instead. Returns an error message, or undefined on success.
    */
-  keep(digest: string, path: string, pid: number): string | undefined {
-    if (this.find(digest) !== undefined) return undefined;
+  keepOpen(digest: string, path: string, pid: number): string | undefined {
+    if (this.findExecutablePath(digest) !== undefined) return undefined;
     const from = this.hasDigest(path, digest) ? path : `${this.procDir}/${pid}/exe`;
     const problem = (detail: string) => `cannot keep the executable ${path} open for a rollback: ${detail}`;
     try {
@@ -50,7 +50,7 @@ export class OpenBinaries {
   }
 
   /** Returns a path that executes the kept binary, or undefined if it was not kept or has been overwritten. */
-  find(digest: string): string | undefined {
+  findExecutablePath(digest: string): string | undefined {
     const kept = this.#kept.get(digest);
     if (kept === undefined) return undefined;
     try {

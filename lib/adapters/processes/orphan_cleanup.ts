@@ -34,7 +34,7 @@ export class OrphanCleanup {
    * Returns the environment variable that tags an Envoy with this supervisor. Unlike a file written after the spawn, it
    * is present from the moment of the exec.
    */
-  environment(): Readonly<Record<string, string>> {
+  getSupervisorTagEnv(): Readonly<Record<string, string>> {
     const self = this.#identifyProcess(Deno.pid);
     if (self === undefined) return {};
     const { baseId, pidScope } = this.options;

@@ -11,8 +11,8 @@ import type { EpochFlags } from "../envoy/argv.ts";
 import { createSecretMasker } from "./mask.ts";
 
 /**
- * Returns a function that masks the plan's bootstrap values in a message. If the snapshot cannot be read, the secrets
- * are unknown, so the function returns an empty string.
+ * Returns a function that masks the bootstrap's values in a message. If the saved copy of the bootstrap cannot be read,
+ * the secrets are unknown, so the function returns an empty string.
  */
 export async function loadSecretMasker(plan: Plan, flags: EpochFlags): Promise<(message: string) => string> {
   const configYaml = findFlagValue(flags.userArgs, "--config-yaml");

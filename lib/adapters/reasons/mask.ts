@@ -70,17 +70,17 @@ export function maskValues(message: string, values: readonly string[]): string {
         found.fill(1, at, at + value.length);
       }
     }
-    for (const [from, to] of findMarkedRanges(found)) if (shouldMaskRange(message, from, to)) hidden.fill(1, from, to);
+    for (const [from, to] of findNonZeroRanges(found)) if (shouldMaskRange(message, from, to)) hidden.fill(1, from, to);
   }
   let [shown, end] = ["", 0];
-  for (const [from, to] of findMarkedRanges(hidden)) {
+  for (const [from, to] of findNonZeroRanges(hidden)) {
     shown += message.slice(end, from) + MASK;
     end = to;
   }
   return shown + message.slice(end);
 }
 
-function* findMarkedRanges(marks: Uint8Array): Generator<readonly [from: number, to: number]> {
+function* findNonZeroRanges(marks: Uint8Array): Generator<readonly [from: number, to: number]> {
   for (let from = marks.indexOf(1); from >= 0;) {
     const end = marks.indexOf(0, from);
     const to = end < 0 ? marks.length : end;

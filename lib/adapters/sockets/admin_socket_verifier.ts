@@ -118,10 +118,10 @@ export class AdminSocketVerifier {
     admin: AdminAddress,
     pid: number,
     rows: readonly (InetRow | UnixRow)[],
-    held: ReadonlyMap<string, string>,
+    descriptorsByInode: ReadonlyMap<string, string>,
   ): AdminOwnership {
-    const own = rows.find(({ inode }) => held.has(inode));
-    const others = rows.filter(({ inode }) => !held.has(inode));
+    const own = rows.find(({ inode }) => descriptorsByInode.has(inode));
+    const others = rows.filter(({ inode }) => !descriptorsByInode.has(inode));
     if (own === undefined || (admin.kind === "tcp" && others.length > 0)) {
       const users = others.flatMap((row) => "uid" in row ? [row.uid] : []);
       const uidText = users.length === 0 ? "" : ` with uid ${[...new Set(users)].join(" and ")}`;
@@ -140,7 +140,7 @@ export class AdminSocketVerifier {
     if (this.#verified.size > 16) this.#verified.clear();
     this.#verified.set(pid, {
       address: formatAddress(admin),
-      path: held.get(own.inode)!,
+      path: descriptorsByInode.get(own.inode)!,
       link: `socket:[${own.inode}]`,
     });
     return { kind: "own", by: "descriptor" };

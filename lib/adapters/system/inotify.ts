@@ -70,7 +70,7 @@ export function watchDirectories(directories: readonly string[], onChange: Chang
   const inotify = shared;
   const watches: (readonly [number, Listener])[] = [];
   const close = () => {
-    for (const [watch, listener] of watches.splice(0)) inotify.remove(watch, listener);
+    for (const [watch, listener] of watches.splice(0)) inotify.watchDescriptor(watch, listener);
     if (!inotify.isIdle || shared !== inotify) return;
     shared = undefined;
     inotify.close();
@@ -120,7 +120,7 @@ class Inotify {
     return watch;
   }
 
-  remove(watch: number, listener: Listener): void {
+  watchDescriptor(watch: number, listener: Listener): void {
     const listeners = this.#listeners.get(watch);
     // The kernel has already removed the watch, because its directory was deleted.
     if (listeners === undefined) return;

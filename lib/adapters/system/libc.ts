@@ -90,7 +90,7 @@ export function toCStringArray(list: readonly string[]): Uint8Array<ArrayBuffer>
 }
 
 const FUNCTIONS = {
-  // Sockets
+  // libc functions for sockets.
   socket: { parameters: ["i32", "i32", "i32"], result: "i32" },
   setsockopt: { parameters: ["i32", "i32", "i32", "buffer", "u32"], result: "i32" },
   getsockopt: { parameters: ["i32", "i32", "i32", "buffer", "buffer"], result: "i32" },
@@ -98,7 +98,7 @@ const FUNCTIONS = {
   bind: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   connect: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   sendto: { parameters: ["i32", "buffer", "usize", "i32", "buffer", "u32"], result: "isize" },
-  // Descriptors and files
+  // libc functions for file descriptors and files.
   read: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   poll: { parameters: ["buffer", "u32", "i32"], result: "i32", nonblocking: true },
   close: { parameters: ["i32"], result: "i32" },
@@ -106,7 +106,7 @@ const FUNCTIONS = {
   inotify_add_watch: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   inotify_rm_watch: { parameters: ["i32", "i32"], result: "i32" },
   getxattr: { parameters: ["buffer", "buffer", "pointer", "usize"], result: "isize" },
-  // Process state
+  // libc functions that change the state of this process.
   execv: { parameters: ["buffer", "buffer"], result: "i32" },
   setgroups: { parameters: ["usize", "buffer"], result: "i32" },
   setgid: { parameters: ["u32"], result: "i32" },

@@ -77,16 +77,16 @@ export function translateEnvoyArgs(args: readonly string[], hasBaseId = false): 
       "--disable-hot-restart: running Envoy without epochd, so hot restart is unavailable; set EPOCHD_BASE_ID=auto to override";
     return { kind: "envoy_alone", why };
   }
-  return translateSupervised(given, passed);
+  return translateToRunFlags(given, passed);
 }
 
-function translateSupervised(
-  given: ReadonlyMap<string, string | undefined>,
-  passed: readonly string[],
+function translateToRunFlags(
+  envoyFlags: ReadonlyMap<string, string | undefined>,
+  passThroughArgs: readonly string[],
 ): TranslatedArgs {
-  const epoch = given.get("--restart-epoch") ?? "0";
+  const epoch = envoyFlags.get("--restart-epoch") ?? "0";
   if (epoch !== "0") return refuseFlag("--restart-epoch", epoch, "0: epochd numbers the epochs");
-  const socketPath = given.get("--socket-path");
+  const socketPath = envoyFlags.get("--socket-path");
   if (socketPath !== undefined) {
     return refuseFlag(
       "--socket-path",
@@ -94,7 +94,7 @@ function translateSupervised(
       "none: epochd chooses the hot restart sockets (EPOCHD_HOT_RESTART_SOCKETS)",
     );
   }
-  const times = deriveDrainTimes(given.get("--drain-time-s"), given.get("--parent-shutdown-time-s"));
+  const times = deriveDrainTimes(envoyFlags.get("--drain-time-s"), envoyFlags.get("--parent-shutdown-time-s"));
   if ("kind" in times) return times;
   const flags: Record<string, string> = {};
   const names: Record<string, string> = {};
@@ -103,21 +103,21 @@ function translateSupervised(
     flags[flag] = value;
     names[flag] = name;
   };
-  for (const [name, flag] of Object.entries(EQUIVALENT_FLAGS)) take(flag, given.get(name), name);
-  const concurrency = given.get("--concurrency");
+  for (const [name, flag] of Object.entries(EQUIVALENT_FLAGS)) take(flag, envoyFlags.get(name), name);
+  const concurrency = envoyFlags.get("--concurrency");
   // Envoy treats a concurrency of 0 as 1.
   take("concurrency", concurrency === "0" ? "1" : concurrency, "--concurrency");
   take("drain-time", times.drain, "--drain-time-s");
   take("parent-shutdown-time", times.parent, "--parent-shutdown-time-s");
-  if (given.has("--use-dynamic-base-id")) take("base-id", "auto", "--use-dynamic-base-id");
+  if (envoyFlags.has("--use-dynamic-base-id")) take("base-id", "auto", "--use-dynamic-base-id");
   return {
     kind: "supervised",
     flags,
-    passed,
+    passed: passThroughArgs,
     names,
     // Do not drain on SIGTERM: a launcher drains Envoy itself, and kills it if it does not exit promptly.
-    defaults: { "on-stop": "end", "api-optional": true, "log-level": toEpochdLogLevel(given.get("--log-level")) },
-    configYaml: given.get("--config-yaml"),
+    defaults: { "on-stop": "end", "api-optional": true, "log-level": toEpochdLogLevel(envoyFlags.get("--log-level")) },
+    configYaml: envoyFlags.get("--config-yaml"),
   };
 }
 
@@ -153,9 +153,9 @@ function toEpochdLogLevel(envoyLevel = "info"): string {
 
 type Refused = Extract<TranslatedArgs, { kind: "refused" }>;
 
-function refuseFlag(where: string, value: string | undefined, expected: string): Refused {
+function refuseFlag(flag: string, value: string | undefined, expected: string): Refused {
   const problem = {
-    where,
+    where: flag,
     expected: `expected ${expected}`,
     ...(value === undefined ? {} : { value: formatProblemValue(value) }),
   };

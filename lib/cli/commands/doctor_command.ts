@@ -9,7 +9,7 @@ import { dropPrivilegesTo, findSocketOwner } from "../../adapters/system/socket_
 import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
 import { parseAdminAddress } from "../../settings/address.ts";
-import { checkSections, type Sections } from "../../config/load.ts";
+import { type Sections, validateConfigSections } from "../../config/load.ts";
 import { formatProblem, type Problem } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
@@ -112,7 +112,7 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
     const problem = { type: "urn:epochd:problem:socket_untrusted", title: "socket untrusted", status: 403, detail };
     return reportFailure({ kind: "problem", problem }, terminal, flags.json === true);
   }
-  const checked = checkSections(config.value as unknown as Sections, {
+  const checked = validateConfigSections(config.value as unknown as Sections, {
     flags: [],
     searchPath: Deno.env.get("PATH") ?? "",
   });

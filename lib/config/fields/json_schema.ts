@@ -15,12 +15,12 @@ export function configJsonSchema(): JsonSchema {
     override: ({ zodSchema, jsonSchema }) => exportFieldMeta(jsonSchema, z.globalRegistry.get(zodSchema)),
   });
   const { services, ...sections } = schema.properties as Readonly<Record<string, JsonSchema>>;
-  addFlags(services!.additionalProperties as JsonSchema, serviceFieldDescriptions);
-  for (const name of sectionNames) addFlags(sections[name]!, sectionFields[name]);
+  annotateWithFlagNames(services!.additionalProperties as JsonSchema, serviceFieldDescriptions);
+  for (const name of sectionNames) annotateWithFlagNames(sections[name]!, sectionFields[name]);
   return { title: "epochd.yaml", ...schema };
 }
 
-function addFlags({ properties = {} }: JsonSchema, fields: readonly FieldDescription[]): void {
+function annotateWithFlagNames({ properties = {} }: JsonSchema, fields: readonly FieldDescription[]): void {
   for (const { key, flag } of fields) (properties[key] as JsonSchema)["x-flag"] = `--${flag}`;
 }
 

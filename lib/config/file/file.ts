@@ -29,7 +29,7 @@ export type FileContent =
 /** Reads and parses epochd.yaml. Returns I/O and syntax errors as problems instead of throwing. */
 export async function readConfigFile(path: string): Promise<FileContent> {
   const text = await readText(path);
-  if (typeof text !== "string") return refuseFile("--config", path, text.problem);
+  if (typeof text !== "string") return createConfigFileError("--config", path, text.problem);
   const digest = sha256(text);
   const parsed = parseConfig(text, path);
   return parsed.kind === "parsed"
@@ -58,11 +58,11 @@ export function parseConfig(text: string, path: string): ParsedConfig {
   try {
     value = document.toJS({ maxAliasCount: 100 });
   } catch (error) {
-    return refuseFile("--config", path, firstLine(describeError(error)));
+    return createConfigFileError("--config", path, firstLine(describeError(error)));
   }
   if (value === null || value === undefined) return { kind: "parsed", sections: {} };
   if (typeof value !== "object" || Array.isArray(value)) {
-    return refuseFile("--config", path, "expected the sections services, api and log");
+    return createConfigFileError("--config", path, "expected the sections services, api and log");
   }
   return { kind: "parsed", sections: value as Readonly<Record<string, unknown>> };
 }
@@ -101,7 +101,7 @@ async function readText(path: string): Promise<string | { readonly problem: stri
   }
 }
 
-function refuseFile(
+function createConfigFileError(
   where: string,
   value: string,
   expected: string,

@@ -15,7 +15,10 @@ export interface Problem {
   readonly expected: string;
 }
 
-/** Attributes a `--config` problem to the file itself, for commands that take the file as an argument. */
+/**
+ * Rewrites an error about the `--config` flag so that it names the file instead, for commands that take the file as an
+ * argument.
+ */
 export function attributeToFile(problem: Problem): Problem {
   const { where, value, expected } = problem;
   return where === "--config" && value !== undefined ? { where: value, expected } : problem;

@@ -22,8 +22,8 @@ export function checkRules(config: ConfigFields, nameOf: SourceNamer): readonly 
       });
     }
     const nameOfField = (key: string) => nameOf(["services", name, key]);
-    problems.push(...checkSlotSettings(service, nameOfField), ...checkDrainSettings(service, nameOfField));
-    problems.push(...checkGateSettings(service, nameOfField));
+    problems.push(...checkTwoContainerPodSettings(service, nameOfField), ...checkDrainSettings(service, nameOfField));
+    problems.push(...checkFleetApprovalSettings(service, nameOfField));
     if (service.hot_restart_sockets === "files" && !canHoldSocketFiles(resolveStateDir(name, service))) {
       problems.push({
         where: nameOfField("hot_restart_sockets"),
@@ -42,7 +42,7 @@ export function checkRules(config: ConfigFields, nameOf: SourceNamer): readonly 
   return problems;
 }
 
-function checkGateSettings(
+function checkFleetApprovalSettings(
   { gate_url, gate_approved, gate_bootstrap }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
@@ -56,10 +56,10 @@ function checkGateSettings(
 }
 
 /**
- * Rejects settings that conflict with `slot`. A superseded slot must stay on standby, and its Envoy cannot outlive the
- * container.
+ * Rejects settings that conflict with `slot`, the mode in which two epochd containers of a pod take turns. A replaced
+ * container must stay on standby, and its Envoy cannot outlive the container.
  */
-function checkSlotSettings(
+function checkTwoContainerPodSettings(
   { slot, slot_file, when_superseded, on_supervisor_death }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {

@@ -28,7 +28,7 @@ export function explainStaticChange(change: FieldChange): StaticField {
  */
 export function explainOverriddenChange(
   field: string,
-  by: string,
+  overridingFlag: string,
   running: SerializedValue | undefined,
   asked: unknown,
 ): StaticField {
@@ -38,8 +38,8 @@ export function explainOverriddenChange(
   return {
     field,
     ...omitUnsetValues(running, given),
-    why: `it is set by ${by}, which overrides epochd.yaml and the API`,
-    remedy: `start a new supervisor without ${by}`,
+    why: `it is set by ${overridingFlag}, which overrides epochd.yaml and the API`,
+    remedy: `start a new supervisor without ${overridingFlag}`,
   };
 }
 

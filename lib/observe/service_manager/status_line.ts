@@ -4,7 +4,7 @@ import { sanitiseLine } from "../format.ts";
 /** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
 export interface ManagedStatus {
   readonly services: Readonly<Record<string, ServiceStatus>>;
-  readonly upgrade?: {
+  readonly getUpgradeStatus?: {
     readonly phase: "starting" | "taken_over" | "failed";
     readonly version: string;
     readonly pid: number;
@@ -22,7 +22,7 @@ const MAX_LENGTH = 400;
 export function formatStatusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
   const services = Object.entries(status.services);
   const texts = services.map(([name, service]) => `${services.length > 1 ? `${name}: ` : ""}${formatService(service)}`);
-  const { upgrade } = status;
+  const { getUpgradeStatus: upgrade } = status;
   const upgrading = upgrade === undefined || upgrade.phase === "failed"
     ? []
     : [`upgrade to epochd ${upgrade.version} (pid ${upgrade.pid}) ${upgrade.phase.replace("_", " ")}`];

@@ -14,7 +14,7 @@ import {
   getServiceAction,
   isSameValue,
 } from "../../config/rules/lifecycle.ts";
-import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
+import { type ConfigOrigin, type Sections, validateConfigSections } from "../../config/load.ts";
 import { formatProblem } from "../../config/rules/problem.ts";
 import { findSignatureBypasses } from "../../config/rules/signature_bypass.ts";
 import type { RunConfig } from "../../config/run_config.ts";
@@ -52,7 +52,7 @@ export function checkChange(
   where: string | undefined,
   isApiEdit: boolean,
 ): CheckedChange {
-  const checked = checkSections(sections, origin, where);
+  const checked = validateConfigSections(sections, origin, where);
   if (checked.kind === "refused") {
     const { problems } = checked;
     return refuseChange("config_invalid", `nothing was changed: ${problems.map(formatProblem).join("; ")}`, {

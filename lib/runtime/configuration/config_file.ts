@@ -9,7 +9,7 @@ import { refuseChange } from "../../config/rules/change.ts";
 import { computeEdits } from "../../config/file/edits.ts";
 import { parseConfig, readConfigFile } from "../../config/file/file.ts";
 import { diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
-import { checkSections, type ConfigOrigin, type Sections } from "../../config/load.ts";
+import { type ConfigOrigin, type Sections, validateConfigSections } from "../../config/load.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
 import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
 import { attributeToFile, formatProblem } from "../../config/rules/problem.ts";
@@ -68,7 +68,7 @@ export async function writeBack(
   if ("why" in edited) return refuseEdit(path, edited.why);
   // Parse the result again, because YAML anchors and merge keys can make an edit affect other fields.
   const parsed = parseConfig(edited.text, path);
-  const checked = parsed.kind === "parsed" ? checkSections(parsed.sections, origin) : undefined;
+  const checked = parsed.kind === "parsed" ? validateConfigSections(parsed.sections, origin) : undefined;
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
     return refuseEdit(path, "the result would not be a valid configuration");
   }

@@ -164,7 +164,7 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
   const findUnfinishedEpoch = async (initializing: boolean) =>
-    (await openLaunchRecords(dir, { initializing }).inspectLaunches([0, 1])).unfinished?.epoch;
+    (await openLaunchRecords(dir, { initializing }).findOrphanedAndStartingEnvoys([0, 1])).unfinished?.epoch;
   // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");
@@ -176,10 +176,13 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   await within("the exit of epoch 1", young.exit);
   assert.equal(await findUnfinishedEpoch(true), undefined);
   // The test process is their supervisor and is still running, so they are not orphans.
-  assert.deepEqual((await openLaunchRecords(dir).inspectLaunches([0])).orphans, []);
+  assert.deepEqual((await openLaunchRecords(dir).findOrphanedAndStartingEnvoys([0])).orphans, []);
   await openLaunchRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [0]);
   assert.ok(readProcessInfo(old.pid) !== undefined);
-  assert.equal((await openLaunchRecords(dir, { place: "boot/2" }).inspectLaunches([0])).unfinished, undefined);
+  assert.equal(
+    (await openLaunchRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([0])).unfinished,
+    undefined,
+  );
   old.signal("SIGKILL");
   await within("the exit of epoch 0", old.exit);
 });

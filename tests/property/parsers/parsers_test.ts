@@ -19,7 +19,7 @@ import {
   parseListeningUnixRows,
   parseUnconnectedUdpRows,
 } from "../../../lib/adapters/sockets/socket_tables.ts";
-import { parseTrial } from "../../../lib/adapters/binary_store/links.ts";
+import { parsePendingSwitch } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
 import { isNoExec } from "../../../lib/native/preload/preload.ts";
 import { property } from "../check.ts";
@@ -240,7 +240,7 @@ property(
     runs: 600,
   },
   (text) => {
-    const read = parseOrUndefined(() => parseTrial(text));
+    const read = parseOrUndefined(() => parsePendingSwitch(text));
     fc.pre(isJson(text));
     // Rejecting the record is a correct outcome.
     if (read === undefined) return;

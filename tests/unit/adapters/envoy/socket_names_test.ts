@@ -67,7 +67,7 @@ Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoc
   ]]);
   {
     await using _parent = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10}`, "x").untilBound();
-    deepStrictEqual([files.getSocketPath(1), files.getSocketPath(0), files.getKindIfNotConfigured(undefined)], [
+    deepStrictEqual([files.getSocketPath(1), files.getSocketPath(0), files.getKindIfDiffersFromConfig(undefined)], [
       undefined,
       path,
       "abstract",
@@ -77,7 +77,7 @@ Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoc
     strictEqual(makeSocketNames(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
   await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").untilBound();
-  deepStrictEqual([abstract.getSocketPath(1), abstract.getSocketPath(0), abstract.getKindIfNotConfigured(path)], [
+  deepStrictEqual([abstract.getSocketPath(1), abstract.getSocketPath(0), abstract.getKindIfDiffersFromConfig(path)], [
     path,
     undefined,
     "files",

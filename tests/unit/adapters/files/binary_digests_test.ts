@@ -49,7 +49,7 @@ Deno.test("the SHA-256 of a binary identified by its stat becomes available late
   withDigestCache(async (digests, dir) => {
     const first = await getDigest(digests, writeBinary(dir, "envoy", "#!one"));
     strictEqual(digests.resolveSha256(first), first);
-    await digests.hashPending();
+    await digests.hashPendingBinaries();
     strictEqual(digests.resolveSha256(first), createHash("sha256").update("#!one").digest("hex"));
     strictEqual(digests.resolveSha256("another"), "another");
   }));
@@ -96,7 +96,7 @@ Deno.test("a binary that is overwritten in place gets another digest", () =>
     const path = writeBinary(dir, "envoy", "#!one");
     Deno.utimeSync(path, 1000, 1000);
     const first = await getDigest(digests, path);
-    await digests.hashPending();
+    await digests.hashPendingBinaries();
     strictEqual(digests.hasDigest(path, first), true);
     writeBinary(dir, "envoy", "#!two");
     notStrictEqual(await getDigest(digests, path), first);

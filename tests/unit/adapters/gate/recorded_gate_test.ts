@@ -30,9 +30,9 @@ class FakeGateBackend implements GateBackend {
 Deno.test("a fleet lock that may be held stays recorded until it is released", async () => {
   await using directory = tempDir();
   const backend = new FakeGateBackend();
-  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).load()).record.lock;
+  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).loadAtStartup()).record.lock;
   const gate = new RecordedGate(directory.path, backend);
-  assert.deepEqual((await gate.load()).record, { lock: undefined });
+  assert.deepEqual((await gate.loadAtStartup()).record, { lock: undefined });
   backend.result = { kind: "closed", why: "taken" };
   await gate.requestApproval(undefined);
   assert.equal(await readRecordedLock(), undefined);
@@ -71,7 +71,7 @@ Deno.test("the fleet lock is not requested if gate.json cannot be written", asyn
 
 Deno.test("the last approved bootstrap is tried for two starts, and then the configured one", async () => {
   await using directory = tempDir();
-  const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).load();
+  const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup();
   const readApprovedBootstrap = async () => (await startSupervisor()).record.approved;
   const gate = new RecordedGate(directory.path, new FakeGateBackend());
   await gate.recordApproved("b0.yaml");
@@ -84,7 +84,7 @@ Deno.test("the last approved bootstrap is tried for two starts, and then the con
     first: { from: "configured", givenUp: "b0.yaml" },
   });
   assert.equal(await readApprovedBootstrap(), "b0.yaml");
-  const slot = await new RecordedGate(directory.path, new FakeGateBackend()).load(true);
+  const slot = await new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup(true);
   assert.deepEqual(slot, { record: { lock: undefined } });
 });
 
@@ -93,7 +93,9 @@ Deno.test("a node without gate.json starts with the fleet's last bootstrap, or r
   const copy = directory.at("fleet/envoy.yaml");
   const startSupervisor = (isSlot: boolean) => {
     const snapshots = new Snapshots(directory.path);
-    return new RecordedGate(directory.path, new FakeGateBackend(), () => snapshots.saveFromFile(copy)).load(isSlot);
+    return new RecordedGate(directory.path, new FakeGateBackend(), () => snapshots.saveFromFile(copy)).loadAtStartup(
+      isSlot,
+    );
   };
   const without = await startSupervisor(false);
   assert.equal(without.first?.from, "configured");
@@ -112,7 +114,7 @@ Deno.test("a corrupt gate.json counts as empty", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"lock":7,"approved":[]}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);
-    const { record } = await new RecordedGate(directory.path, new FakeGateBackend()).load();
+    const { record } = await new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup();
     assert.deepEqual(record, { lock: undefined }, text);
   }
 });

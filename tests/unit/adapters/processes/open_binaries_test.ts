@@ -30,12 +30,12 @@ Deno.test("a binary that is held open can be run after its file is replaced or r
   await using dir = tempDir();
   const kept = new OpenBinaries(alwaysUnchanged);
   const path = writeEchoScript(dir, "envoy", "old");
-  strictEqual(kept.find("d1"), undefined);
-  strictEqual(kept.keep("d1", path, Deno.pid), undefined);
+  strictEqual(kept.findExecutablePath("d1"), undefined);
+  strictEqual(kept.keepOpen("d1", path, Deno.pid), undefined);
   Deno.renameSync(writeEchoScript(dir, "envoy.new", "new"), path);
-  strictEqual(runAndCapture(kept.find("d1")), "old");
+  strictEqual(runAndCapture(kept.findExecutablePath("d1")), "old");
   Deno.removeSync(path);
-  strictEqual(runAndCapture(kept.find("d1")), "old");
+  strictEqual(runAndCapture(kept.findExecutablePath("d1")), "old");
   kept.prune([]);
 });
 
@@ -43,12 +43,12 @@ Deno.test("pruning closes the binaries that are no longer needed", async () => {
   await using dir = tempDir();
   const kept = new OpenBinaries(alwaysUnchanged);
   const before = countOpenFiles(dir);
-  for (const digest of ["d1", "d2", "d3"]) kept.keep(digest, writeEchoScript(dir, digest, digest), Deno.pid);
+  for (const digest of ["d1", "d2", "d3"]) kept.keepOpen(digest, writeEchoScript(dir, digest, digest), Deno.pid);
   strictEqual(countOpenFiles(dir), before + 3);
   kept.prune(["d2"]);
   strictEqual(countOpenFiles(dir), before + 1);
-  strictEqual(kept.find("d1"), undefined);
-  strictEqual(runAndCapture(kept.find("d2")), "d2");
+  strictEqual(kept.findExecutablePath("d1"), undefined);
+  strictEqual(runAndCapture(kept.findExecutablePath("d2")), "d2");
   kept.prune([]);
   strictEqual(countOpenFiles(dir), before);
 });
@@ -58,7 +58,7 @@ Deno.test("the same binary is held open only once", async () => {
   const kept = new OpenBinaries(alwaysUnchanged);
   const path = writeEchoScript(dir, "envoy", "old");
   const before = countOpenFiles(dir);
-  for (let round = 0; round < 3; round++) strictEqual(kept.keep("d1", path, Deno.pid), undefined);
+  for (let round = 0; round < 3; round++) strictEqual(kept.keepOpen("d1", path, Deno.pid), undefined);
   strictEqual(countOpenFiles(dir), before + 1);
   kept.prune([]);
 });
@@ -67,8 +67,8 @@ Deno.test("the running process's executable is held open if the file has already
   await using dir = tempDir();
   const kept = new OpenBinaries(alwaysChanged);
   const path = writeEchoScript(dir, "envoy", "new");
-  strictEqual(kept.keep("d1", path, Deno.pid), undefined);
-  const found = kept.find("d1");
+  strictEqual(kept.keepOpen("d1", path, Deno.pid), undefined);
+  const found = kept.findExecutablePath("d1");
   strictEqual(Deno.statSync(found ?? "").ino, Deno.statSync(Deno.execPath()).ino);
   kept.prune([]);
 });
@@ -77,14 +77,14 @@ Deno.test("a held binary is discarded if it was overwritten in place", async () 
   await using dir = tempDir();
   const kept = new OpenBinaries(alwaysUnchanged);
   const path = writeEchoScript(dir, "envoy", "old");
-  kept.keep("d1", path, Deno.pid);
+  kept.keepOpen("d1", path, Deno.pid);
   Deno.writeTextFileSync(path, "#!/bin/sh\necho something else\n");
-  strictEqual(kept.find("d1"), undefined);
+  strictEqual(kept.findExecutablePath("d1"), undefined);
   kept.prune([]);
 });
 
 Deno.test("a binary that cannot be opened is reported with the reason", async () => {
   await using dir = tempDir();
-  const problem = new OpenBinaries(alwaysUnchanged).keep("d1", dir.at("none"), Deno.pid);
+  const problem = new OpenBinaries(alwaysUnchanged).keepOpen("d1", dir.at("none"), Deno.pid);
   match(problem ?? "", /keep the executable .*none open for a rollback: .*no such file/);
 });
