@@ -122,7 +122,7 @@ async function measureRoll(): Promise<RollTimes> {
   const c = start(directories.c, "1.39.3");
   const other = await live(c, otherMs);
   await b.waitForEvent("superseded");
-  // Stop the superseded supervisor first, or it would start a new Envoy when its successor exits.
+  // Stop the old pod's epochd first, or it would start a new Envoy when the new pod's Envoy exits.
   b.signal("SIGTERM");
   await b.exit;
   await c[Symbol.asyncDispose]();
@@ -146,8 +146,8 @@ export async function measureBareStart(): Promise<number> {
 
 async function untilMarker(epochd: Epochd): Promise<void> {
   await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
-  // The marker is written right after the log event. Poll quickly, because a refresh changes its mtime two seconds
-  // later.
+  // epochd writes the readiness marker file right after the log event. Poll quickly, because epochd touches the file
+  // again two seconds later, which changes its mtime.
   for (;;) {
     try {
       Deno.statSync(epochd.readyMarker);

@@ -1,5 +1,6 @@
 /**
- * Measures the outage between killing the Envoy in a pod's serving slot and the standby slot starting a new one.
+ * Measures failover between a pod's two Envoy containers (slots): the outage from killing the serving container's Envoy
+ * until the standby container has started a new one.
  *
  * @module
  */

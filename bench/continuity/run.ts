@@ -36,10 +36,13 @@ export interface RunOptions {
 
 export interface ContinuityRun {
   readonly options: RunOptions;
-  /** Metrics scraped from Envoy's admin, plus the clients' series (`SENT`, `HELD`) and the statsd series (`SINK_*`). */
+  /**
+   * Metrics scraped from Envoy's admin, plus the clients' own counts of sent requests and open connections, and the
+   * values that the statsd sink received.
+   */
   readonly envoy: ScrapeResults;
   readonly epochd: ScrapeResults;
-  /** Envoy's metrics scraped through epochd's API, plus the clients' `SENT` series. */
+  /** Envoy's metrics scraped through epochd's API, plus the clients' own count of sent requests. */
   readonly continued: ScrapeResults;
   readonly handoffs: readonly { readonly liveAtMs: number; readonly endedAtMs: number }[];
   readonly failed: number;

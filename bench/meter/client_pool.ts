@@ -66,7 +66,7 @@ export function startClientPool(options: ClientPoolOptions): ClientPool {
       // One Python process holds all HTTP/3 connections.
       ? [runHttp3Clients(context, clients)]
       : Array.from({ length: clients }, () => CLIENTS[protocol](context));
-    // Stop measuring gaps for a protocol when its last client finishes.
+    // Stop measuring a protocol's time without responses when its last client finishes.
     return Promise.all(all).finally(() => tally.finish(now()));
   });
   const ended = Promise.all(running);
@@ -82,7 +82,7 @@ export function startClientPool(options: ClientPoolOptions): ClientPool {
   return {
     async untilServed() {
       const deadlineMs = now() + 60_000;
-      // Skip uploads, which only get a response when they are complete.
+      // Do not wait for the upload clients' first response, which only arrives when an upload is complete.
       const unservedProtocols = () =>
         [...tallies].filter(([name, tally]) => name !== "upload" && tally.counts().latency.maxMs === 0).map(([name]) =>
           name

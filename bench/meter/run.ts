@@ -43,7 +43,8 @@ export async function runMeter(
           reports.push(await runUpgradeScenario(subject, each));
           break;
         case "roll":
-          // Only epochd can roll, because a `--peer` command line does not describe how two instances would coordinate.
+          // Run the rolling pod update scenario only for epochd, because a `--peer` command line does not describe how
+          // two instances would coordinate.
           if (subject.key === "epochd") reports.push(await runRollScenario(subject, each));
           break;
         case "stop":

@@ -28,8 +28,8 @@ export interface ScenarioOptions {
 }
 
 /**
- * Session length as a fraction of the parent shutdown time (or, for STOP_SHARE, of the drain time). A session that
- * starts just before a handoff then still finishes in time, even on a busy machine.
+ * How long a client keeps a connection or stream open, as a fraction of the parent shutdown time (or, for STOP_SHARE,
+ * of the drain time). A session that starts just before a handoff then still finishes in time, even on a busy machine.
  */
 const SESSION_SHARE = 0.6;
 const STOP_SHARE = 0.7;
@@ -86,7 +86,8 @@ export function runRollScenario(subject: SupervisorUnderTest, options: ScenarioO
 /** Sends SIGTERM to the supervisor and lets each client finish its open connections during the drain. */
 export function runStopScenario(subject: SupervisorUnderTest, options: ScenarioOptions): Promise<ScenarioReport> {
   const { bounds } = options;
-  // A stop has no parent shutdown, so sessions must fit in the drain time.
+  // When Envoy is stopped, parent-shutdown-time does not apply, so client connections must finish within the drain
+  // time.
   const sessionMs = Math.round(STOP_SHARE * bounds.drainTimeMs);
   return measureScenario("stop", subject, options, options.envoy, sessionMs, async (control) => {
     const supervised = control.cleanup.use(subject.start(control.fixture, bounds));

@@ -18,7 +18,8 @@ const EXHAUSTED = /cannot assign requested address|too many open files|no buffer
  * Returns why a failed request does not count against epochd, or undefined if it does count.
  *
  * After the drain time, every response carries `connection: close`. A keep-alive client can therefore only be hit by
- * the parent's shutdown if it sent nothing between the two, which means that this process was stalled.
+ * the parent's shutdown if it sent nothing between the end of the drain time and that shutdown, which means that this
+ * process was stalled.
  *
  * @param standstillMs Duration of this process's most recent stall.
  */

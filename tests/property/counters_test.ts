@@ -25,8 +25,8 @@ type Action =
   | { readonly kind: "count"; readonly by: "newest" | "parent"; readonly counter: Counter; readonly times: number }
   | { readonly kind: "observe"; readonly bound: number }
   /**
-   * The serving epoch flushes stats: it merges its parent's increments, and its flushed counts will not pass to a
-   * successor.
+   * The serving Envoy flushes stats, which merges in its parent's counter increments. Counts that an Envoy has flushed
+   * are not transferred to its child at the next hot restart.
    */
   | { readonly kind: "flush" }
   | { readonly kind: "handoff" }

@@ -59,7 +59,8 @@ function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario)
   };
   const waveNodes = wave.kind === "nodes" ? wave.value : Math.max(1, Math.floor(nodes * wave.value / 100));
   runUntilIdle(world, disturbances, () => {
-    // Once the change has succeeded on the other nodes, nodes that were unreachable all apply it immediately.
+    // Skip the concurrency check once the rollout has succeeded: nodes that were unreachable may then all update
+    // together.
     if (isDeepStrictEqual(world.memory.proven, world.goal)) return;
     const hasFailed = (name: string) => world.memory.failures.some(({ node }) => node === name);
     const moving = world.nodes.filter(({ name, moves }) =>
@@ -72,7 +73,7 @@ function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario)
 
 function runUntilIdle(world: FleetWorld, disturbances: readonly Disturbance[], check = () => {}): void {
   const { spec } = world;
-  // Stop once the operator has been idle for longer than any deadline after the last disturbance.
+  // Stop once the operator has been idle for longer than any deadline after the last injected fault.
   let idle = 0;
   for (let step = 0; step < LAST_DISTURBANCE || idle < 70; step++) {
     assert.ok(step < 5_000, "the rollout did not finish");

@@ -39,7 +39,7 @@ class Fleet {
   readonly scheduler = new Scheduler();
   readonly semaphore: Semaphore;
   readonly random: Random;
-  /** The gate record persisted in each node's state directory. */
+  /** The fleet lock state that each node persists in its state directory, which survives a restart of epochd. */
   readonly records: GateRecord[] = Array.from({ length: NODES }, () => ({}));
   readonly worlds: World[];
   readonly #generations: number[] = Array.from({ length: NODES }, () => 0);
@@ -113,7 +113,7 @@ class Fleet {
     return isTaken ? { kind: "open" } : { kind: "closed", why: "all slots are locked" };
   }
 
-  /** Asserts that every node in a gated handoff holds a lock. */
+  /** Asserts that every node whose current hot restart requires the fleet lock actually holds it. */
   #assertLocksHeld(): void {
     for (const [node, { state: { phase } }] of this.worlds.entries()) {
       if (phase.kind !== "replacing" || !phase.handoff.isGated) continue;

@@ -116,7 +116,7 @@ property("every waiting state has a running timer or a pending query", anyScenar
     if (kind === "ended" || kind === "idle") continue;
     const backgroundTimers = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
     const running = [...timers].filter((name) => !backgroundTimers.includes(name));
-    // Waiting for a signalled child is covered too, by the `kill` timer.
+    // This also holds while epochd waits for a signalled Envoy to exit, because the `kill` timer is running then.
     assert.ok(
       running.length > 0 || pendingQueries > 0,
       `${kind} has no timeout at ${event.atMs} ms, with ${living.size} Envoys running`,

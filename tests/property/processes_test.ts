@@ -69,7 +69,8 @@ property("at most two Envoys run at once, or three if min_gap allows it", anySce
   const world = runScenario(scenario, SETTLE_MS);
   const limit = scenario.settings.minGapMs === "parent_shutdown_time" ? 2 : 3;
   for (const { living, event } of world.trace) {
-    // A frozen Envoy cannot be terminated by the hot restart protocol, so it stays until its deadline.
+    // A stopped or deadlocked Envoy ignores its child's terminate request, so it remains until epochd kills it on a
+    // timeout.
     const isFrozen = world.envoys.all.some((envoy) => living.has(envoy.attempt) && envoy.frozeAtMs !== undefined);
     if (!isFrozen) assert.ok(living.size <= limit, `${living.size} Envoys are running at ${event.atMs} ms`);
   }
@@ -187,7 +188,7 @@ property(
       if (phase.kind !== "stopping" || phase.times !== 1 || event.kind === "stop") continue;
       const { newest } = phase;
       const { predecessor } = before.envoys;
-      // The step that reaps the predecessor is allowed to signal the serving epoch.
+      // epochd may signal the serving Envoy in the same transition that handles the exit of its draining parent.
       const isReaped = event.kind === "child_exited" && event.attempt === predecessor?.epoch.attempt;
       if (newest === undefined || predecessor === undefined || isReaped) continue;
       assert.ok(!effects.some((effect) => effect.kind === "signal" && effect.attempt === newest.attempt));

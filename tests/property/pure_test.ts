@@ -60,7 +60,10 @@ Deno.test("the plain data check rejects functions, dates, maps and NaN", () => {
 
 const anyEvent = fc.oneof(...Object.values(eventGenerators));
 
-/** Sets an event's attempt number to a recent one, so that random events often match a pending attempt. */
+/**
+ * Sets an event's `attempt`, the id of the operation that it responds to, to a recently issued id. Random events then
+ * often match a pending operation instead of being ignored as stale.
+ */
 function withRecentAttempt(eventData: EventData, state: State, aim: number): EventData {
   if (!("attempt" in eventData) || aim < 0) return eventData;
   return { ...eventData, attempt: Math.max(0, state.attempts - aim) };
@@ -122,8 +125,9 @@ function stepName({ phase }: State): string {
 }
 
 /**
- * Events that respond to an attempt. Two kinds are excluded because they are handled even when late: a segment repair
- * may outlive its attempt, and a lock that arrives late must be released.
+ * Events that report the result of an asynchronous operation, identified by `attempt`. Two kinds are excluded because
+ * the core handles them even when stale: a shared memory repair may finish late, and a lock acquired late must be
+ * released.
  */
 const anyResponse = fc.oneof(
   ...Object.values(eventGenerators).filter((generator) => {

@@ -1,5 +1,5 @@
 /**
- * Properties of pushed Envoy binaries under arbitrary failures.
+ * Property tests for upgrading Envoy by pushing a new binary to epochd, with random failures injected.
  *
  * @module
  */

@@ -1,5 +1,6 @@
 /**
- * Properties of readiness: it requires a serving epoch, survives failed handoffs, and is mirrored by the ready marker.
+ * Properties of readiness: epochd is ready only while an Envoy serves, stays ready through failed handoffs, and keeps
+ * the marker file for the readiness probe in sync.
  *
  * @module
  */
@@ -96,7 +97,8 @@ property(
     for (const { after, accepting } of runScenario(scenario, SETTLE_MS).trace) {
       const { phase } = after;
       const serving = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
-      // Exclude an epoch that is draining because its successor became LIVE and died before epochd noticed.
+      // Require readiness only if the serving Envoy accepts connections. It may already be draining if its child became
+      // LIVE and died before epochd noticed.
       if (serving !== undefined && accepting.has(serving.attempt)) assert.notEqual(readyEpoch(after), undefined);
     }
   },

@@ -122,7 +122,8 @@ property(
   onlySuccessorsFail,
   { runs: 270 },
   (scenario) => {
-    // Exclude slow plans, which only sometimes become LIVE in time and may therefore fail on every retry.
+    // Exclude edits that make Envoy slow to start. Such Envoys only sometimes become LIVE in time and may therefore
+    // fail on every retry.
     const actions = scenario.actions.filter(({ action }) =>
       action.kind !== "repair" && !(action.kind === "edit" && action.behaviour === "slow")
     );

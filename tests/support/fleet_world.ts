@@ -44,10 +44,16 @@ interface Node {
   activeSlot?: Slot;
   bootstrap: string;
   liveAtMs: number;
-  /** The bootstrap and slot in use before the last handoff. Kept until the new epoch has been evaluated. */
+  /**
+   * The bootstrap and serving container before the last handoff. Kept for a rollback until the new Envoy's traffic is
+   * checked.
+   */
   before?: { readonly bootstrap: string; readonly serving: Slot };
   refused: RefusedChange[];
-  /** The mark (the suffix in `DIGEST@MARK`) of the approval under which the node applied its bootstrap. */
+  /**
+   * The retry token (`TOKEN` in `DIGEST@TOKEN`) of the operator's approval with which the node applied its bootstrap.
+   * It distinguishes repeated approvals of the same bootstrap.
+   */
   mark?: string;
   approved?: readonly string[];
   moves: Pod["changeMarkers"];
@@ -228,7 +234,10 @@ export class FleetWorld {
   };
 }
 
-/** Mirrors epochd's gate: a bootstrap that was rolled back is only retried under an approval with a new mark. */
+/**
+ * As in the real epochd, a node retries a rolled-back bootstrap only if the operator approves it with a new retry
+ * token.
+ */
 function canApply({ refused }: Node, bootstrap: string, mark: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
   return before === undefined || (before.isVerdict === true && mark !== undefined && mark !== before.mark);

@@ -26,7 +26,10 @@ export function freePorts(count: number): number[] {
   return Array.from({ length: count }, freePort);
 }
 
-/** Returns the first of two consecutive free ports. A pod's slot b listens on the port after slot a's. */
+/**
+ * Returns the first of two consecutive free ports. In a pod with two Envoy containers, the second container's epochd
+ * listens on the port after the first one's.
+ */
 export function freePortPair(): number {
   while (true) {
     const port = freePort();

@@ -11,7 +11,10 @@ import { parseEvent } from "./script.ts";
 import { applySettings, DEFAULTS } from "./settings.ts";
 import { formatEffect, formatFact, formatState } from "./format.ts";
 
-/** Input lines from startup to the first LIVE. Attempt 1 is the preflight, and attempt 2 is epoch 0. */
+/**
+ * The transcript lines that the `serve` shorthand expands to, from startup until Envoy is LIVE. The numbers are
+ * operation ids: 1 is the preflight and 2 is the Envoy process of epoch 0.
+ */
 const SERVE = [
   "content bootstrap b0",
   "content binary x0",
@@ -23,7 +26,8 @@ const SERVE = [
 ];
 
 /**
- * Input lines from SIGHUP to LIVE. `FROM` is the serving attempt, `NEXT` the successor's attempt and `EPOCH` its epoch.
+ * The transcript lines that the `handoff` shorthand expands to, from SIGHUP until the new Envoy is LIVE. The
+ * placeholders `FROM` and `NEXT` are the ids of the old and new Envoy processes, and `EPOCH` is the new restart epoch.
  */
 const HANDOFF = [
   "hup",

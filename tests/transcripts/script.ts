@@ -27,7 +27,7 @@ export function namedPlan(name: string): Plan {
     bootstrapPath: `/state/${bootstrap}`,
     binaryPath: "/envoy",
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
-    // The bootstrap names "xds" and "lds" select plans that use a control plane or dynamic listeners.
+    // In a transcript, the bootstrap named "xds" has a control plane, and the one named "lds" has dynamic listeners.
     ...(bootstrap === "xds" ? { controlPlaneClusters: ["xds"] } : {}),
     ...(bootstrap === "lds" ? { hasDynamicListeners: true } : {}),
   };
@@ -318,7 +318,10 @@ function parseObservation(args: readonly string[]): PeerObservation {
   };
 }
 
-/** Parses the `unfinished=` and `orphans=` arguments. The Envoy of epoch N gets pid 2000 + N. */
+/**
+ * Parses the transcript arguments `unfinished=` (an Envoy that is still starting) and `orphans=` (Envoys whose
+ * supervisor has died). The Envoy of epoch N gets pid 2000 + N.
+ */
 function parseLaunches(unfinished: string | undefined, orphans: string | undefined): Pick<PeerObservation, "launches"> {
   if (unfinished === undefined && orphans === undefined) return {};
   const [epoch, ageMs, owned] = unfinished?.split(":") ?? [];

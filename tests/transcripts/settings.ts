@@ -10,7 +10,7 @@ const defaultConfig = toServiceConfig(
   serviceSchema.parse({ envoy_config: "/etc/envoy/envoy.yaml" }),
 );
 
-/** The schema's defaults in a pod, with a smaller crash budget and a longer retry backoff. */
+/** epochd's default settings when it runs in a pod, but with fewer allowed Envoy crashes and a longer retry backoff. */
 export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /**

@@ -31,9 +31,7 @@ export interface Load extends AsyncDisposable {
 
 export const CONNECTIONS = 16;
 const WRK = "/usr/bin/wrk";
-/**
- * Factor by which the request rate is raised above the target, because requests delayed by late timers are not made up.
- */
+/** The load generator aims for this multiple of the target request rate, because late timers lower the actual rate. */
 const HEADROOM = 1.2;
 /** Estimated time per request in addition to the configured pause: the request itself plus timer lateness. */
 const OVERHEAD_MS = 0.4;

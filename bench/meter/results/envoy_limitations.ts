@@ -19,7 +19,7 @@ export interface RestartRecord {
   readonly triggeredAtMs: number;
   /** When the meter saw that the successor was LIVE. On a busy machine that can be seconds after it happened. */
   readonly liveAtMs?: number;
-  /** The last time at which the successor was certainly not LIVE yet. Default: `triggeredAtMs`. */
+  /** Time of the last poll that found the new Envoy not yet LIVE. Default: `triggeredAtMs`. */
   readonly notLiveAtMs?: number;
   /** When the last of the previous Envoys had exited. */
   readonly goneAtMs?: number;
@@ -56,11 +56,14 @@ export interface DrainTimes {
 
 /** Tolerance between when Envoy acts and when the meter observes it, covering timer and /proc polling delays. */
 const SLACK_MS = 500;
-/** How long before its exit is observed a parent may stop responding. Unsupervised Envoys show 10 to 60 ms. */
+/**
+ * A parent Envoy may stop responding up to this long before the meter sees it exit. Measured without a supervisor: 10
+ * to 60 ms.
+ */
 const EXITING_MS = 250;
 /** The longest delay before the meter observes that a parent has exited. */
 const OBSERVATION_DELAY_MS = 50;
-/** How long after the parent's exit a loss is still attributed to it. */
+/** How long after the parent's exit a lost request is still attributed to that exit. */
 const AFTER_EXIT_MS = 1_000;
 
 export interface ExplainedLoss {

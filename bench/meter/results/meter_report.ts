@@ -67,9 +67,14 @@ export interface ScenarioReport {
   readonly marks: readonly RestartRecord[];
   readonly rows: readonly Row[];
   readonly drops: number;
-  /** Times of the drops of long-lived clients. Drops of the background load are not included. */
+  /**
+   * Times at which the long-lived clients lost a request through the supervisor's fault. Excludes the background load.
+   */
   readonly dropsAtMs: readonly number[];
-  /** The first few drops, followed by the first few losses caused by Envoy's limitations. */
+  /**
+   * The first few lost requests that count against the supervisor, followed by the first few losses caused by Envoy's
+   * limitations.
+   */
   readonly losses: readonly ReportedLoss[];
   readonly ownLimits: readonly LimitationCounts[];
   readonly load: { readonly tool: "wrk" | "deno"; readonly perSecond: number; readonly restarts: number };
@@ -211,8 +216,9 @@ function lastAnswerMs({ responses, endMs }: LoadReport): number {
 }
 
 /**
- * Converts the load generator's errors to losses. They have no timestamps, so they are dated at the start of the load,
- * where no handoff can explain them. In the stop scenario they are dated at the stop, which can.
+ * Converts the load generator's errors to losses. The errors have no timestamps. They get the load's start time, so
+ * that they count as drops. In the stop scenario they get the time of the stop instead, so that they can be attributed
+ * to Envoy shutting down.
  */
 function loadLosses(load: LoadReport, marks: readonly RestartRecord[]): Loss[] {
   const stop = marks.find(({ kind }) => kind === "stop");

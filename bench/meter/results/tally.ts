@@ -75,7 +75,10 @@ export class Tally {
     this.recordChunk(tookMs, atMs);
   }
 
-  /** Records one chunk of an unfinished stream. It counts towards latency and ends a gap, but is not a response. */
+  /**
+   * Records one chunk of an unfinished stream. The chunk counts towards latency and resets the time without a response,
+   * but is not counted as a response.
+   */
   recordChunk(tookMs: number, atMs: number): void {
     this.#latency.add(tookMs);
     this.#closeGap(atMs);
@@ -97,7 +100,7 @@ export class Tally {
     this.#losses.push(loss);
   }
 
-  /** Closes the last gap at `atMs`. Later calls have no effect. */
+  /** Ends the measurement of the longest time without a response at `atMs`. Later calls have no effect. */
   finish(atMs: number): void {
     if (!this.#ended && this.#lastGoodMs !== undefined) this.#closeGap(atMs);
     this.#ended = true;

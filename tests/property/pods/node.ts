@@ -25,7 +25,10 @@ export interface Envoy {
   readonly exited: (exit: Exit) => void;
 }
 
-/** A stand-in process, which a supervisor runs to respond in place of an Envoy that died while draining. */
+/**
+ * A stand-in: a helper process that binds a dead parent Envoy's hot restart socket and responds in its place, so that
+ * the child Envoy does not abort.
+ */
 export interface StandIn {
   readonly pod: number;
   readonly attempt: number;
@@ -41,18 +44,23 @@ export class Node {
   readonly envoys: Envoy[] = [];
   readonly violations: string[] = [];
   standIns: readonly StandIn[] = [];
-  /** Stand-ins that are waiting for their epoch to exit, so that they can bind its socket name. */
+  /**
+   * Stand-in processes that are waiting for a draining Envoy to exit, so that they can take over its hot restart
+   * socket.
+   */
   #waiting: readonly StandIn[] = [];
-  /** Envoys that have sent "terminate" to their parent's stand-in, and send it no further messages. */
+  /**
+   * Envoys that have sent the final hot restart message, "terminate", to the process standing in for their dead parent.
+   */
   readonly #doneWithParent = new Set<Envoy>();
   /** The Envoy that holds the admin address. */
   #admin: Envoy | undefined;
-  /** The Envoy that set the segment's INITIALIZING flag, or undefined if the flag is clear. */
+  /** The Envoy that set the INITIALIZING flag in hot restart shared memory, or undefined if the flag is clear. */
   #initializingEnvoy: Envoy | undefined;
   lockedBy: number | undefined;
-  /** Index of the slot's supervisor that is asking the other slot to stop its Envoy. */
+  /** In a pod with two Envoy containers, the index of the supervisor that is asking the other one to stop its Envoy. */
   stopRequestedBy: number | undefined;
-  /** Epochs that the successor's pod has asked to be terminated immediately. */
+  /** Epochs of draining Envoys that the new pod has asked the old pod to terminate without waiting for the drain. */
   readonly epochsToTerminate = new Set<number>();
   readonly files: {
     beat?: { epoch: number; atMs: number };
@@ -173,7 +181,10 @@ export class Node {
     return { epoch: number, state: state === "live" ? "LIVE" : "PRE_INITIALIZING", ...VERSION };
   }
 
-  /** Binds the socket name for a stand-in. Returns false if another process holds it. */
+  /**
+   * Lets a stand-in process bind the hot restart socket of the Envoy that it replaces. Returns false if the socket is
+   * in use.
+   */
   bindStandIn(one: StandIn): boolean {
     if (this.#isSocketBound(one.epoch % 3)) return false;
     this.standIns = [...this.standIns, one];
@@ -181,7 +192,7 @@ export class Node {
     return true;
   }
 
-  /** Binds the socket name for a stand-in as soon as it becomes free. */
+  /** Lets a stand-in process bind an Envoy's hot restart socket as soon as that Envoy has exited and released it. */
   bindStandInWhenFree(one: StandIn): void {
     this.#waiting = [...this.#waiting, one];
     const take = () => {
@@ -215,7 +226,7 @@ export class Node {
     this.scheduler.schedule(drainTimeMs, () => envoy.accepts = false);
   }
 
-  /** Clears the INITIALIZING flag, and returns whether it was set. */
+  /** Clears Envoy's INITIALIZING flag in hot restart shared memory, and returns whether it was set. */
   repair(): boolean {
     if (this.#initializingEnvoy === undefined) return false;
     if (this.#initializingEnvoy.state !== "dead") {

@@ -39,14 +39,17 @@ export class Pod {
   isStuck = false;
   readonly factLog: string[] = [];
   readonly #drains = new Drains();
-  /** Attempts whose stand-in was cancelled before it had started. */
+  /**
+   * Ids of stand-in processes (which take over a dead Envoy's hot restart socket) that were cancelled before they
+   * started.
+   */
   readonly #cancelledStandIns = new Set<number>();
   readonly #timers: VirtualTimers;
   readonly #eventQueue: EventData[] = [];
   readonly #lock = new HandoffLock(this);
   #isStepping = false;
 
-  /** @param named The slot that the pod's annotation selects to serve when the supervisor starts. */
+  /** @param activeSlot Which of the pod's two Envoy containers the pod annotation selects to serve at startup. */
   constructor(readonly node: Node, readonly index: number, public settings: Settings, named?: PodSlot) {
     this.#timers = new VirtualTimers(node.scheduler, (name) => this.submit({ kind: "timer", name }));
     if (named !== undefined) this.submit({ kind: "slot_named", slot: named });
@@ -140,7 +143,9 @@ export class Pod {
         const envoy = this.#findEnvoy(effect.attempt);
         if (envoy === undefined || (effect.signal !== "SIGTERM" && effect.signal !== "SIGKILL")) return;
         const child = node.childOf(envoy);
-        // Also allow the signal if the successor's supervisor has just been killed, which takes its stand-in with it.
+        // SIGTERM to a parent Envoy normally requires a stand-in process that is waiting to take over its hot restart
+        // socket. Also allow it if the child Envoy's supervisor has just been killed, because that kills the stand-in
+        // too.
         const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(effect.attempt);
         const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.epochsToTerminate.has(envoy.number)) &&
           (node.hasWaitingStandIn(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
@@ -302,7 +307,10 @@ export class Pod {
     });
   }
 
-  /** Returns the orphaned and still-starting Envoys, as epochd would derive them from its launch records. */
+  /**
+   * Returns the Envoys whose supervisor has died, and the Envoy that is still starting, if any. The real epochd derives
+   * both from its records of the Envoy processes that it has spawned.
+   */
   #launches(): Launches {
     const { node } = this;
     const living = node.living.toReversed();

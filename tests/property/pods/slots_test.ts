@@ -1,5 +1,6 @@
 /**
- * Properties of a pod with two slots on a simulated node: one slot keeps serving, and neither harms the other's Envoy.
+ * Properties of a simulated pod with two Envoy containers (slots): one of them keeps serving, and neither harms the
+ * other's Envoy.
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
- * Simulates the bootstrap file and the binary store's link as edits, pushes and effects change them, and the result of
- * preflight for their contents.
+ * Simulates the current bootstrap file and Envoy binary, which change through edits, binary pushes and rollbacks. Also
+ * computes whether they pass preflight validation.
  *
  * @module
  */
@@ -49,8 +49,8 @@ export class Contents {
   }
 
   /**
-   * Queues a write of the binary store's links, mirroring the runtime. Returns a function that performs the oldest
-   * queued write.
+   * Queues an update of the symlinks that select the stored Envoy binary, to either keep or roll back a pushed binary.
+   * Returns a function that performs the oldest queued update, so that updates happen in order, as in the real epochd.
    */
   queueLinkWrite(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
     const trial = this.#trial;

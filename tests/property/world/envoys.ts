@@ -58,7 +58,7 @@ export interface Envoy {
 
 export class Envoys {
   readonly all: Envoy[] = [];
-  /** The Envoy that set the segment's INITIALIZING flag, or undefined if the flag is clear. */
+  /** The Envoy that set the INITIALIZING flag in hot restart shared memory, or undefined if the flag is clear. */
   initialising: Envoy | undefined;
   segmentExists = false;
   adminHolder: Envoy | undefined;
@@ -177,7 +177,10 @@ export class Envoys {
     this.onExit(envoy, exit);
   }
 
-  /** Clears the INITIALIZING flag as epochd's segment repair does, and returns whether it was set. */
+  /**
+   * Clears the INITIALIZING flag in hot restart shared memory, as epochd does after a failed start. Returns whether it
+   * was set.
+   */
   repair(): boolean {
     const child = this.living.find(({ state }) => state !== "live");
     if (child !== undefined) {
@@ -188,7 +191,10 @@ export class Envoys {
     return wasSet;
   }
 
-  /** Makes an orphan request stats from its dead parent at every flush, until it has sent "terminate". */
+  /**
+   * Makes an Envoy whose parent has died keep requesting the parent's stats at every flush, until it has sent
+   * "terminate".
+   */
   #pollDeadParent(orphan: Envoy): void {
     this.#schedule(orphan, this.random.between(0, FLUSH_MS), () => {
       if (orphan.orphanOf !== undefined) this.#sendToDeadParent(orphan, () => this.#pollDeadParent(orphan));
@@ -196,8 +202,8 @@ export class Envoys {
   }
 
   /**
-   * Sends a message to the dead parent's socket. Continues with `go` if a stand-in responds, and otherwise retries and
-   * aborts.
+   * Sends a message to the hot restart socket of an Envoy's dead parent. Calls `onResponse` if a stand-in process
+   * responds in the parent's place. Otherwise the Envoy retries and finally aborts.
    */
   #sendToDeadParent(orphan: Envoy, go: () => void, tries = 0): void {
     if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return go();
@@ -246,7 +252,7 @@ export class Envoys {
     else this.#terminateStandIn(parent);
   }
 
-  /** Sends a request to the parent and then calls `go`. A frozen parent responds once it resumes. */
+  /** Sends a request to the parent and then calls `onResponse`. A frozen parent responds once it resumes. */
   #requestFromParent(envoy: Envoy, go: () => void): void {
     const { parent } = envoy;
     if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, go);
@@ -292,7 +298,10 @@ export class Envoys {
     }
   }
 
-  /** Sends "terminate" to the stand-in of an orphan's dead parent. The orphan sends no more messages after that. */
+  /**
+   * Makes an Envoy whose parent has died send its final hot restart message, "terminate", to the stand-in process that
+   * responds in the parent's place.
+   */
   #terminateStandIn(orphan: Envoy): void {
     const { orphanOf } = orphan;
     if (orphanOf === undefined) return;

@@ -137,14 +137,14 @@ function timedActions(of: fc.WeightedArbitrary<Action>[]) {
   return fc.array(fc.record({ afterMs, action: fc.oneof(...of) }), { maxLength: 14 });
 }
 
-/** Scenarios with any action, including stops and drained restarts. */
+/** Scenarios with any action, including stopping epochd and restarting Envoy by a drain and cold start. */
 export const anyScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
   actions: timedActions(withStops),
 });
 
-/** Scenarios without stops or drained restarts. */
+/** Scenarios that never stop epochd, and never request a drain and cold start instead of a hot restart. */
 export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,
@@ -173,7 +173,10 @@ const verdictBehaviour = fc.constantFrom<Behaviour>(
   "dies_late",
 );
 
-/** Scenarios with traffic verdicts enabled and frequent edits, including ones that become LIVE but serve badly. */
+/**
+ * Scenarios in which epochd checks each new Envoy's traffic for regressions. They have frequent edits, including ones
+ * with which Envoy becomes LIVE but then serves badly.
+ */
 export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: fc.record({
@@ -188,7 +191,10 @@ export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
   ]),
 });
 
-/** Scenarios in which only new epochs fail. No Envoy is killed or frozen, and stand-ins can always start. */
+/**
+ * Scenarios in which only new epochs fail. No Envoy is killed or frozen, and the stand-in process that takes over a
+ * dead Envoy's hot restart socket always starts.
+ */
 export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   settings: anySettings,

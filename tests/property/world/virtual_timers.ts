@@ -34,8 +34,8 @@ export class VirtualTimers {
   }
 
   /**
-   * Returns the running timers that the state does not allow. `marker` and `heartbeat` are exempt: they follow derived
-   * values.
+   * Returns the running timers that should have been cleared in this state. The timers that refresh the readiness
+   * marker file and the heartbeat file are always allowed.
    */
   unexpectedTimers(state: State): readonly TimerName[] {
     if (state.phase.kind === "ended") return [];

@@ -35,9 +35,9 @@ export interface TraceStep {
   readonly timers: ReadonlySet<TimerName>;
   /** Number of queries that are still pending after the step. */
   readonly pendingQueries: number;
-  /** Attempt numbers of the Envoys that were running during the step. */
+  /** Ids (`attempt`) of the Envoy processes that were running during the step. */
   readonly living: ReadonlySet<number>;
-  /** Attempt numbers of the running Envoys that accept connections. */
+  /** Ids (`attempt`) of the running Envoy processes that accept connections. */
   readonly accepting: ReadonlySet<number>;
 }
 
@@ -56,7 +56,7 @@ function isAccepting({ state, frozen, draining }: Envoy): boolean {
 export interface SimulatedGate {
   readonly scheduler: Scheduler;
   readonly record: GateRecord;
-  /** Requests the lock from the gate, and delivers the response after a delay. */
+  /** Requests the fleet lock, and delivers the response after a delay. */
   acquire(serving: string | undefined, answer: (answer: GateResponse) => void): void;
   release(answer: (problem: string | undefined) => void): void;
   persistLock(why: string): void;
@@ -79,7 +79,7 @@ export class World {
   readonly contents = new Contents();
   readonly #snapshots = new Set<string>();
   readonly #cancelled = new Set<number>();
-  /** Attempt numbers of the predecessors whose drain the user asked to finish. */
+  /** Ids (`attempt`) of the draining Envoys whose drain the user asked to end early. */
   readonly #finished = new Set<number>();
   readonly #eventQueue: EventData[] = [];
   #isStepping = false;
@@ -332,7 +332,8 @@ export class World {
     const timeoutMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
     const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= timeoutMs;
     if (signal === "SIGKILL" && isOverdue) return;
-    // A predecessor may be signalled if its stand-in is ready and it is empty or the user finished its drain.
+    // epochd may signal a draining Envoy that has no connections left, or whose drain the user ended early. A stand-in
+    // process must be ready to take over that Envoy's hot restart socket.
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
     const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(envoy.attempt);
     if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;

@@ -6,7 +6,8 @@
 import { fetchOnce, type HttpResponse, type Target } from "../traffic/http_client.ts";
 
 /**
- * Admin request timeout. It is long because a CPU-starved Envoy responds slowly, while a dead one refuses immediately.
+ * Admin request timeout. It is long because a CPU-starved Envoy responds slowly, while connecting to a dead one fails
+ * immediately anyway.
  */
 const ADMIN_TIMEOUT_MS = 30_000;
 

@@ -14,8 +14,8 @@ export class Segment {
   private constructor(readonly path: string) {}
 
   /**
-   * Creates the segment for epoch 0, or opens it for a later epoch. Returns undefined if a later epoch finds no
-   * segment.
+   * Creates the hot restart shared memory segment for epoch 0, or opens it for a later epoch. Returns undefined if a
+   * later epoch finds no segment.
    */
   static attach(baseId: number, epoch: number): Segment | undefined {
     const path = `/dev/shm/envoy_shared_memory_${baseId * 10}`;
@@ -117,7 +117,9 @@ export class ChildSide {
   }
 }
 
-/** Serves hot restart requests from children. A parent can have several in turn if earlier ones fail. */
+/**
+ * Serves hot restart requests from children. A parent sees several children in sequence if earlier ones fail to start.
+ */
 export class ParentSide {
   static async serve(listener: Deno.UnixListener, onRequest: (what: string) => Promise<void>): Promise<void> {
     for await (const conn of listener) ParentSide.#serveChild(conn, onRequest).catch(() => {});

@@ -88,7 +88,7 @@ export class Meter {
     this.#versions.add(version);
   }
 
-  /** Stops the clock used for the duration and the longest gap. */
+  /** Ends the measurement, so that the reported duration and the longest time without a response stop growing. */
   finish(): void {
     if (this.#endMs !== undefined) return;
     this.#endMs = performance.now();
