@@ -19,9 +19,9 @@ import {
   SINK_REQUESTS,
 } from "./continuity/run.ts";
 import type { ScrapeResults } from "./continuity/scraper.ts";
-import { countMismatches, type Deviation, lostAtResetsMs, rateDeviation } from "./continuity/deviation.ts";
+import { countMismatches, type Deviation, lossPerResetAsMsOfLoad, rateDeviation } from "./continuity/deviation.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
-import { round, spread } from "./support/sample.ts";
+import { medianAndRange, round } from "./support/sample.ts";
 
 /**
  * Times are a tenth of typical production values (15 s scrapes, `rate()` over 1 m and 5 m). The stats flush interval
@@ -46,16 +46,16 @@ export async function continuityFigures(progress: (text: string) => void): Promi
   progress(`stats across ${OPTIONS.handoffs} handoffs, three Envoy versions in parallel: ${seconds} s`);
   const runs = await Promise.all(ENVOY_VERSIONS.map((version) => runContinuity({ ...OPTIONS, version })));
   return [
-    sinkCountFigure(runs),
-    sinkRateFigure(runs),
+    statsdCountFigure(runs),
+    statsdRateFigure(runs),
     scrapeLossFigure(runs),
-    proxiedRateFigure(runs),
+    rateScrapedViaEpochdFigure(runs),
     gaugeFigure(runs),
-    ownCountersFigure(runs),
+    epochdCountersFigure(runs),
   ];
 }
 
-function sinkCountFigure(runs: readonly ContinuityRun[]): Figure {
+function statsdCountFigure(runs: readonly ContinuityRun[]): Figure {
   const off = runs.map(({ sent, counted }) => Math.abs(sent - counted));
   return figureWithLimit({
     name: `requests miscounted by Envoy's statsd sink in ${OPTIONS.handoffs} handoffs`,
@@ -80,8 +80,10 @@ function sinkCountFigure(runs: readonly ContinuityRun[]): Figure {
         run.counted,
         ...RANGES_MS.map((ms) => formatSeriesDeviation(run, SINK_REQUESTS, ms)),
         ...RANGES_MS.map((ms) => formatSeriesDeviation(run, REQUESTS, ms)),
-        `${round(Math.min(...lostLoadMs(run)), 0)} to ${round(Math.max(...lostLoadMs(run)), 0)} ms`,
-        `${wrongGaugeSamples(run, CONNECTIONS)}, ${wrongGaugeSamples(run, SINK_CONNECTIONS)} of ${
+        `${round(Math.min(...requestsLostAtResetsAsMsOfLoad(run)), 0)} to ${
+          round(Math.max(...requestsLostAtResetsAsMsOfLoad(run)), 0)
+        } ms`,
+        `${countWrongGaugeSamples(run, CONNECTIONS)}, ${countWrongGaugeSamples(run, SINK_CONNECTIONS)} of ${
           envoySeries(run, CONNECTIONS).length
         }`,
       ]),
@@ -89,9 +91,9 @@ function sinkCountFigure(runs: readonly ContinuityRun[]): Figure {
   }, 0);
 }
 
-function sinkRateFigure(runs: readonly ContinuityRun[]): Figure {
+function statsdRateFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs] = RANGES_MS;
-  const worst = runs.map((run) => maxDeviation(seriesDeviation(run, SINK_REQUESTS, rangeMs)));
+  const worst = runs.map((run) => maxDeviation(deviationFromClientRate(run, SINK_REQUESTS, rangeMs)));
   return figureWithLimit({
     name: "largest deviation of rate() of the statsd counter from the clients' rate",
     how: `rate(requests[${formatSeconds(rangeMs)}]) computed as in Prometheus from a statsd receiver ` +
@@ -110,7 +112,7 @@ function sinkRateFigure(runs: readonly ContinuityRun[]): Figure {
  * scrape are not passed to the child, so up to one scrape interval is lost.
  */
 function scrapeLossFigure(runs: readonly ContinuityRun[]): Figure {
-  const all = runs.flatMap(lostLoadMs);
+  const all = runs.flatMap(requestsLostAtResetsAsMsOfLoad);
   const limit = OPTIONS.scrapeEveryMs + OPTIONS.flushEveryMs;
   return figureWithLimit({
     name: "load missed by scrapes of /stats/prometheus at a handoff",
@@ -119,12 +121,12 @@ function scrapeLossFigure(runs: readonly ContinuityRun[]): Figure {
       "since the last scrape are lost; expressed as milliseconds of load, maximum over all handoffs and versions",
     unit: "ms",
     value: Math.max(...all.map(Math.abs)),
-    samples: spread(all),
+    samples: medianAndRange(all),
     bound: `<= one scrape interval plus one flush interval (${limit} ms); a stats sink misses nothing`,
   }, limit);
 }
 
-function proxiedRateFigure(runs: readonly ContinuityRun[]): Figure {
+function rateScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs, longMs] = RANGES_MS;
   const deviationsOver = (rangeMs: number) =>
     runs.map(({ continued: { series } }) =>
@@ -155,7 +157,7 @@ function proxiedRateFigure(runs: readonly ContinuityRun[]): Figure {
 
 function gaugeFigure(runs: readonly ContinuityRun[]): Figure {
   const value = Math.max(
-    ...runs.flatMap((run) => [wrongGaugeSamples(run, CONNECTIONS), wrongGaugeSamples(run, SINK_CONNECTIONS)]),
+    ...runs.flatMap((run) => [countWrongGaugeSamples(run, CONNECTIONS), countWrongGaugeSamples(run, SINK_CONNECTIONS)]),
   );
   return figureWithLimit({
     name: "connection gauge samples that differ from the clients' open connections",
@@ -168,7 +170,7 @@ function gaugeFigure(runs: readonly ContinuityRun[]): Figure {
   }, OPTIONS.handoffs);
 }
 
-function ownCountersFigure(runs: readonly ContinuityRun[]): Figure {
+function epochdCountersFigure(runs: readonly ContinuityRun[]): Figure {
   const fallen = runs.flatMap((run) => decreasedSeries(run.epochd));
   const counts = runs.map((run) => totalIncrease(run.epochd.series.get(HANDOFFS) ?? []));
   const wrong = counts.filter((count) => count !== OPTIONS.handoffs).length;
@@ -195,11 +197,11 @@ function envoySeries(run: ContinuityRun, name: string): readonly Point[] {
   return run.envoy.series.get(name) ?? [];
 }
 
-function lostLoadMs(run: ContinuityRun): number[] {
-  return lostAtResetsMs(envoySeries(run, REQUESTS), envoySeries(run, SENT));
+function requestsLostAtResetsAsMsOfLoad(run: ContinuityRun): number[] {
+  return lossPerResetAsMsOfLoad(envoySeries(run, REQUESTS), envoySeries(run, SENT));
 }
 
-function seriesDeviation(run: ContinuityRun, name: string, rangeMs: number) {
+function deviationFromClientRate(run: ContinuityRun, name: string, rangeMs: number) {
   return rateDeviation(envoySeries(run, name), envoySeries(run, SENT), {
     rangeMs,
     scrapeEveryMs: OPTIONS.scrapeEveryMs,
@@ -214,14 +216,14 @@ function maxDeviation({ dip, spike, windows }: Deviation): number {
 }
 
 function formatSeriesDeviation(run: ContinuityRun, name: string, rangeMs: number): string {
-  return formatDeviation(seriesDeviation(run, name, rangeMs));
+  return formatDeviation(deviationFromClientRate(run, name, rangeMs));
 }
 
 function formatDeviation({ dip, spike }: Deviation): string {
   return `${round(dip)} to +${round(spike)} %`;
 }
 
-function wrongGaugeSamples(run: ContinuityRun, name: string): number {
+function countWrongGaugeSamples(run: ContinuityRun, name: string): number {
   return countMismatches(envoySeries(run, name), envoySeries(run, HELD));
 }
 

@@ -5,14 +5,14 @@
  * @module
  */
 import { type BootstrapOptions, writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
-import { freeBaseId, removeSegment } from "../tests/support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../tests/support/envoy/base_ids.ts";
 import { type BareEnvoy, envoyPath, spawnEnvoy } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, type Program, startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
-import { liveAtMs } from "./support/observe.ts";
+import { waitForEpochLiveTimeMs } from "./support/observe.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
-import { median, round, spread } from "./support/sample.ts";
+import { median, medianAndRange, round } from "./support/sample.ts";
 
 const ROUNDS = 12;
 const RATIO = 1.2;
@@ -76,7 +76,7 @@ export async function handoffFigures(progress: (text: string) => void): Promise<
         `with --debounce ${DEBOUNCE_MS}ms; compared with ${baseline}`,
       unit: "ms",
       value: median(took[name]),
-      samples: spread(took[name]),
+      samples: medianAndRange(took[name]),
       bound: `<= debounce + ${RATIO} x a bare epoch = ${round(DEBOUNCE_MS + RATIO * bareMs)} ms`,
       notes: runners[name].parts(),
     }, DEBOUNCE_MS + RATIO * bareMs);
@@ -109,7 +109,7 @@ export async function startBareRunner(
     });
   const chain: BareEnvoy[] = [start(0)];
   const beganMs = performance.now();
-  const coldStartMs = await liveAtMs(adminPort, 0) - beganMs;
+  const coldStartMs = await waitForEpochLiveTimeMs(adminPort, 0) - beganMs;
   return {
     coldStartMs,
     log: () => chain.at(-1)?.log() ?? "",
@@ -117,11 +117,11 @@ export async function startBareRunner(
       if (chain.length > 1) await chain.at(-2)?.exit;
       const beganMs = performance.now();
       chain.push(start(chain.length));
-      return await liveAtMs(adminPort, chain.length - 1) - beganMs;
+      return await waitForEpochLiveTimeMs(adminPort, chain.length - 1) - beganMs;
     },
     async [Symbol.asyncDispose]() {
       for (const envoy of chain.toReversed()) await envoy[Symbol.asyncDispose]();
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
       await directory[Symbol.asyncDispose]();
     },
   };
@@ -149,7 +149,7 @@ async function startSupervisedRunner(
       if (epoch > 0) await epochd.waitForEvent("handoff_done", ({ to }) => to === epoch);
       const beganMs = performance.now();
       triggerHandoff(++epoch);
-      return await liveAtMs(adminPort, epoch) - beganMs;
+      return await waitForEpochLiveTimeMs(adminPort, epoch) - beganMs;
     },
     parts: () => describePhaseTimes(epochd),
     async [Symbol.asyncDispose]() {

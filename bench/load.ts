@@ -12,7 +12,7 @@ import { startUpstream } from "../tests/support/traffic/upstream.ts";
 import { until } from "../tests/support/until.ts";
 import { startCompiled } from "./compiled.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
-import { median, round, spread } from "./support/sample.ts";
+import { median, medianAndRange, round } from "./support/sample.ts";
 
 const RESTARTS = 20;
 const REQUESTS = 20_000;
@@ -67,7 +67,7 @@ export async function loadFigures(progress: (text: string) => void): Promise<Fig
       how: "epochd's RssAnon from /proc/PID/status, in the same run",
       unit: "MB",
       value: rss.at(-1) ?? NaN,
-      samples: spread(rss),
+      samples: medianAndRange(rss),
       bound: "< 42 MB",
       notes: [`after each restart: ${all}`],
     }, 42),

@@ -23,14 +23,14 @@ import { listenerFigures } from "./scale/listeners.ts";
 import { phaseFigures } from "./scale/phases.ts";
 import { resourceFigures } from "./scale/resources.ts";
 import { serviceFigures } from "./scale/services.ts";
-import { slotFigures } from "./slots.ts";
+import { standbyFailoverFigures } from "./slots.ts";
 import { supervisorFigures } from "./supervisor.ts";
 
 const PARTS = {
   handoffs: handoffFigures,
   supervisor: supervisorFigures,
   pods: podFigures,
-  slots: slotFigures,
+  slots: standbyFailoverFigures,
   load: loadFigures,
   continuity: continuityFigures,
   scale: scaleFigures,

@@ -5,14 +5,14 @@
  */
 import { fetchOnce } from "../tests/support/traffic/http_client.ts";
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
-import { freeBaseId, removeSegment } from "../tests/support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../tests/support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion, NEWEST_ENVOY, spawnEnvoy } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { type TempDir, tempDir } from "../tests/support/tempdir.ts";
-import { liveAtMs } from "./support/observe.ts";
+import { waitForEpochLiveTimeMs } from "./support/observe.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
-import { median, round, spread } from "./support/sample.ts";
+import { median, medianAndRange, round } from "./support/sample.ts";
 
 const ROUNDS = 10;
 const RATIO = 1.2;
@@ -32,7 +32,7 @@ export async function podFigures(progress: (text: string) => void): Promise<Figu
   const took: RollTimes[] = [];
   // The first round warms caches and is not counted.
   for (let number = 0; number <= ROUNDS; number++) {
-    const one = await measureRoll();
+    const one = await measureRollingUpdate();
     if (number > 0) took.push(one);
     progress(`pods, round ${number} of ${ROUNDS}`);
   }
@@ -65,7 +65,7 @@ export async function podFigures(progress: (text: string) => void): Promise<Figu
       how: "from the exit of the old pod's Envoy, as logged by its supervisor, until the new pod's ready marker exists",
       unit: "ms",
       value: median(of("ready")),
-      samples: spread(of("ready")),
+      samples: medianAndRange(of("ready")),
       bound: "< 1000 ms",
     }, 1_000),
     figureWithLimit({
@@ -73,7 +73,7 @@ export async function podFigures(progress: (text: string) => void): Promise<Figu
       how: "from the signal until the process is reaped",
       unit: "ms",
       value: median(of("gone")),
-      samples: spread(of("gone")),
+      samples: medianAndRange(of("gone")),
       bound: "< 1000 ms",
     }, 1_000),
   ];
@@ -83,13 +83,13 @@ export async function podFigures(progress: (text: string) => void): Promise<Figu
  * Runs one round: starts a bare Envoy, then a first pod, a second pod that takes over, and a third with another
  * version.
  */
-async function measureRoll(): Promise<RollTimes> {
+async function measureRollingUpdate(): Promise<RollTimes> {
   await using shared = tempDir();
   await using one = tempDir();
   await using two = tempDir();
   await using three = tempDir();
   const directories = { a: one, b: two, c: three };
-  const envoy = await measureBareStart();
+  const envoy = await measureUnsupervisedEnvoyStartMs();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(shared.at("envoy.yaml"), { listenPort, adminPort });
@@ -111,7 +111,7 @@ async function measureRoll(): Promise<RollTimes> {
   const joinMs = Date.now();
   const b = start(directories.b);
   const join = await live(b, joinMs);
-  const [ended] = await Promise.all([a.waitForEvent("epoch_exited"), untilMarker(b)]);
+  const [ended] = await Promise.all([a.waitForEvent("epoch_exited"), untilReadyMarkerFileExists(b)]);
   const ready = Deno.statSync(b.readyMarker).mtime!.getTime() - Date.parse(String(ended.time));
   await a.waitForEvent("superseded");
   const beganMs = performance.now();
@@ -131,20 +131,20 @@ async function measureRoll(): Promise<RollTimes> {
   return { envoy, first, join, other, ready: Math.max(0, ready), gone };
 }
 
-export async function measureBareStart(): Promise<number> {
+export async function measureUnsupervisedEnvoyStartMs(): Promise<number> {
   await using directory = tempDir();
   const baseId = freeBaseId();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
   const beganMs = performance.now();
   await using _ = spawnEnvoy({ bootstrapPath, baseId });
-  const tookMs = await liveAtMs(adminPort, 0) - beganMs;
+  const tookMs = await waitForEpochLiveTimeMs(adminPort, 0) - beganMs;
   await fetchOnce({ port: listenPort }, { path: "/direct" });
-  removeSegment(baseId);
+  removeSharedMemory(baseId);
   return tookMs;
 }
 
-async function untilMarker(epochd: Epochd): Promise<void> {
+async function untilReadyMarkerFileExists(epochd: Epochd): Promise<void> {
   await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
   // epochd writes the readiness marker file right after the log event. Poll quickly, because epochd touches the file
   // again two seconds later, which changes its mtime.

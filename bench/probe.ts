@@ -44,20 +44,20 @@ export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
     const notReady = ["--ready-marker", join(dir, "none")];
     const native = join(distDir, "epochd-probe");
     const portable = join(distDir, "epochd-probe-portable");
-    const subjects: readonly Subject[] = [
+    const subjects: readonly ProbeVariant[] = [
       { name: "/bin/true", command: ["/bin/true"], exitCode: 0 },
       { name: "epochd-probe, ready", command: [native, ...ready], exitCode: 0 },
       { name: "epochd-probe, not ready", command: [native, ...notReady], exitCode: 1 },
       { name: "epochd-probe-portable, ready", command: [portable, ...ready], exitCode: 0 },
       { name: "epochd-probe-portable, not ready", command: [portable, ...notReady], exitCode: 1 },
     ];
-    for (const subject of subjects) await spawnRuns(spawner, subject, 3);
+    for (const subject of subjects) await timeProbeRuns(spawner, subject, 3);
     const samples = subjects.map((): Run[][] => []);
     for (let round = 0; round < rounds; round++) {
       for (const [at, subject] of subjects.entries()) {
         // The portable probe takes twenty times as long, so a tenth of the runs is enough.
         const runs = subject.command[0] === portable ? Math.ceil(RUNS_PER_ROUND / 10) : RUNS_PER_ROUND;
-        samples[at]!.push(await spawnRuns(spawner, subject, runs));
+        samples[at]!.push(await timeProbeRuns(spawner, subject, runs));
       }
     }
     return await Promise.all(subjects.map((subject, at) => summarizeRuns(subject, samples[at]!, samples[0]!)));
@@ -86,13 +86,13 @@ export function formatProbe(figures: readonly ProbeFigure[]): string {
 
 const sourceOfSpawner = join(import.meta.dirname!, "spawn.c");
 
-interface Subject {
+interface ProbeVariant {
   readonly name: string;
   readonly command: readonly [string, ...string[]];
   readonly exitCode: number;
 }
 
-async function spawnRuns(spawner: string, { name, command, exitCode }: Subject, runs: number): Promise<Run[]> {
+async function timeProbeRuns(spawner: string, { name, command, exitCode }: ProbeVariant, runs: number): Promise<Run[]> {
   const { success, stdout } = await new Deno.Command(spawner, { args: [String(runs), ...command], stdin: "null" })
     .output();
   const lines = new TextDecoder().decode(stdout).trimEnd().split("\n").map((line) => line.split(" ").map(Number));
@@ -103,10 +103,18 @@ async function spawnRuns(spawner: string, { name, command, exitCode }: Subject, 
   return lines.map(([wallNs, cpuUs, rssKib]) => ({ wallUs: wallNs! / 1000, cpuUs: cpuUs!, rssBytes: rssKib! * 1024 }));
 }
 
-async function summarizeRuns(subject: Subject, rounds: readonly Run[][], base: readonly Run[][]): Promise<ProbeFigure> {
+async function summarizeRuns(
+  subject: ProbeVariant,
+  rounds: readonly Run[][],
+  baselineRounds: readonly Run[][],
+): Promise<ProbeFigure> {
   const all = rounds.flat();
   const by = (key: "wallUs" | "cpuUs") =>
-    median(rounds.map((runs, at) => median(runs.map((run) => run[key])) / median(base[at]!.map((run) => run[key]))));
+    median(
+      rounds.map((runs, at) =>
+        median(runs.map((run) => run[key])) / median(baselineRounds[at]!.map((run) => run[key]))
+      ),
+    );
   return {
     name: subject.name,
     runs: all.length,

@@ -10,7 +10,7 @@ import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
-import { measureBareStart } from "./pods.ts";
+import { measureUnsupervisedEnvoyStartMs } from "./pods.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, round } from "./support/sample.ts";
 
@@ -21,7 +21,7 @@ const ROUNDS = 10;
  */
 const RATIO = 3;
 
-export async function slotFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function standbyFailoverFigures(progress: (text: string) => void): Promise<Figure[]> {
   await using shared = tempDir();
   await using one = tempDir();
   await using two = tempDir();
@@ -46,7 +46,7 @@ export async function slotFigures(progress: (text: string) => void): Promise<Fig
   let [serving, standby, pid] = [a, b, Number(first.pid)];
   // The first round warms caches and is not counted.
   for (let number = 0; number <= ROUNDS; number++) {
-    const bareMs = await measureBareStart();
+    const bareMs = await measureUnsupervisedEnvoyStartMs();
     const [since, gone] = [standby.log.events.length, serving.log.events.length];
     const killedMs = Date.now();
     Deno.kill(pid, "SIGKILL");

@@ -8,9 +8,9 @@ import { envoyPath } from "../tests/support/envoy/envoys.ts";
 import { type Epochd, type Program, startEpochd } from "../tests/support/epochd.ts";
 import { freePorts } from "../tests/support/ports.ts";
 import { tempDir } from "../tests/support/tempdir.ts";
-import { cpuMs, execAtMs, pause } from "./support/observe.ts";
+import { cpuMs, pause, waitForChildExecTimeMs } from "./support/observe.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
-import { median, round, spread } from "./support/sample.ts";
+import { median, medianAndRange, round } from "./support/sample.ts";
 
 const SAMPLES = 10;
 const IDLE_WINDOW_MS = 4_000;
@@ -27,7 +27,7 @@ async function measureStartup(progress: (text: string) => void): Promise<Figure>
   const took: number[] = [];
   for (let sample = 0; sample <= SAMPLES; sample++) {
     await withEpochd("dist", async (epochd, beganMs) => {
-      const ms = await execAtMs(epochd.pid, envoyPath()) - beganMs;
+      const ms = await waitForChildExecTimeMs(epochd.pid, envoyPath()) - beganMs;
       // Discard the first sample, which has to read the executables from disk.
       if (sample > 0) took.push(ms);
       await epochd.waitForEvent("epoch_live");
@@ -39,7 +39,7 @@ async function measureStartup(progress: (text: string) => void): Promise<Figure>
     how: "from forking epochd until one of its children has exec'd Envoy, polling /proc every millisecond",
     unit: "ms",
     value: median(took),
-    samples: spread(took),
+    samples: medianAndRange(took),
     bound: "< 200 ms",
   }, 200);
 }
@@ -64,7 +64,7 @@ async function measureExitAfterKill(program: Program, progress: (text: string) =
     how: "from sending the signal until epochd is reaped",
     unit: "ms",
     value: median(took),
-    samples: spread(took),
+    samples: medianAndRange(took),
     bound: "< 100 ms",
   }, 100);
 }
@@ -89,7 +89,7 @@ async function measureIdleCpu(progress: (text: string) => void): Promise<Figure>
       "with the bootstrap and binary watches, the ready marker and the API enabled",
     unit: "% of a core",
     value: median(shares),
-    samples: spread(shares),
+    samples: medianAndRange(shares),
     bound: "< 0.5 %",
     notes: [`mean ${round(shares.reduce((sum, share) => sum + share, 0) / shares.length, 3)} %`],
   }, 0.5);

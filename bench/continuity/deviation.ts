@@ -35,7 +35,7 @@ export function rateDeviation(
  * counting. After a reset the scraper adds the new epoch's value, whereas the true increase is the number of requests
  * since the last scrape of the old epoch.
  */
-export function lostAtResetsMs(scraped: readonly Point[], truth: readonly Point[]): number[] {
+export function lossPerResetAsMsOfLoad(scraped: readonly Point[], truth: readonly Point[]): number[] {
   const perMs = totalIncrease(truth) / ((truth.at(-1)?.atMs ?? 0) - (truth[0]?.atMs ?? 0));
   const at = (atMs: number) => truth.find((point) => point.atMs === atMs)?.value ?? NaN;
   return findResets(scraped).map(({ atMs, after }) => {

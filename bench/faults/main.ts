@@ -26,9 +26,9 @@ type Result = ScenarioResult & Pick<Case, "subject">;
 
 Deno.exit(await main(Deno.args));
 
-async function main(texts: readonly string[]): Promise<number> {
+async function main(nameFilters: readonly string[]): Promise<number> {
   const cases = (await loadScenarios()).filter(({ scenario }) =>
-    texts.length === 0 || texts.some((text) => scenario.name.includes(text))
+    nameFilters.length === 0 || nameFilters.some((text) => scenario.name.includes(text))
   ).filter(({ scenario: { name, skipReason } }) => {
     if (skipReason !== undefined) print(`skipped: ${name} (${skipReason})`);
     return skipReason === undefined;
@@ -52,7 +52,7 @@ async function main(texts: readonly string[]): Promise<number> {
   const requests = rows.reduce((sum, row) => sum + row.requests, 0);
   const summary = `${rows.length} cases, ${failed} failed, ${requests} requests, ${minutes} minutes`;
   // Write the report only after a full run.
-  if (texts.length === 0) await Deno.writeTextFile(join(projectDir, REPORT), formatReport(rows, summary));
+  if (nameFilters.length === 0) await Deno.writeTextFile(join(projectDir, REPORT), formatReport(rows, summary));
   print(`\n${summary}`);
   return failed > 0 || rows.length === 0 ? 1 : 0;
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { freeBaseId, removeSegment } from "../../tests/support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../../tests/support/envoy/base_ids.ts";
 import { makeAuthority, makeCertificate } from "../../tests/support/certificates.ts";
 import { envoyPath, type EnvoyVersion } from "../../tests/support/envoy/envoys.ts";
 import { freePorts } from "../../tests/support/ports.ts";
@@ -43,7 +43,7 @@ export async function createMeterFixture(version: EnvoyVersion): Promise<MeterFi
   const baseId = freeBaseId();
   await using opened = new AsyncDisposableStack();
   const directory = opened.use(tempDir());
-  opened.defer(() => removeSegment(baseId));
+  opened.defer(() => removeSharedMemory(baseId));
   opened.use(startUpstream(ports.upstream));
   opened.use(await startGrpcUpstream(ports.grpcUpstream));
   opened.use(startTcpEcho(ports.tcpUpstream));

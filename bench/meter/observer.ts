@@ -54,8 +54,8 @@ export async function untilLive(
 /** Calls `trigger`, then records when the new Envoy becomes LIVE and when all previous Envoys have exited. */
 export async function observeRestart(
   target: EnvoyTarget & { readonly parentShutdownTimeMs: number },
-  number: number,
-  from: string,
+  restartNumber: number,
+  oldEnvoyVersion: string,
   trigger: () => unknown,
   signal: AbortSignal,
   exitReason: () => string | undefined,
@@ -63,7 +63,7 @@ export async function observeRestart(
   const old = findEnvoyPids(target.baseId);
   const triggeredAtMs = now();
   await trigger();
-  const seen = { number, triggeredAtMs, from };
+  const seen = { number: restartNumber, triggeredAtMs, from: oldEnvoyVersion };
   let goneAtMs: number | undefined;
   let live: Liveness = { kind: "unknown" };
   let notLiveAtMs = triggeredAtMs;

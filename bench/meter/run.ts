@@ -4,14 +4,14 @@ import type { MeterReport, ScenarioReport } from "./results/meter_report.ts";
 import { DEFAULTS, type MeterOptions } from "./options.ts";
 import { PROTOCOLS } from "./protocols.ts";
 import {
+  clientSessionLengthMs,
   runRestartScenario,
-  runRollScenario,
+  runRollingUpdateScenario,
   runStopScenario,
   runUpgradeScenario,
   type ScenarioOptions,
-  sessionLengthMs,
 } from "./scenarios.ts";
-import { epochdSubject, peerSubject } from "./supervisors.ts";
+import { epochdUnderTest, otherSupervisorUnderTest } from "./supervisors.ts";
 
 /**
  * Runs the selected scenarios in sequence, for epochd and for the `--peer` supervisor if there is one. Aborting `over`
@@ -29,8 +29,8 @@ export async function runMeter(
   const bounds = { drainTimeMs, parentShutdownTimeMs };
   const each: ScenarioOptions = { envoy, handoffs, rolls, bounds, requestsPerSecond, program, over, progress };
   const subjects = [
-    ...(peerOnly ? [] : [await epochdSubject(program)]),
-    ...(peer === undefined ? [] : [peerSubject(peer)]),
+    ...(peerOnly ? [] : [await epochdUnderTest(program)]),
+    ...(peer === undefined ? [] : [otherSupervisorUnderTest(peer)]),
   ];
   const reports: ScenarioReport[] = [];
   for (const scenario of scenarios) {
@@ -45,7 +45,7 @@ export async function runMeter(
         case "roll":
           // Run the rolling pod update scenario only for epochd, because a `--peer` command line does not describe how
           // two instances would coordinate.
-          if (subject.key === "epochd") reports.push(await runRollScenario(subject, each));
+          if (subject.key === "epochd") reports.push(await runRollingUpdateScenario(subject, each));
           break;
         case "stop":
           reports.push(await runStopScenario(subject, each));
@@ -58,7 +58,7 @@ export async function runMeter(
     bounds,
     peer,
     requestsPerSecond,
-    sessionMs: sessionLengthMs(bounds),
+    sessionMs: clientSessionLengthMs(bounds),
     missing: [...unavailableProtocols()].map(([protocol, why]) => ({ title: PROTOCOLS[protocol].title, why })),
     scenarios: reports,
   };

@@ -37,7 +37,7 @@ const BEFORE_MS = 1_000;
 const AFTER_MS = 1_500;
 const WIND_DOWN_TIMEOUT_MS = 10_000;
 
-export function sessionLengthMs({ parentShutdownTimeMs }: Pick<DrainTimes, "parentShutdownTimeMs">): number {
+export function clientSessionLengthMs({ parentShutdownTimeMs }: Pick<DrainTimes, "parentShutdownTimeMs">): number {
   return Math.round(SESSION_SHARE * parentShutdownTimeMs);
 }
 
@@ -62,9 +62,12 @@ export function runUpgradeScenario(subject: SupervisorUnderTest, options: Scenar
 }
 
 /** Simulates rolling pod updates: a new supervisor starts and takes over, and then the old one gets SIGTERM. */
-export function runRollScenario(subject: SupervisorUnderTest, options: ScenarioOptions): Promise<ScenarioReport> {
+export function runRollingUpdateScenario(
+  subject: SupervisorUnderTest,
+  options: ScenarioOptions,
+): Promise<ScenarioReport> {
   const { bounds, program, rolls } = options;
-  return measureScenario("roll", subject, options, options.envoy, sessionLengthMs(bounds), async (control) => {
+  return measureScenario("roll", subject, options, options.envoy, clientSessionLengthMs(bounds), async (control) => {
     const join = () => control.cleanup.use(startPod(control.fixture, bounds, program));
     let serving = join();
     control.setSupervisor(serving);
@@ -124,7 +127,7 @@ function measureSingleSupervisor(
   envoy: EnvoyVersion,
   run: (control: ScenarioControl) => Promise<void>,
 ): Promise<ScenarioReport> {
-  return measureScenario(scenario, subject, options, envoy, sessionLengthMs(options.bounds), async (control) => {
+  return measureScenario(scenario, subject, options, envoy, clientSessionLengthMs(options.bounds), async (control) => {
     control.setSupervisor(control.cleanup.use(subject.start(control.fixture, options.bounds)));
     await control.begin();
     await run(control);

@@ -26,7 +26,7 @@ export interface SupervisorUnderTest {
   start(fixture: MeterFixture, bounds: DrainTimes): RunningSupervisor;
 }
 
-export async function epochdSubject(program: Program): Promise<SupervisorUnderTest> {
+export async function epochdUnderTest(program: Program): Promise<SupervisorUnderTest> {
   const name = (await runEpochd(["--version"], program)).stdout.trim();
   return {
     name,
@@ -91,7 +91,7 @@ function toRunningSupervisor(epochd: Epochd): RunningSupervisor {
 }
 
 /** Describes the supervisor that `command` starts. See peer_command.ts for the placeholders that it may contain. */
-export function peerSubject(command: string): SupervisorUnderTest {
+export function otherSupervisorUnderTest(command: string): SupervisorUnderTest {
   return {
     name: "peer",
     key: "peer",

@@ -27,7 +27,7 @@ export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> 
     const frames = new FrameDecoder();
     stream.on("error", () => {});
     stream.on("data", (bytes: Uint8Array) => {
-      for (const request of frames.take(bytes)) {
+      for (const request of frames.decodeChunk(bytes)) {
         const fields = decodeBytesFields(request);
         const [count, everyMs] = [Number(decodeText(fields.get(1)?.[0])), Number(decodeText(fields.get(2)?.[0]))];
         stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });

@@ -42,7 +42,7 @@ interface ScaleResult {
 
 export async function listenerFigures(progress: (text: string) => void): Promise<Figure[]> {
   const results: ScaleResult[] = [];
-  for (const scale of SCALES) results.push(await measureScale(scale, progress));
+  for (const scale of SCALES) results.push(await measureHandoffsWithListeners(scale, progress));
   const most = results.find(({ scale }) => scale.count === 1_000 && scale.form === "yaml")!;
   const failed = results.reduce((sum, one) => sum + one.failed, 0);
   return [
@@ -92,7 +92,7 @@ export async function listenerFigures(progress: (text: string) => void): Promise
   ];
 }
 
-async function measureScale(scale: Scale, progress: (text: string) => void): Promise<ScaleResult> {
+async function measureHandoffsWithListeners(scale: Scale, progress: (text: string) => void): Promise<ScaleResult> {
   await using directory = tempDir();
   const { count, form } = scale;
   const options = optionsWithListeners(count);

@@ -14,7 +14,7 @@ import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { startBareRunner } from "../handoffs.ts";
 import { pause } from "../support/observe.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
-import { median, round, spread } from "../support/sample.ts";
+import { median, medianAndRange, round } from "../support/sample.ts";
 import { readResourceUsage } from "./measurements.ts";
 
 const SERVICES = 10;
@@ -118,7 +118,7 @@ export async function serviceFigures(progress: (text: string) => void): Promise<
       how: `when idle, and after ${ROUNDS} hot restarts of all services`,
       unit: "MB",
       value: Math.max(idle.rssAnonMb, most.rssAnonMb),
-      samples: spread([idle.rssAnonMb, most.rssAnonMb]),
+      samples: medianAndRange([idle.rssAnonMb, most.rssAnonMb]),
       bound: `< 42 MB and 3 MB for each further service = ${RSS_MB} MB`,
       notes: [
         `idle CPU ${round(idlePercent, 2)} % of a core over ${

@@ -75,8 +75,8 @@ function drawPanel({ title, unit, lines, least = 0 }: Panel, top: number, mostX:
   ];
 }
 
-function colour(at: number): string {
-  return COLOURS[at % COLOURS.length]!;
+function colour(lineIndex: number): string {
+  return COLOURS[lineIndex % COLOURS.length]!;
 }
 
 /** Rounds up to the next 1, 2 or 5 times a power of ten. */

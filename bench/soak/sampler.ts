@@ -4,7 +4,7 @@
  * @module
  */
 import type { Epochd } from "../../tests/support/epochd.ts";
-import { segmentPath } from "../../tests/support/envoy/base_ids.ts";
+import { sharedMemoryPath } from "../../tests/support/envoy/base_ids.ts";
 import { openFileCount, readProcessInfo, rssAnonBytes, threadCount } from "../../tests/support/system/procfs.ts";
 import { childPids, cpuMs } from "../support/observe.ts";
 import type { Load } from "./load.ts";
@@ -34,7 +34,7 @@ export function takeSample(
     cpuMs: Math.round(cpuMs(epochd.pid)),
     envoys: children.filter(({ name, state }) => name.startsWith("envoy") && state !== "Z").length,
     zombies: children.filter(({ state }) => state === "Z").length,
-    segmentBytes: segmentFiles(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
+    segmentBytes: sharedMemoryFiles(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
     stateFiles: stateFiles.length,
     stateBytes: stateFiles.reduce((sum, path) => sum + sizeOf(path), 0),
     ledgerBytes: HISTORY_FILES.reduce((sum, name) => sum + sizeOf(`${epochd.stateDir}/${name}`), 0),
@@ -45,8 +45,8 @@ export function takeSample(
 }
 
 /** Lists the files in /dev/shm that belong to this base id. */
-function segmentFiles(baseId: number): string[] {
-  return filesUnder("/dev/shm").filter((path) => path.startsWith(segmentPath(baseId)));
+function sharedMemoryFiles(baseId: number): string[] {
+  return filesUnder("/dev/shm").filter((path) => path.startsWith(sharedMemoryPath(baseId)));
 }
 
 /** Lists files recursively. Tolerates directories that are removed during the walk. */

@@ -30,7 +30,7 @@ export async function runHandoff(fixture: SoakFixture, number: number, startedMs
   const trigger = TRIGGER_SEQUENCE[(number - 1) % TRIGGER_SEQUENCE.length]!;
   const { log } = fixture.epochd;
   log.truncate(300);
-  const mark = log.mark();
+  const mark = log.nextEventIndex();
   const triggeredMs = performance.now();
   const record = { number, trigger, atMs: Math.round(triggeredMs - startedMs) };
   const eventsNamed = (name: string) => log.events.slice(mark).filter(({ event }) => event === name);

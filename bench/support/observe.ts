@@ -8,7 +8,7 @@
  * Returns the `performance.now()` time at which the admin interface first reports this epoch as LIVE. Polls every few
  * milliseconds on a new connection, and reads only the start of the 125 kB response.
  */
-export async function liveAtMs(port: number, epoch: number, timeoutMs = 30_000): Promise<number> {
+export async function waitForEpochLiveTimeMs(port: number, epoch: number, timeoutMs = 30_000): Promise<number> {
   const deadlineMs = performance.now() + timeoutMs;
   while (performance.now() < deadlineMs) {
     if (await isLive(port, epoch)) return performance.now();
@@ -38,7 +38,7 @@ async function isLive(port: number, epoch: number): Promise<boolean> {
 }
 
 /** Returns the `performance.now()` time at which a child of `parentPid` is first seen to have exec'd `path`. */
-export async function execAtMs(parentPid: number, path: string, timeoutMs = 30_000): Promise<number> {
+export async function waitForChildExecTimeMs(parentPid: number, path: string, timeoutMs = 30_000): Promise<number> {
   const deadlineMs = performance.now() + timeoutMs;
   const real = Deno.realPathSync(path);
   while (performance.now() < deadlineMs) {

@@ -19,7 +19,7 @@ export interface Spread {
   readonly count: number;
 }
 
-export function spread(values: readonly number[]): Spread {
+export function medianAndRange(values: readonly number[]): Spread {
   return { median: median(values), min: Math.min(...values), max: Math.max(...values), count: values.length };
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { startEpochd } from "../support/epochd.ts";
@@ -52,6 +52,6 @@ Deno.test("12 services become ready again after all their Envoys were paused, an
   } finally {
     epochd.signal("SIGTERM");
     await epochd.exit;
-    for (const baseId of baseIds) removeSegment(baseId);
+    for (const baseId of baseIds) removeSharedMemory(baseId);
   }
 });

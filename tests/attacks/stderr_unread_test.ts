@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
 import { assertNoFailures, createFixture, runProbe } from "../integration/fixture.ts";
 
@@ -54,7 +54,7 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
     await reader.read();
     epochd.kill("SIGTERM");
     await within("epochd's exit", epochd.status);
-    removeSegment(baseId);
+    removeSharedMemory(baseId);
   }
 });
 

@@ -118,7 +118,7 @@ Deno.test("after the new supervisor is killed at LIVE, the old one accepts conne
   const command = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_began");
   await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
-  const since = epochd.log.mark();
+  const since = epochd.log.nextEventIndex();
   Deno.kill(pid as number, "SIGKILL");
   assert.equal((await within("the upgrade command to exit", command)).code, 1);
   await epochd.waitForEvent("epoch_live", undefined, { since });

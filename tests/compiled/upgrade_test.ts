@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
-import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
@@ -123,7 +123,7 @@ Deno.test("a service that fails to start under the new supervisor stays with the
   assert.deepEqual([now.version, now.services.a!.phase, now.services.b!.phase], [OTHER_VERSION, "serving", "serving"]);
   for (const traffic of traffics) assertNoFailures(await traffic.stop());
   await fixture.stop();
-  removeSegment(bBase);
+  removeSharedMemory(bBase);
 });
 
 Deno.test("of two concurrent upgrades, one succeeds and the other is refused as busy", async () => {

@@ -10,7 +10,7 @@ import { parse, stringify } from "yaml";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type AsEnvoy, startAsEnvoy } from "../support/envoy/as_envoy.ts";
-import { freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
@@ -173,7 +173,7 @@ Deno.test("a second drop-in on the same base id is refused and does not affect t
     assert.equal(await terminateAndGetExitCode(first), 0);
     assert.deepEqual(globSync("config-yaml*", { cwd: stateDir }), []);
   } finally {
-    removeSegment(baseId);
+    removeSharedMemory(baseId);
   }
 });
 

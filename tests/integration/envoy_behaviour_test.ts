@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
-import { domainSockets, freeBaseId, removeSegment, segmentFlags } from "../support/envoy/base_ids.ts";
+import { domainSockets, freeBaseId, removeSharedMemory, segmentFlags } from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyVersion, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -33,7 +33,7 @@ async function startWithInitialisingChild(version: EnvoyVersion, initialFetchTim
   const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
   stack.use(startBlackHole(holePort));
   const baseId = freeBaseId();
-  stack.defer(() => removeSegment(baseId));
+  stack.defer(() => removeSharedMemory(baseId));
   const base = { listenPort, adminPort };
   const admin = { port: adminPort };
   const good = writeBootstrap(scratch.at("good.yaml"), base);
@@ -144,7 +144,7 @@ Deno.test("every Envoy version: a parent that replies to a dead child aborts aft
     const { signal } = await within(`the exit of parent ${version}`, parent.exit);
     assert.equal(signal, "SIGABRT");
     await until("the parent's abort message is logged", () => SENDMSG_ABORT_PATTERN.test(parent.log()));
-    removeSegment(baseId);
+    removeSharedMemory(baseId);
   }));
 });
 
@@ -157,7 +157,7 @@ async function startWithDrainingParent(
   const scratch = stack.use(tempDir());
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const baseId = freeBaseId();
-  stack.defer(() => removeSegment(baseId));
+  stack.defer(() => removeSharedMemory(baseId));
   const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort });
   const admin = { port: adminPort };
   const common = { version, baseId, bootstrapPath, parentShutdownTimeS };

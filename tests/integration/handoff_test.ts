@@ -133,7 +133,7 @@ Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async ()
     await fetchOnce(fixture.listener, { path: `/direct/before-${rotation}` });
     await until("the access log is written", () => Deno.readTextFileSync(logPath).includes(`before-${rotation}`));
     Deno.renameSync(logPath, `${logPath}.${rotation}`);
-    const mark = epochd.log.mark();
+    const mark = epochd.log.nextEventIndex();
     epochd.signal("SIGUSR1");
     const { epochs } = await epochd.waitForEvent("logs_reopened", undefined, { since: mark });
     await until("the reopened access log is written", async () => {

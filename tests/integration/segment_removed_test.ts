@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
-import { segmentPath } from "../support/envoy/base_ids.ts";
+import { sharedMemoryPath } from "../support/envoy/base_ids.ts";
 import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
@@ -17,7 +17,7 @@ Deno.test("after the shared memory segment is deleted, handoffs are refused unti
   await using fixture = createFixture();
   const epochd = await fixture.start(SHORT_DRAIN);
   const traffic = fixture.startTraffic();
-  Deno.removeSync(segmentPath(epochd.baseId));
+  Deno.removeSync(sharedMemoryPath(epochd.baseId));
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "segment_missing");
@@ -38,7 +38,7 @@ Deno.test("if the segment is deleted and epochd is killed, the next epochd exits
   await first.kill();
   const [[epoch, pid] = []] = fixture.findEnvoys();
   assert.equal(epoch, 0);
-  Deno.removeSync(segmentPath(fixture.node.baseId));
+  Deno.removeSync(sharedMemoryPath(fixture.node.baseId));
   const next = await fixture.start();
   assert.equal((await within("the second epochd's exit", next.exit)).code, 3);
   assert.match(next.log.tail(), new RegExp(`segment_missing.*Envoy ${pid} without it`));

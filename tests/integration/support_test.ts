@@ -5,7 +5,13 @@
  */
 import assert from "node:assert/strict";
 import { adminRequest, fetchStats, serverInfo } from "../support/envoy/admin.ts";
-import { domainSockets, freeBaseId, hasSegment, removeSegment, segmentFlags } from "../support/envoy/base_ids.ts";
+import {
+  domainSockets,
+  freeBaseId,
+  hasSharedMemory,
+  removeSharedMemory,
+  segmentFlags,
+} from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyOptions, envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { fetchOnce, HttpConnection } from "../support/traffic/http_client.ts";
@@ -39,7 +45,7 @@ function createEnvoyFixture() {
     async [Symbol.asyncDispose]() {
       for (const envoy of started) await envoy[Symbol.asyncDispose]();
       await upstream[Symbol.asyncDispose]();
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
       await scratch[Symbol.asyncDispose]();
     },
   };
@@ -144,7 +150,7 @@ Deno.test("the helpers detect an Envoy's port, hot restart sockets, segment and 
   envoy.kill();
   assert.equal((await envoy.exit).code, 0);
   assert.equal(domainSockets(fixture.baseId).length, 0);
-  assert.equal(hasSegment(fixture.baseId), true);
+  assert.equal(hasSharedMemory(fixture.baseId), true);
 });
 
 Deno.test("every option of the bootstrap builder works on every Envoy version", async () => {

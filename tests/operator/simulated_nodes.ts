@@ -9,7 +9,7 @@ import type { Slot, SlotStatus } from "../../lib/fleet/model.ts";
 import { sha256 } from "../../lib/base/content.ts";
 import { ACTIVE_SLOT_ANNOTATION, APPROVALS_ANNOTATION, getSlotImages } from "../../lib/operator/objects.ts";
 import { makeCertificate } from "../support/certificates.ts";
-import { type Flaw, FleetWorld } from "../support/fleet_world.ts";
+import { type Flaw, SimulatedFleet } from "../support/fleet_world.ts";
 import { pause, until } from "../support/until.ts";
 import type { ApiServer } from "./api_server.ts";
 
@@ -22,7 +22,7 @@ const SPEEDUP = 10;
 const TICK_MS = 200;
 
 export class SimulatedNodes implements AsyncDisposable {
-  readonly world: FleetWorld;
+  readonly world: SimulatedFleet;
   readonly #listeners: readonly Deno.TlsListener[];
   #simulation: Promise<void> = Promise.resolve();
   /** Number of requests that the simulated epochd APIs have received. */
@@ -33,7 +33,7 @@ export class SimulatedNodes implements AsyncDisposable {
   forgedStatus: string | undefined;
   #ended = false;
 
-  private constructor(private readonly api: ApiServer, readonly port: number, world: FleetWorld) {
+  private constructor(private readonly api: ApiServer, readonly port: number, world: SimulatedFleet) {
     this.world = world;
     const { certPath, keyPath } = makeCertificate(api.directory, "pods", {
       altNames: `DNS:${SERVER_NAME},IP:${nodeAddress(0)}`,
@@ -55,7 +55,7 @@ export class SimulatedNodes implements AsyncDisposable {
     bootstrap: string,
     flaws: ReadonlyMap<string, Flaw>,
   ): Promise<SimulatedNodes> {
-    const world = new FleetWorld(count, { images: getSlotImages(template.spec!), bootstrap }, flaws);
+    const world = new SimulatedFleet(count, { images: getSlotImages(template.spec!), bootstrap }, flaws);
     const nodes = new SimulatedNodes(api, port, world);
     for (const at of world.nodes.keys()) await nodes.#makePod(at, template);
     const status = { desiredNumberScheduled: count, currentNumberScheduled: count, numberReady: count };

@@ -8,7 +8,7 @@ import { nextStep } from "../../lib/fleet/next_step.ts";
 import { buildFleetStatus, type FleetStatus } from "../../lib/fleet/status.ts";
 import { OperatorServer } from "../../lib/operator/server.ts";
 import { chromiumSkipReason, openBrowser } from "../support/peers/chromium.ts";
-import { FleetWorld } from "../support/fleet_world.ts";
+import { SimulatedFleet } from "../support/fleet_world.ts";
 import { until } from "../support/until.ts";
 
 const skipReason = chromiumSkipReason();
@@ -23,7 +23,7 @@ Deno.test({
   name: "the fleet page tracks 200 nodes and loads no external resources" + (skipReason ? ` (${skipReason})` : ""),
   ignore: skipReason !== undefined,
   async fn() {
-    const world = new FleetWorld(NODES, OLD, new Map());
+    const world = new SimulatedFleet(NODES, OLD, new Map());
     world.nowMs = Date.now();
     for (const node of world.nodes) node.liveAtMs = world.nowMs - 100_000_000;
     const listener = new OperatorServer({ host: "127.0.0.1", port: 0 });

@@ -53,20 +53,20 @@ const anyAction: fc.Arbitrary<Action> = fc.oneof(
 const removal = fc.record({ kind: fc.constant("remove" as const), counter: fc.constantFrom(...COUNTERS) });
 
 /** The stats of one simulated Envoy process. */
-class Process {
+class SimulatedEnvoyStats {
   readonly counters = new Map<Counter, number>();
   /** Counter values that have already been flushed, or transferred to the child. */
   readonly transferred = new Map<Counter, number>();
   readonly buckets = BOUNDS.map(() => 0);
 
-  count(counter: Counter, times: number): void {
+  increment(counter: Counter, times: number): void {
     this.counters.set(counter, (this.counters.get(counter) ?? 0) + times);
   }
 
-  mergeFrom(parent: Process | undefined): void {
+  mergeFrom(parent: SimulatedEnvoyStats | undefined): void {
     for (const [counter, value] of parent?.counters ?? []) {
       const increment = value - (parent!.transferred.get(counter) ?? 0);
-      if (increment > 0) this.count(counter, increment);
+      if (increment > 0) this.increment(counter, increment);
       parent!.transferred.set(counter, value);
     }
   }
@@ -75,11 +75,11 @@ class Process {
     for (const [counter, value] of this.counters) this.transferred.set(counter, value);
   }
 
-  text(): string {
+  toPrometheusText(): string {
     const counters = [...this.counters].map(([name, value]) =>
       `# TYPE envoy_${name} counter\nenvoy_${name}{x="1"} ${value}\n`
     );
-    const buckets = this.buckets.map((count, at) => `envoy_ms_bucket{x="a b",le="${BOUNDS[at]}"} ${count}\n`);
+    const buckets = this.buckets.map((increment, at) => `envoy_ms_bucket{x="a b",le="${BOUNDS[at]}"} ${increment}\n`);
     const observed = this.buckets.at(-1)!;
     return `${counters.join("")}# TYPE envoy_active gauge\nenvoy_active{} 7\n` +
       `# TYPE envoy_ms histogram\n${buckets.join("")}envoy_ms_sum{x="a b"} ${
@@ -89,9 +89,9 @@ class Process {
 }
 
 /** A chain of Envoy epochs scraped through epochd. Each scrape response is split into chunks at arbitrary offsets. */
-class Chain {
-  newest = new Process();
-  parent: Process | undefined;
+class EpochChain {
+  newest = new SimulatedEnvoyStats();
+  parent: SimulatedEnvoyStats | undefined;
   sums = new CounterOffsets();
 
   constructor(private readonly cuts: readonly number[]) {}
@@ -100,25 +100,25 @@ class Chain {
     const scrape = new ContinuedScrape(this.sums);
     const decoder = new TextDecoder();
     let text = "";
-    this.#read(this.newest, (piece) => text += decoder.decode(scrape.push(piece), { stream: true }));
+    this.#readMetricsInChunks(this.newest, (piece) => text += decoder.decode(scrape.push(piece), { stream: true }));
     assert.ok(scrape.isComplete);
     return parseExposition(text);
   }
 
   handOff(): void {
-    const child = new Process();
+    const child = new SimulatedEnvoyStats();
     // The child merges its parent's stats when it becomes LIVE, before it has served any traffic.
     child.mergeFrom(this.newest);
-    const feed = (process: Process, exposition: ExpositionParser) =>
-      this.#read(process, (piece) => exposition.push(piece));
+    const feed = (process: SimulatedEnvoyStats, exposition: ExpositionParser) =>
+      this.#readMetricsInChunks(process, (piece) => exposition.push(piece));
     feed(this.newest, createFinalScrapeParser(this.sums));
     this.sums.startNextEpoch();
     feed(child, createFirstScrapeParser(this.sums));
     [this.parent, this.newest] = [this.newest, child];
   }
 
-  #read(process: Process, take: (piece: Uint8Array) => void): void {
-    const bytes = new TextEncoder().encode(process.text());
+  #readMetricsInChunks(process: SimulatedEnvoyStats, take: (piece: Uint8Array) => void): void {
+    const bytes = new TextEncoder().encode(process.toPrometheusText());
     const ends = [...this.cuts.map((cut) => cut % bytes.length), bytes.length].sort((a, b) => a - b);
     let start = 0;
     for (const end of ends) {
@@ -140,13 +140,13 @@ property(
     runs: 1_000,
   },
   ({ actions, cuts }) => {
-    const chain = new Chain(cuts);
+    const chain = new EpochChain(cuts);
     const counted = new Map<Counter, number>();
     let observed = 0;
     const check = () => {
       const shown = chain.scrape();
       for (const counter of COUNTERS) {
-        const { counters, transferred } = chain.parent ?? new Process();
+        const { counters, transferred } = chain.parent ?? new SimulatedEnvoyStats();
         const notYetMerged = (counters.get(counter) ?? 0) - (transferred.get(counter) ?? 0);
         const expected = (counted.get(counter) ?? 0) - notYetMerged;
         assert.equal(shown.get(`envoy_${counter}{x="1"}`) ?? 0, chain.newest.counters.has(counter) ? expected : 0);
@@ -161,7 +161,7 @@ property(
         case "count": {
           const process = action.by === "parent" ? chain.parent : chain.newest;
           if (process === undefined) break;
-          process.count(action.counter, action.times);
+          process.increment(action.counter, action.times);
           counted.set(action.counter, (counted.get(action.counter) ?? 0) + action.times);
           break;
         }
@@ -209,12 +209,12 @@ property(
     runs: 1_000,
   },
   ({ actions, cuts }) => {
-    const chain = new Chain(cuts);
+    const chain = new EpochChain(cuts);
     const last = new Map<string, number>();
     const sinceReset = new Map<string, number>();
     for (const action of [...actions, { kind: "scrape" as const }]) {
       if (action.kind === "count") {
-        chain.newest.count(action.counter, action.times);
+        chain.newest.increment(action.counter, action.times);
         sinceReset.set(action.counter, (sinceReset.get(action.counter) ?? 0) + action.times);
       } else if (action.kind === "flush") chain.newest.flush();
       else if (action.kind === "handoff") chain.handOff();

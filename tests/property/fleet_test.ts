@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
 import type { FleetSpec } from "../../lib/fleet/model.ts";
 import { nextStep } from "../../lib/fleet/next_step.ts";
-import { type Flaw, FleetWorld, SPEC } from "../support/fleet_world.ts";
+import { type Flaw, SimulatedFleet, SPEC } from "../support/fleet_world.ts";
 import { property } from "./check.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
@@ -49,7 +49,7 @@ const scenario = fc.record({
  */
 function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario) {
   const flaws = new Map(flaw === undefined ? [] : [["two", flaw], ["envoy:2", flaw]]);
-  const world = new FleetWorld(nodes, OLD, flaws);
+  const world = new SimulatedFleet(nodes, OLD, flaws);
   const spec: FleetSpec = { ...SPEC, canary: { kind: "nodes", value: canary }, wave };
   world.spec = spec;
   runUntilIdle(world, []);
@@ -71,7 +71,7 @@ function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario)
   return world;
 }
 
-function runUntilIdle(world: FleetWorld, disturbances: readonly Disturbance[], check = () => {}): void {
+function runUntilIdle(world: SimulatedFleet, disturbances: readonly Disturbance[], check = () => {}): void {
   const { spec } = world;
   // Stop once the operator has been idle for longer than any deadline after the last injected fault.
   let idle = 0;

@@ -14,7 +14,7 @@ import { Scheduler } from "./world/scheduler.ts";
 import { property } from "./check.ts";
 import type { Behaviour } from "./world/envoys.ts";
 import { Random } from "./world/random.ts";
-import { World } from "./world/world.ts";
+import { SupervisorSimulation } from "./world/world.ts";
 
 const NODES = 3;
 const SETTINGS = { ...DEFAULTS, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, liveTimeoutMs: 6_000, retryLimit: 0 };
@@ -41,14 +41,14 @@ class Fleet {
   readonly random: Random;
   /** The fleet lock state that each node persists in its state directory, which survives a restart of epochd. */
   readonly records: GateRecord[] = Array.from({ length: NODES }, () => ({}));
-  readonly worlds: World[];
+  readonly worlds: SupervisorSimulation[];
   readonly #generations: number[] = Array.from({ length: NODES }, () => 0);
   bootstrap: { readonly digest: string; readonly behaviour: Behaviour } = { digest: "b0", behaviour: "good" };
 
   constructor(seed: number, places: number) {
     this.random = new Random(seed);
     this.semaphore = new Semaphore(places);
-    this.worlds = this.records.map((_, node) => this.#start(node));
+    this.worlds = this.records.map((_, node) => this.#startSupervisor(node));
   }
 
   runFor(ms: number): void {
@@ -57,11 +57,11 @@ class Fleet {
   }
 
   /** Changes the bootstrap. As with a ConfigMap, each node sees the change at a different time. */
-  edit(digest: string, behaviour: Behaviour): void {
+  editBootstrap(digest: string, behaviour: Behaviour): void {
     this.bootstrap = { digest, behaviour };
     for (const node of this.worlds.keys()) {
       this.scheduler.schedule(this.random.between(0, 3_000), () => {
-        if (this.bootstrap.digest === digest) this.worlds[node]!.edit("bootstrap", digest, behaviour);
+        if (this.bootstrap.digest === digest) this.worlds[node]!.editFile("bootstrap", digest, behaviour);
       });
     }
   }
@@ -69,17 +69,17 @@ class Fleet {
   /** Kills a node's epochd and Envoys without cleanup, and starts a new epochd from the persisted state. */
   kill(node: number): void {
     this.worlds[node]!.kill();
-    this.worlds[node] = this.#start(node);
-    this.worlds[node]!.edit("bootstrap", this.bootstrap.digest, this.bootstrap.behaviour);
+    this.worlds[node] = this.#startSupervisor(node);
+    this.worlds[node]!.editFile("bootstrap", this.bootstrap.digest, this.bootstrap.behaviour);
   }
 
-  #start(node: number): World {
+  #startSupervisor(node: number): SupervisorSimulation {
     const generation = ++this.#generations[node]!;
     const seed = this.random.between(0, 1_000_000);
     const later = (act: () => void) =>
       this.scheduler.schedule(this.random.between(1, 60), () => this.#generations[node] === generation && act());
     const keep = (record: GateRecord) => this.records[node] = { ...this.records[node], ...record };
-    return new World(SETTINGS, seed, false, {
+    return new SupervisorSimulation(SETTINGS, seed, false, {
       scheduler: this.scheduler,
       record: this.records[node]!,
       acquire: (_serving, answer) => {
@@ -145,10 +145,10 @@ function runFleetScenario(
   let edits = 0;
   for (const { afterMs, action } of steps) {
     fleet.runFor(afterMs);
-    if (action.kind === "edit") fleet.edit(`good${++edits}`, "good");
+    if (action.kind === "edit") fleet.editBootstrap(`good${++edits}`, "good");
     else if (action.kind === "gate") fleet.semaphore.isReachable = action.isThere;
     else if (action.kind === "kill") fleet.kill(action.node);
-    else fleet.worlds[action.node]!.trigger("signal");
+    else fleet.worlds[action.node]!.triggerRestart("signal");
   }
   fleet.semaphore.isReachable = true;
   return fleet;
@@ -178,12 +178,12 @@ property(
   ({ drawn, bad }) => {
     const fleet = runFleetScenario(drawn);
     fleet.runFor(SETTLE_MS);
-    fleet.edit("bad", bad);
+    fleet.editBootstrap("bad", bad);
     fleet.runFor(SETTLE_MS);
     const tried = fleet.worlds.filter(({ state }) => state.refused.some((one) => one.bootstrapDigest === "bad"));
     assert.equal(tried.length, drawn.places);
     assert.equal(fleet.semaphore.holders.size, drawn.places);
-    fleet.edit("mended", "good");
+    fleet.editBootstrap("mended", "good");
     fleet.runFor(SETTLE_MS);
     assert.deepEqual(runningBootstraps(fleet), Array(NODES).fill("mended"));
     assert.deepEqual([...fleet.semaphore.holders], []);

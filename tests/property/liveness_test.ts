@@ -11,17 +11,17 @@ import type { Fact } from "../../lib/core/model/fact.ts";
 import { maxHandoffMs, maxSettleMs, maxStopMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { anyScenario, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
-import type { World } from "./world/world.ts";
+import type { SupervisorSimulation } from "./world/world.ts";
 
 const SETTLE_MS = 60_000;
 
-function factsOfKind<K extends Fact["kind"]>(world: World, kind: K): Extract<Fact, { kind: K }>[] {
+function factsOfKind<K extends Fact["kind"]>(world: SupervisorSimulation, kind: K): Extract<Fact, { kind: K }>[] {
   return world.trace.flatMap(({ facts }) => facts.filter((fact) => fact.kind === kind)) as Extract<Fact, { kind: K }>[];
 }
 
-function runThenStop(scenario: Scenario): World {
+function runThenStop(scenario: Scenario): SupervisorSimulation {
   const world = runScenario(scenario, 0);
-  world.stop();
+  world.requestStop();
   world.runFor(maxStopMs(scenario.settings));
   return world;
 }
@@ -35,7 +35,7 @@ property("a stop finishes within its deadline, whenever it is requested", anySce
 property("a stop while an epoch serves exits with code 0", scenarioWithoutStops, { runs: 280 }, (scenario) => {
   const world = runScenario(scenario, 0);
   fc.pre(!world.hasEnded);
-  world.stop();
+  world.requestStop();
   world.runFor(maxStopMs(scenario.settings));
   assert.ok(world.state.phase.kind === "ended");
   assert.equal(
@@ -50,9 +50,9 @@ function isFatalCrash(fact: Fact): boolean {
 
 property("a second stop waits only for the Envoys to be killed", anyScenario, { runs: 400 }, (scenario) => {
   const world = runScenario(scenario, 0);
-  world.stop();
+  world.requestStop();
   world.runFor(50);
-  world.stop();
+  world.requestStop();
   // The child, the serving epoch and the predecessor may each need SIGTERM, SIGKILL and reaping, in sequence.
   world.runFor(3 * 7_000);
   assert.equal(world.state.phase.kind, "ended");

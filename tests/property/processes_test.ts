@@ -10,11 +10,11 @@ import fc from "fast-check";
 import { property } from "./check.ts";
 import { maxSettleMs, maxStopMs } from "./world/time_limits.ts";
 import { anyScenario, onlySuccessorsFail, runScenario, type Scenario } from "./world/scenario.ts";
-import type { World } from "./world/world.ts";
+import type { SupervisorSimulation } from "./world/world.ts";
 
 const SETTLE_MS = 60_000;
 
-function assertNoViolations(world: World, ...rules: string[]): void {
+function assertNoViolations(world: SupervisorSimulation, ...rules: string[]): void {
   assert.deepEqual(world.violations.filter(({ rule }) => rules.includes(rule)), []);
 }
 
@@ -145,9 +145,9 @@ property("each exit is reported exactly once, with its attempt number", anyScena
   for (const [attempt, times] of reportCounts) assert.equal(times, 1, `attempt ${attempt}`);
 });
 
-function runThenStop(scenario: Scenario): World {
+function runThenStop(scenario: Scenario): SupervisorSimulation {
   const world = runScenario(scenario, 0);
-  world.stop();
+  world.requestStop();
   world.runFor(maxStopMs(scenario.settings));
   return world;
 }

@@ -64,9 +64,9 @@ const anyEvent = fc.oneof(...Object.values(eventGenerators));
  * Sets an event's `attempt`, the id of the operation that it responds to, to a recently issued id. Random events then
  * often match a pending operation instead of being ignored as stale.
  */
-function withRecentAttempt(eventData: EventData, state: State, aim: number): EventData {
-  if (!("attempt" in eventData) || aim < 0) return eventData;
-  return { ...eventData, attempt: Math.max(0, state.attempts - aim) };
+function withRecentAttempt(eventData: EventData, state: State, attemptsAgo: number): EventData {
+  if (!("attempt" in eventData) || attemptsAgo < 0) return eventData;
+  return { ...eventData, attempt: Math.max(0, state.attempts - attemptsAgo) };
 }
 
 property(
@@ -102,7 +102,7 @@ property(
   { runs: 60 },
   ({ scenario, events, at }) => {
     const { trace } = runScenario(scenario, 20_000);
-    const kinds = new Map(trace.map((taken) => [stepName(taken.after), taken]));
+    const kinds = new Map(trace.map((taken) => [phaseAndStepName(taken.after), taken]));
     const states = [...kinds.values(), trace[at % trace.length]!];
     for (const { after, event: { atMs } } of states) {
       for (const eventData of Object.values(events)) {
@@ -120,7 +120,7 @@ property(
   },
 );
 
-function stepName({ phase }: State): string {
+function phaseAndStepName({ phase }: State): string {
   return "step" in phase ? `${phase.kind} ${phase.step.kind}` : phase.kind;
 }
 

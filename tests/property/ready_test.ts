@@ -25,7 +25,7 @@ property(
     for (const { after, event } of world.trace) {
       const ready = readyEpoch(after);
       if (ready === undefined) continue;
-      const envoy = world.envoys.find(ready.attempt);
+      const envoy = world.envoys.findByAttemptId(ready.attempt);
       assert.ok(envoy?.wasLive, `epoch ${ready.number} is Ready before LIVE`);
       const goneMs = event.atMs - (envoy.endedAtMs ?? Infinity);
       assert.ok(goneMs <= EXIT_NOTICE_MS, `epoch ${ready.number} is still Ready ${goneMs} ms after it exited`);
@@ -111,7 +111,7 @@ property("an epoch is only reported as hung if it was frozen", anyScenario, { ru
       if (fact.kind !== "epoch_hung") continue;
       const { phase } = before;
       const epoch = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
-      const envoy = epoch && world.envoys.find(epoch.attempt);
+      const envoy = epoch && world.envoys.findByAttemptId(epoch.attempt);
       const frozeAtMs = envoy?.frozeAtMs ?? Infinity;
       assert.ok(frozeAtMs < event.atMs, `epoch ${fact.epoch} was healthy at ${event.atMs} ms`);
     }
@@ -128,7 +128,7 @@ property(
     world.runFor(SETTLE_MS);
     fc.pre(world.state.phase.kind === "serving");
     const { attempt } = world.state.phase.epoch;
-    const envoy = world.envoys.find(attempt);
+    const envoy = world.envoys.findByAttemptId(attempt);
     // An epoch without an admin is checked only by its process and sockets, so a deadlock goes unnoticed.
     fc.pre(envoy !== undefined && world.envoys.adminHolder === envoy);
     world.envoys.freeze(envoy, "dead_locked");
@@ -141,7 +141,7 @@ property("a frozen epoch becomes Ready again after it resumes", scenarioWithoutS
   const world = runScenario({ ...scenario, settings: { ...scenario.settings, onHang: "report" } }, SETTLE_MS);
   fc.pre(world.state.phase.kind === "serving");
   const { attempt } = world.state.phase.epoch;
-  const envoy = world.envoys.find(attempt);
+  const envoy = world.envoys.findByAttemptId(attempt);
   fc.pre(envoy !== undefined);
   world.envoys.freeze(envoy, "stopped");
   world.runFor(SETTLE_MS);

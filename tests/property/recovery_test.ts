@@ -10,26 +10,26 @@ import fc from "fast-check";
 import { maxSettleMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { onlySuccessorsFail, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
-import type { World } from "./world/world.ts";
+import type { SupervisorSimulation } from "./world/world.ts";
 
 /** Clears all injected faults and resumes frozen Envoys. */
-function clearFaults(world: World): void {
+function clearFaults(world: SupervisorSimulation): void {
   world.responder.controlPlane = "connected";
   world.markerWorks = true;
   world.repairWorks = true;
   for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
 }
 
-function servingPlanKey(world: World): string | undefined {
+function servingBootstrapAndBinaryKey(world: SupervisorSimulation): string | undefined {
   const { phase } = world.state;
   return phase.kind === "serving" ? phase.epoch.plan.key : undefined;
 }
 
-function runThenApplyValidChange(scenario: Scenario): World {
+function runThenApplyValidChange(scenario: Scenario): SupervisorSimulation {
   const world = runScenario(scenario, 0);
   clearFaults(world);
-  world.edit("binary", "x-good", "good");
-  world.edit("bootstrap", "b-good", "good");
+  world.editFile("binary", "x-good", "good");
+  world.editFile("bootstrap", "b-good", "good");
   world.runFor(maxSettleMs(scenario.settings));
   return world;
 }
@@ -45,7 +45,7 @@ property(
     // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
     const hasServed = world.trace.some(({ after }) => after.phase.kind === "serving");
     fc.pre(hasServed);
-    assert.equal(servingPlanKey(world), "b-good+x-good");
+    assert.equal(servingBootstrapAndBinaryKey(world), "b-good+x-good");
   },
 );
 
@@ -58,7 +58,7 @@ property(
     // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
     const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
     fc.pre(!world.hasEnded && !isRolledBack);
-    assert.equal(servingPlanKey(world), "b-good+x-good");
+    assert.equal(servingBootstrapAndBinaryKey(world), "b-good+x-good");
   },
 );
 

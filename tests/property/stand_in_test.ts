@@ -11,14 +11,14 @@ import type { Envoy } from "./world/envoys.ts";
 import { EXIT_TIME_TOLERANCE_MS } from "../../lib/core/model/timing.ts";
 import { maxStopMs } from "./world/time_limits.ts";
 import { anyScenario, runScenario, type Scenario } from "./world/scenario.ts";
-import type { World } from "./world/world.ts";
+import type { SupervisorSimulation } from "./world/world.ts";
 
 const REST_MS = 60_000;
 /** Of the model, at most: a slow answer and the exit's way. */
 const ANSWER_MS = 1_000;
 
 /** Nothing happens to stand-ins themselves. */
-function undisturbed(scenario: Scenario): World {
+function undisturbed(scenario: Scenario): SupervisorSimulation {
   const actions = scenario.actions.filter(({ action }) =>
     action.kind !== "kill_stand_in" && action.kind !== "stand_in"
   );
@@ -29,7 +29,7 @@ function undisturbed(scenario: Scenario): World {
  * Serving epochs that Envoy ended for want of a parent that had drained. Another process' SIGTERM just before its time can't be told from
  * the protocol.
  */
-function orphans({ envoys, settings }: World): readonly string[] {
+function orphans({ envoys, settings }: SupervisorSimulation): readonly string[] {
   const latestMs = settings.parentShutdownTimeMs - EXIT_TIME_TOLERANCE_MS - ANSWER_MS;
   const diedDraining = (orphan: Envoy) => {
     const parent = envoys.all.findLast(({ epoch, attempt }) => epoch === orphan.epoch - 1 && attempt < orphan.attempt);
@@ -75,7 +75,7 @@ property(
 
 property("the end: no stand-in lives on", anyScenario, { runs: 400 }, (scenario) => {
   const world = runScenario(scenario, 0);
-  world.stop();
+  world.requestStop();
   world.runFor(maxStopMs(scenario.settings));
   fc.pre(world.hasEnded);
   assert.equal(world.standIns.count, 0);

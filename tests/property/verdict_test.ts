@@ -12,9 +12,9 @@ import { property } from "./check.ts";
 import { runScenario, type Scenario, verdictScenario } from "./world/scenario.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import type { Behaviour } from "./world/envoys.ts";
-import { World } from "./world/world.ts";
+import { SupervisorSimulation } from "./world/world.ts";
 
-function rested(scenario: Scenario): World {
+function rested(scenario: Scenario): SupervisorSimulation {
   const world = runScenario(scenario, 0);
   world.responder.controlPlane = "connected";
   world.repairWorks = true;
@@ -55,11 +55,11 @@ property(
 
 /** An epoch that behaves so follows a good one; when that was LIVE and ended, and what was said when. */
 function judgedBeside({ seed, settings }: Scenario, behaviour: Behaviour) {
-  const world = new World(settings, seed);
+  const world = new SupervisorSimulation(settings, seed);
   // Between any two answers: no counter of an epoch beside a parent can be told from what that one has counted.
   world.responder.flushMs = 100;
   world.runFor(30_000);
-  world.edit("bootstrap", "b1", behaviour);
+  world.editFile("bootstrap", "b1", behaviour);
   world.runFor(maxHandoffMs(settings) + 2 * (settings.verdict?.windowMs ?? 0));
   const said = world.trace.flatMap(({ event: { atMs }, facts }) => facts.map((fact) => ({ atMs, fact })));
   const find = (kind: Fact["kind"]) => said.find(({ fact }) => fact.kind === kind)!;

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { domainSockets, freeBaseId, removeSegment } from "./envoy/base_ids.ts";
+import { domainSockets, freeBaseId, removeSharedMemory } from "./envoy/base_ids.ts";
 import type { LogEvent, LogLines, WaitOptions } from "./log_lines.ts";
 import { LoggedProcess } from "./logged_process.ts";
 import { isAlive, processesWithArgument } from "./system/procfs.ts";
@@ -164,7 +164,7 @@ export function startEpochd(options: EpochdOptions): Epochd {
       for (const pid of left) Deno.kill(pid, "SIGKILL");
       await within("epochd's output to close", process.outputClosed);
       await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
       if (options.directory === undefined) await directory[Symbol.asyncDispose]();
       if (left.length > 0) throw new Error(`epochd left Envoys behind: ${left.join(", ")}\n${log.tail()}`);
     },
@@ -173,7 +173,7 @@ export function startEpochd(options: EpochdOptions): Epochd {
 
 /** Sends SIGTERM twice. The second signal skips the drain, which is of no interest once the test is over. */
 async function stopWithoutDrain({ log, signal }: Pick<Epochd, "log" | "signal">): Promise<void> {
-  const since = log.mark();
+  const since = log.nextEventIndex();
   signal("SIGTERM");
   // If the log cannot be parsed, the second signal is not sent and epochd drains normally.
   const stopLogged = log.waitFor("stop_requested", { since, timeoutMs: 1_000 });

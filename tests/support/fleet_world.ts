@@ -63,7 +63,7 @@ interface Node {
   isReady?: boolean;
 }
 
-export class FleetWorld {
+export class SimulatedFleet {
   nowMs = 0;
   spec: FleetSpec = SPEC;
   memory: PersistedFleetState = { proven: {}, failures: [] };
@@ -133,22 +133,22 @@ export class FleetWorld {
   }
 
   /** Replaces a node's pod with a new one, which has no annotations and no saved state. */
-  recreatePod(at: number): void {
-    const { name, unresponsive } = this.nodes[at]!;
+  recreatePod(nodeIndex: number): void {
+    const { name, unresponsive } = this.nodes[nodeIndex]!;
     const bootstrap = this.forNewPods ?? this.goal.bootstrap;
-    this.nodes[at] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, unresponsive };
-    this.#recordExposure(this.nodes[at]!);
+    this.nodes[nodeIndex] = { ...this.#newNode(name), bootstrap, liveAtMs: this.nowMs, unresponsive };
+    this.#recordServedBootstrapAndImage(this.nodes[nodeIndex]!);
   }
 
   /** Advances the clock and lets the epochd on every responsive node react. */
   advanceTime(ms: number): void {
     this.nowMs += ms;
     for (const node of this.nodes) {
-      if (!node.unresponsive) this.#react(node);
+      if (!node.unresponsive) this.#simulateEpochdOnNode(node);
     }
   }
 
-  #react(node: Node): void {
+  #simulateEpochdOnNode(node: Node): void {
     const { bootstrap } = this.goal;
     const permission = node.approved?.find((word) => isApprovalFor(word, bootstrap));
     if (
@@ -183,10 +183,10 @@ export class FleetWorld {
     node.before = { bootstrap: node.bootstrap, serving: node.serving };
     Object.assign(node, to);
     node.liveAtMs = this.nowMs;
-    this.#recordExposure(node);
+    this.#recordServedBootstrapAndImage(node);
   }
 
-  #recordExposure(node: Node): void {
+  #recordServedBootstrapAndImage(node: Node): void {
     for (const target of [node.bootstrap, node.images[node.serving]]) {
       const nodes = this.exposed.get(target) ?? new Set();
       this.exposed.set(target, nodes.add(node.name));
@@ -238,9 +238,9 @@ export class FleetWorld {
  * As in the real epochd, a node retries a rolled-back bootstrap only if the operator approves it with a new retry
  * token.
  */
-function canApply({ refused }: Node, bootstrap: string, mark: string | undefined): boolean {
+function canApply({ refused }: Node, bootstrap: string, retryToken: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
-  return before === undefined || (before.isVerdict === true && mark !== undefined && mark !== before.mark);
+  return before === undefined || (before.isVerdict === true && retryToken !== undefined && retryToken !== before.mark);
 }
 
 /** Formats an operator step as one transcript line. */

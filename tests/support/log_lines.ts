@@ -21,7 +21,7 @@ export function msBetween(first: LogEvent, second: LogEvent): number {
 
 export interface WaitOptions {
   readonly where?: (event: LogEvent) => boolean;
-  /** Ignore events before this index in `events`. Use `mark()` to get the current index. */
+  /** Ignore events before this index in `events`. Use `nextEventIndex()` to get the current index. */
   readonly since?: number;
   /** How long to wait for the event. Default: two minutes. */
   readonly timeoutMs?: number;
@@ -60,7 +60,7 @@ export class LogLines {
     this.#listeners.push(callback);
   }
 
-  mark(): number {
+  nextEventIndex(): number {
     return this.events.length;
   }
 
@@ -81,7 +81,7 @@ export class LogLines {
   }
 
   /**
-   * Discards all but the last `kept` lines and events, to limit memory in long runs. Invalidates indexes from `mark()`.
+   * Discards all but the last `kept` lines and events, to limit memory in long runs. Invalidates indexes from `nextEventIndex()`.
    */
   truncate(kept: number): void {
     for (const list of [this.events, this.envoyLines, this.lines]) list.splice(0, Math.max(0, list.length - kept));

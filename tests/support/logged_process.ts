@@ -70,7 +70,7 @@ export class LoggedProcess {
 
   waitForEvent(
     name: string,
-    where?: (waitForEvent: LogEvent) => boolean,
+    where?: (event: LogEvent) => boolean,
     timeoutMs?: number,
     since = 0,
   ): Promise<LogEvent> {

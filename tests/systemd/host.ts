@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { programFiles } from "../../lib/install/manifest.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { projectDir } from "../../tools/toolchain.ts";
-import { domainSockets, freeBaseId, removeSegment } from "../support/envoy/base_ids.ts";
+import { domainSockets, freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import type { CommandResult } from "../support/epochd.ts";
@@ -104,7 +104,7 @@ export async function bootSystemd(script: string, directory: TempDir, baseId: nu
       await child.status;
       await read;
       await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
       await directory[Symbol.asyncDispose]();
     },
   };

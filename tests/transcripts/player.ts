@@ -52,7 +52,7 @@ const HANDOFF = [
 export function replayTranscript(text: string): string {
   const player = new Player();
   const lines = text.split("\n").filter((line) => line === "" || line.startsWith("#") || line.startsWith("> "));
-  const out = lines.flatMap((line) => line.startsWith("> ") ? [line, ...player.input(line.slice(2))] : [line]);
+  const out = lines.flatMap((line) => line.startsWith("> ") ? [line, ...player.playInputLine(line.slice(2))] : [line]);
   return `${out.join("\n").replace(/\n{3,}/g, "\n\n").trimEnd()}\n`;
 }
 
@@ -62,7 +62,7 @@ class Player {
   #nowMs = 10_000;
   readonly #timers = new Map<TimerName, number>();
 
-  input(line: string): string[] {
+  playInputLine(line: string): string[] {
     const repeated = /^(\d+) times (.*)$/.exec(line);
     if (repeated !== null) {
       return Array.from({ length: Number(repeated[1]) }, () => this.#runLine(repeated[2] ?? "")).at(-1) ?? [];
@@ -70,7 +70,7 @@ class Player {
     const [word, ...args] = line.split(" ");
     if (word === "settings") {
       this.#settings = applySettings(args, this.#settings);
-      return this.#state === initialState ? [] : this.#step({ kind: "settings" });
+      return this.#state === initialState ? [] : this.#processEvent({ kind: "settings" });
     }
     if (word === "serve") return this.#runShorthand(SERVE);
     if (word !== "handoff") return this.#runLine(line);
@@ -89,20 +89,20 @@ class Player {
     const timed = /^\+(\d+) (.*)$/.exec(line);
     this.#nowMs += Number(timed?.[1] ?? 0);
     const words = timed?.[2] ?? line;
-    if (words.startsWith("fire ")) return this.#fire(words.slice(5) as TimerName);
-    return this.#step(parseEvent(words, this.#nowMs));
+    if (words.startsWith("fire ")) return this.#fireTimer(words.slice(5) as TimerName);
+    return this.#processEvent(parseEvent(words, this.#nowMs));
   }
 
-  #fire(name: TimerName): string[] {
+  #fireTimer(name: TimerName): string[] {
     const dueAtMs = this.#timers.get(name);
     if (dueAtMs === undefined) throw new Error(`timer ${name} is not running`);
     if (dueAtMs < this.#nowMs) throw new Error(`timer ${name} was due ${this.#nowMs - dueAtMs} ms ago`);
     this.#nowMs = dueAtMs;
     this.#timers.delete(name);
-    return this.#step({ kind: "timer", name });
+    return this.#processEvent({ kind: "timer", name });
   }
 
-  #step(event: EventData): string[] {
+  #processEvent(event: EventData): string[] {
     const { state, effects, facts } = transition(this.#state, { ...event, atMs: this.#nowMs }, this.#settings);
     this.#state = state;
     for (const effect of effects) {

@@ -18,7 +18,7 @@ import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
 import type { TrafficCounters } from "../../lib/core/model/traffic.ts";
 
-export function namedPlan(name: string): Plan {
+export function launchPlanFromName(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
   return {
     key: `${bootstrap}+${binary}`,
@@ -110,15 +110,20 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "finish":
       return { kind: "finish_drain" };
     case "passed":
-      return { kind: "preflight_passed", attempt, plan: namedPlan(args[1] ?? ""), cached: args[2] === "cached" };
+      return {
+        kind: "preflight_passed",
+        attempt,
+        plan: launchPlanFromName(args[1] ?? ""),
+        cached: args[2] === "cached",
+      };
     case "refused": {
       const why = refusal(args[1] as RefusalName, "for a reason");
       if (args[2] === undefined) return { kind: "preflight_refused", attempt, refusal: why };
-      const { bootstrapDigest, binaryDigest } = namedPlan(args[2]);
+      const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[2]);
       return { kind: "preflight_refused", attempt, refusal: why, looked: { bootstrapDigest, binaryDigest } };
     }
     case "checked_early": {
-      const { bootstrapDigest, binaryDigest } = namedPlan(args[1] ?? "");
+      const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[1] ?? "");
       const why = refusal(args[0] as RefusalName, "for a reason");
       return { kind: "checked_early", refusal: why, looked: { bootstrapDigest, binaryDigest } };
     }
@@ -152,7 +157,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
       };
     }
     case "inventory":
-      return { kind: "inventory", attempt, askedAtMs: nowMs, inventory: parseInventory(args) };
+      return { kind: "inventory", attempt, askedAtMs: nowMs, inventory: parseListenerAndClusterCounts(args) };
     case "connections": {
       const connections = args[1] === "none" ? undefined : { active: Number(args[1]), total: Number(args[2]) };
       return { kind: "connections", attempt, connections };
@@ -165,7 +170,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
         attempt,
         alive: args[1] === "alive",
         detail: `process is ${args[1]}`,
-        ...parseListens(args[2]),
+        ...parseListeningAddresses(args[2]),
       };
     case "drained":
       return { kind: "drain_result", attempt, ok: args[1] === "ok", detail: "connection refused" };
@@ -245,7 +250,7 @@ function parseExit(word: string): Exit {
 }
 
 /** Parses which addresses the Envoy listens on. `admin` means both the admin address and the traffic listeners. */
-function parseListens(word: string | undefined): Pick<Vitals, "listens"> {
+function parseListeningAddresses(word: string | undefined): Pick<Vitals, "listens"> {
   return word === undefined ? {} : { listens: { admin: word === "admin", traffic: word !== "nowhere" } };
 }
 
@@ -254,17 +259,17 @@ function parseQueryTimeMs(args: readonly string[], nowMs: number): number {
   return at < 0 ? nowMs : nowMs - Number(args[at + 1]);
 }
 
-function parseInventory(args: readonly string[]): Inventory | undefined {
+function parseListenerAndClusterCounts(args: readonly string[]): Inventory | undefined {
   if (args[1] === "none") return undefined;
   const counts = { listeners: Number(args[1]), clusters: Number(args[2]) };
   const [more, found] = [args.slice(3), args.slice(3).filter((word) => word.includes("="))];
   const connected = more.includes("connected") || more.includes("away")
     ? { controlPlaneConnected: more.includes("connected") }
     : {};
-  return { ...counts, ...connected, ...(found.length === 0 ? {} : { subscriptions: found.map(parseSubscription) }) };
+  return { ...counts, ...connected, ...(found.length === 0 ? {} : { subscriptions: found.map(parseXdsSubscription) }) };
 }
 
-function parseSubscription(word: string): Subscription {
+function parseXdsSubscription(word: string): Subscription {
   const [kind = "", counts = ""] = word.split("=");
   const name = kind === "lds" ? "listener_manager.lds" : "http.ingress.rds.routes";
   const [inMs, ofMs] = (counts.split(":")[1] ?? "").split("/").map(Number);
@@ -314,7 +319,7 @@ function parseObservation(args: readonly string[]): PeerObservation {
       : { identity: { epoch: Number(answers), state: "LIVE", hotRestartVersion: "11.104", concurrency: 2 } }),
     handoffUnderWay: args.includes("lock"),
     ...(args.includes("to_end") ? { isStopRequested: true } : {}),
-    ...parseLaunches(value("unfinished"), value("orphans")),
+    ...parseStartingAndOrphanedEnvoys(value("unfinished"), value("orphans")),
   };
 }
 
@@ -322,7 +327,10 @@ function parseObservation(args: readonly string[]): PeerObservation {
  * Parses the transcript arguments `unfinished=` (an Envoy that is still starting) and `orphans=` (Envoys whose
  * supervisor has died). The Envoy of epoch N gets pid 2000 + N.
  */
-function parseLaunches(unfinished: string | undefined, orphans: string | undefined): Pick<PeerObservation, "launches"> {
+function parseStartingAndOrphanedEnvoys(
+  unfinished: string | undefined,
+  orphans: string | undefined,
+): Pick<PeerObservation, "launches"> {
   if (unfinished === undefined && orphans === undefined) return {};
   const [epoch, ageMs, owned] = unfinished?.split(":") ?? [];
   const pidOf = (number: number) => 2_000 + number;

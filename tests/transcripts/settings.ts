@@ -17,18 +17,18 @@ export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBud
  * Applies assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]` to the settings.
  * `slot=b:kubelet` disables failover.
  */
-export function applySettings(words: readonly string[], before: Settings): Settings {
+export function applySettings(words: readonly string[], base: Settings): Settings {
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");
     if (name === "slot") return [name, { name: value.slice(0, 1), failover: !value.endsWith(":kubelet") }];
-    if (name === "verdict") return [name, parseVerdictSettings(value)];
+    if (name === "verdict") return [name, parseTrafficCheckSettings(value)];
     if (!(name in DEFAULTS)) throw new Error(`no such setting: ${name}`);
     return [name, /^\d+$/.test(value) ? Number(value) : value === "true" ? true : value];
   });
-  return { ...before, ...Object.fromEntries(changed) };
+  return { ...base, ...Object.fromEntries(changed) };
 }
 
-function parseVerdictSettings(value: string): NonNullable<Settings["verdict"]> {
+function parseTrafficCheckSettings(value: string): NonNullable<Settings["verdict"]> {
   const interruptDrain = value.endsWith(":interrupt");
   const slowRequestMs = Number(/:slow(\d+)/.exec(value)?.[1] ?? 0);
   return { windowMs: parseInt(value), minRequests: 100, maxErrorRatio: 0.02, slowRequestMs, interruptDrain };

@@ -9,13 +9,13 @@ import { type ClientConnection, type ClientContext, runRequestLoop, TIMEOUT_MS, 
 export function runKeepAliveClient(context: ClientContext): Promise<void> {
   return runRequestLoop(
     context,
-    async () => toClientConnection(await HttpConnection.open(address(context), TIMEOUT_MS), {}),
+    async () => toClientConnection(await HttpConnection.open(httpListenerAddress(context), TIMEOUT_MS), {}),
   );
 }
 
 export function runNewConnectionClient(context: ClientContext): Promise<void> {
   const open = async () =>
-    toClientConnection(await HttpConnection.open(address(context), TIMEOUT_MS), { connection: "close" });
+    toClientConnection(await HttpConnection.open(httpListenerAddress(context), TIMEOUT_MS), { connection: "close" });
   return runRequestLoop(context, open, { sessionMs: 0, reconnectDuringStop: true });
 }
 
@@ -40,7 +40,7 @@ export function runTlsClient(context: ClientContext): Promise<void> {
   });
 }
 
-function address({ endpoints }: ClientContext) {
+function httpListenerAddress({ endpoints }: ClientContext) {
   return { hostname: endpoints.hostname, port: endpoints.http };
 }
 

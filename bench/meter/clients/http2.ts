@@ -64,7 +64,7 @@ export function runGrpcStreamingClient(context: ClientContext): Promise<void> {
         headers: { "content-type": "application/grpc", te: "trailers" },
         body: grpcFrame(grpcMessage({ 1: String(count), 2: String(STREAM_EVERY_MS) })),
         onData: (piece) => {
-          for (const bytes of frames.take(piece)) {
+          for (const bytes of frames.decodeChunk(piece)) {
             const got = decodeText(decodeBytesFields(bytes).get(1)?.[0]);
             if (got !== String(received)) {
               throw new HttpFailure("malformed", `expected message ${received}, got ${got}`);

@@ -76,12 +76,12 @@ export interface ExplainedLoss {
 export function explainLoss(
   protocol: Protocol | "load",
   loss: Loss,
-  marks: readonly RestartRecord[],
-  bounds: DrainTimes,
+  restarts: readonly RestartRecord[],
+  drainTimes: DrainTimes,
 ): ExplainedLoss | undefined {
   // Check the latest restart first, because it may start within the tolerance window of the previous one.
-  for (const mark of marks.toReversed()) {
-    const limit = limitationDuring(protocol, loss, mark, bounds);
+  for (const mark of restarts.toReversed()) {
+    const limit = limitationDuring(protocol, loss, mark, drainTimes);
     if (limit !== undefined) return { limit, mark };
   }
   return undefined;
@@ -90,10 +90,10 @@ export function explainLoss(
 function limitationDuring(
   protocol: Protocol | "load",
   loss: Loss,
-  mark: RestartRecord,
-  bounds: DrainTimes,
+  restart: RestartRecord,
+  drainTimes: DrainTimes,
 ): EnvoyLimitation | undefined {
-  const { kind, triggeredAtMs, liveAtMs, notLiveAtMs = triggeredAtMs, goneAtMs } = mark;
+  const { kind, triggeredAtMs, liveAtMs, notLiveAtMs = triggeredAtMs, goneAtMs } = restart;
   switch (kind) {
     case "failed":
     case "replaced":
@@ -101,7 +101,7 @@ function limitationDuring(
     case "stop": {
       if (loss.atMs < triggeredAtMs) return undefined;
       if (loss.kind === "refused") return "stopped";
-      const drainedAtMs = triggeredAtMs + bounds.drainTimeMs - SLACK_MS;
+      const drainedAtMs = triggeredAtMs + drainTimes.drainTimeMs - SLACK_MS;
       // When the listener closes, the kernel resets connections in its accept queue. Treat those as refused.
       const isBacklog = protocol === "h1-new" && loss.kind === "reset" && loss.sentAtMs >= drainedAtMs;
       const isHeld = protocol === "tcp-for-ever" && loss.atMs >= drainedAtMs;
@@ -111,9 +111,10 @@ function limitationDuring(
       if (liveAtMs === undefined || goneAtMs === undefined) return undefined;
       // The earliest time at which the parent can have reached its parent shutdown time. On a busy machine the process
       // exits much later than it stops serving, so `goneAtMs` gives no lower limit.
-      const shutdownFromMs = notLiveAtMs + bounds.parentShutdownTimeMs - SLACK_MS;
+      const shutdownFromMs = notLiveAtMs + drainTimes.parentShutdownTimeMs - SLACK_MS;
       if (protocol === "udp" && loss.kind === "unanswered") {
-        const isUnread = isBefore140(mark.from) && isWithin(loss.sentAtMs, triggeredAtMs, goneAtMs + AFTER_EXIT_MS);
+        const isUnread = isOlderThanEnvoy1_40(restart.from) &&
+          isWithin(loss.sentAtMs, triggeredAtMs, goneAtMs + AFTER_EXIT_MS);
         if (isUnread) return "udp_dark";
         const exitingFromMs = Math.min(shutdownFromMs, goneAtMs - EXITING_MS);
         return isWithin(loss.sentAtMs, exitingFromMs, goneAtMs + OBSERVATION_DELAY_MS) ? "udp_end" : undefined;
@@ -130,7 +131,7 @@ function isWithin(ms: number, fromMs: number, toMs: number): boolean {
   return ms >= fromMs && ms <= toMs;
 }
 
-function isBefore140(version: string): boolean {
+function isOlderThanEnvoy1_40(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   return major < 1 || major === 1 && minor < 40;
 }

@@ -129,7 +129,7 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
   const loadSeen = classify("load", loadLosses(load, marks));
   const rows = [
     ...judged.map(({ protocol, counts, seen }) => protocolRow(protocol, counts, seen, measured)),
-    loadRow(load, loadSeen),
+    backgroundLoadRow(load, loadSeen),
   ];
   const all = [...judged.flatMap(({ seen }) => seen), ...loadSeen].sort((a, b) => a.atMs - b.atMs);
   const drops = all.filter(({ limit }) => limit === undefined);
@@ -150,7 +150,7 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
     losses: [...listed.slice(0, KEPT_LOSSES), ...all.filter(({ limit }) => limit !== undefined).slice(0, KEPT_LOSSES)],
     load: {
       tool: load.tool,
-      perSecond: Math.round(load.responses.length * 1000 / (lastAnswerMs(load) - startMs)),
+      perSecond: Math.round(load.responses.length * 1000 / (loadEndedAtMs(load) - startMs)),
       restarts: load.restartsAtMs.length,
     },
     windows: timeline(load.responses, startMs, endMs, WINDOW_MS),
@@ -161,7 +161,7 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
 function protocolRow(
   protocol: Protocol,
   counts: Counts,
-  seen: readonly ReportedLoss[],
+  losses: readonly ReportedLoss[],
   { marks, bounds }: Measurements,
 ): Row {
   const { title, unit } = PROTOCOLS[protocol];
@@ -175,7 +175,7 @@ function protocolRow(
     unit,
     sent,
     answered,
-    ...countLosses(seen),
+    ...countLosses(losses),
     toldToGo,
     idleClosed,
     heldAcross: sessionsOver(0),
@@ -188,16 +188,16 @@ function protocolRow(
   };
 }
 
-function loadRow(load: LoadReport, seen: readonly ReportedLoss[]): Row {
+function backgroundLoadRow(load: LoadReport, losses: readonly ReportedLoss[]): Row {
   const took = load.responses.map(({ tookMs }) => tookMs).sort((a, b) => a - b);
   const round = (ms: number) => Math.round(ms * 100) / 100;
   return {
     protocol: "load",
     title: `load (${load.tool}), HTTP/1.1 keep-alive`,
     unit: "requests",
-    sent: took.length + seen.length,
+    sent: took.length + losses.length,
     answered: took.length,
-    ...countLosses(seen),
+    ...countLosses(losses),
     toldToGo: load.toldToGo,
     idleClosed: 0,
     heldAcross: 0,
@@ -205,12 +205,12 @@ function loadRow(load: LoadReport, seen: readonly ReportedLoss[]): Row {
     p50Ms: round(percentile(took, 0.5)),
     p99Ms: round(percentile(took, 0.99)),
     slowestMs: round(percentile(took, 1)),
-    longestGapMs: Math.round(longestGap(load.responses, load.responses[0]?.atMs ?? load.startMs, lastAnswerMs(load))),
+    longestGapMs: Math.round(longestGap(load.responses, load.responses[0]?.atMs ?? load.startMs, loadEndedAtMs(load))),
   };
 }
 
 /** Returns when the background load ended. In the stop scenario, that is before the end of the measurement. */
-function lastAnswerMs({ responses, endMs }: LoadReport): number {
+function loadEndedAtMs({ responses, endMs }: LoadReport): number {
   const last = responses.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
   return last === 0 || endMs - last < 1_000 ? endMs : last;
 }
@@ -220,12 +220,12 @@ function lastAnswerMs({ responses, endMs }: LoadReport): number {
  * that they count as drops. In the stop scenario they get the time of the stop instead, so that they can be attributed
  * to Envoy shutting down.
  */
-function loadLosses(load: LoadReport, marks: readonly RestartRecord[]): Loss[] {
-  const stop = marks.find(({ kind }) => kind === "stop");
+function loadLosses(load: LoadReport, restarts: readonly RestartRecord[]): Loss[] {
+  const stop = restarts.find(({ kind }) => kind === "stop");
   const atMs = stop?.triggeredAtMs ?? load.startMs;
   const kinds = ["refused", "reset", "unanswered"] as const;
   // wrk retries a refused connection thousands of times in an outage, so count at most one per connection and restart.
-  const most = load.tool === "wrk" ? CONNECTIONS * Math.max(1, marks.length) : Infinity;
+  const most = load.tool === "wrk" ? CONNECTIONS * Math.max(1, restarts.length) : Infinity;
   const refused = Math.min(load.errors.refused, most);
   const errors = { ...load.errors, refused };
   const counted = kinds.flatMap((kind) =>
@@ -250,27 +250,27 @@ function summarizeLoadDrops(drops: readonly ReportedLoss[]): ReportedLoss[] {
   });
 }
 
-function limitationsByVersion(marks: readonly RestartRecord[], seen: readonly ReportedLoss[]): LimitationCounts[] {
+function limitationsByVersion(restarts: readonly RestartRecord[], losses: readonly ReportedLoss[]): LimitationCounts[] {
   const found = new Map<
     string,
     { from: string; to: string; handoffs: number; counts: Partial<Record<EnvoyLimitation, number>> }
   >();
-  for (const { kind, number, from, to = "none" } of marks) {
+  for (const { kind, number, from, to = "none" } of restarts) {
     if (kind !== "handoff" && kind !== "stop") continue;
     const path = found.get(`${from} ${to}`) ?? { from, to, handoffs: 0, counts: {} };
     found.set(`${from} ${to}`, path);
     path.handoffs++;
-    for (const { limit, mark } of seen) {
+    for (const { limit, mark } of losses) {
       if (limit !== undefined && mark === number) path.counts[limit] = (path.counts[limit] ?? 0) + 1;
     }
   }
   return [...found.values()];
 }
 
-function countLosses(seen: readonly ReportedLoss[]): Pick<Row, "drops" | "limits"> {
+function countLosses(losses: readonly ReportedLoss[]): Pick<Row, "drops" | "limits"> {
   const drops: Partial<Record<LossKind, number>> = {};
   const limits: Partial<Record<EnvoyLimitation, number>> = {};
-  for (const { kind, limit } of seen) {
+  for (const { kind, limit } of losses) {
     if (limit === undefined) drops[kind] = (drops[kind] ?? 0) + 1;
     else limits[limit] = (limits[limit] ?? 0) + 1;
   }

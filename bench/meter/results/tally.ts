@@ -81,7 +81,7 @@ export class Tally {
    */
   recordChunk(tookMs: number, atMs: number): void {
     this.#latency.add(tookMs);
-    this.#closeGap(atMs);
+    this.#updateLongestResponseGap(atMs);
   }
 
   recordGracefulClose(): void {
@@ -102,7 +102,7 @@ export class Tally {
 
   /** Ends the measurement of the longest time without a response at `atMs`. Later calls have no effect. */
   finish(atMs: number): void {
-    if (!this.#ended && this.#lastGoodMs !== undefined) this.#closeGap(atMs);
+    if (!this.#ended && this.#lastGoodMs !== undefined) this.#updateLongestResponseGap(atMs);
     this.#ended = true;
   }
 
@@ -119,7 +119,7 @@ export class Tally {
     };
   }
 
-  #closeGap(atMs: number): void {
+  #updateLongestResponseGap(atMs: number): void {
     const lastMs = this.#lastGoodMs ?? atMs;
     this.#longestGapMs = Math.max(this.#longestGapMs, atMs - lastMs);
     this.#lastGoodMs = Math.max(lastMs, atMs);

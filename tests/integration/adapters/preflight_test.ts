@@ -4,7 +4,7 @@ import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
 import { EnvoyPreflight } from "../../../lib/adapters/envoy/preflight.ts";
 import { Snapshots } from "../../../lib/adapters/envoy/snapshots.ts";
 import type { PreflightOutcome, PreflightRequest } from "../../../lib/runtime/service/ports.ts";
-import { domainSockets, freeBaseId, hasSegment } from "../../support/envoy/base_ids.ts";
+import { domainSockets, freeBaseId, hasSharedMemory } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -54,7 +54,7 @@ for (const version of ENVOY_VERSIONS) {
       strictEqual(first.kind === "passed" && first.cached, false);
       const again = await run(undefined);
       strictEqual(again.kind === "passed" && again.cached, true);
-      strictEqual(hasSegment(baseId), false);
+      strictEqual(hasSharedMemory(baseId), false);
       deepStrictEqual(domainSockets(baseId), []);
     }));
 

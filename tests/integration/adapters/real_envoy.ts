@@ -9,7 +9,7 @@ import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts
 import { SharedMemory } from "../../../lib/adapters/envoy/shared_memory.ts";
 import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildProcess } from "../../../lib/runtime/service/ports.ts";
-import { freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { freePort } from "../../support/ports.ts";
@@ -96,7 +96,7 @@ export class RealEnvoy implements AsyncDisposable {
       child.signal("SIGKILL");
       await within(`the exit of Envoy ${child.pid}`, child.exit);
     }
-    removeSegment(this.baseId);
+    removeSharedMemory(this.baseId);
     await this.dir[Symbol.asyncDispose]();
   }
 }

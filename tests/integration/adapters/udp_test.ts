@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import dgram from "node:dgram";
-import { freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { type EnvoyVersion, spawnEnvoy } from "../../support/envoy/envoys.ts";
 import { freePorts } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -94,7 +94,7 @@ async function probeUdpAcrossHandoff(
     return { during, after: await receivesUdpReply(listenPort, REPLY_TIMEOUT_MS) };
   } finally {
     echo.close();
-    removeSegment(baseId);
+    removeSharedMemory(baseId);
   }
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { spawnEnvoy } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
@@ -117,7 +117,7 @@ Deno.test("Envoy reloads a file by itself only on a rename onto it or a change i
     assert.equal((await fetchServedVersions())[1], "one");
   } finally {
     await envoy[Symbol.asyncDispose]();
-    removeSegment(baseId);
+    removeSharedMemory(baseId);
   }
 });
 

@@ -106,7 +106,7 @@ Deno.test("a ConfigMap update triggers a handoff only if the bootstrap's content
   // kubelet swaps the whole directory even if only another key of the ConfigMap changes.
   map.publish({ "envoy.yaml": renderBootstrap("third"), "other.conf": "2" });
   map.publish({ "envoy.yaml": renderBootstrap("fourth"), "other.conf": "2" });
-  await epochd.waitForEvent("content_changed", undefined, { since: epochd.log.mark() });
+  await epochd.waitForEvent("content_changed", undefined, { since: epochd.log.nextEventIndex() });
   map.publish({ "envoy.yaml": renderBootstrap("third"), "other.conf": "3" });
   await epochd.waitForEvent("trigger_dropped", ({ refusal }) => refusal === "unchanged");
   assertNoFailures(await traffic.stop());

@@ -48,7 +48,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   assert.ok(stdout.includes(JSON.stringify(bad.why)), stdout);
 
   // Put back and made again: known, and not tried.
-  const since = epochd.log.mark();
+  const since = epochd.log.nextEventIndex();
   fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("content_changed", undefined, { since });
   fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });

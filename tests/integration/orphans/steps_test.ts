@@ -28,7 +28,7 @@ for (
     await using host = await createHostFixture();
     const epochd = await host.startServing();
     const traffic = host.node.startTraffic();
-    const since = epochd.log.mark();
+    const since = epochd.log.nextEventIndex();
     epochd.signal("SIGHUP");
     await epochd.log.waitFor(fact, { since });
     await epochd.kill();

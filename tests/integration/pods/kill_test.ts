@@ -63,7 +63,7 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
   await held.opened;
   const next = node.startPod("next", { parentShutdownTime: "5s" });
   await next.waitForLive(1);
-  const since = next.log.mark();
+  const since = next.log.nextEventIndex();
   Deno.kill((await until("the new pod's Envoy is running", () => next.findEnvoys().get(1)))!, "SIGKILL");
   await next.waitForLive(1, since);
   await assertStreamCompletes(held);
@@ -134,7 +134,7 @@ async function killChild(joining: Pod, fraction: number): Promise<void> {
   await joining.waitForEvent("epoch_spawned");
   await pause(fraction * 400);
   const pid = await until("the joining pod's Envoy is running", () => [...joining.findEnvoys().values()][0]);
-  const since = joining.log.mark();
+  const since = joining.log.nextEventIndex();
   Deno.kill(pid, "SIGKILL");
   await joining.waitForEvent("segment_repaired", undefined, 10_000, since).catch(() => {});
 }

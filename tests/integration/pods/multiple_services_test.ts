@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { domainSockets, freeBaseId, removeSegment } from "../../support/envoy/base_ids.ts";
+import { domainSockets, freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { startEpochd } from "../../support/epochd.ts";
@@ -65,7 +65,7 @@ Deno.test("when two services are taken over one at a time, the old supervisor ex
         for (const pid of left) Deno.kill(pid, "SIGKILL");
         return left.length === 0 && domainSockets(baseId).length === 0;
       });
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
     }
   }
 });

@@ -102,7 +102,7 @@ Deno.test("until_empty between slots: a takeover there and back ends with the la
   await a.waitForLive(0);
   const traffic = node.startTraffic();
   for (const [from, to] of [[a, b], [b, a]] as const) {
-    const since = from.log.mark();
+    const since = from.log.nextEventIndex();
     await until("it stands by and could take over", async () => {
       const { phase, step } = await to.status();
       return phase === "standing_by" && step === "able";

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
-import { removeSegment } from "../../support/envoy/base_ids.ts";
+import { removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
@@ -65,7 +65,7 @@ async function killEpochdAndEnvoys(epochd: Epochd): Promise<void> {
     } catch { /* It has already exited. */ }
     await until(`Envoy ${pid} has exited`, () => !isAlive(Number(pid)));
   }
-  removeSegment(epochd.baseId);
+  removeSharedMemory(epochd.baseId);
 }
 
 async function assertRecoversAfterRestart(

@@ -29,7 +29,7 @@ export interface Envoy {
  * A stand-in: a helper process that binds a dead parent Envoy's hot restart socket and responds in its place, so that
  * the child Envoy does not abort.
  */
-export interface StandIn {
+export interface StandInProcess {
   readonly pod: number;
   readonly attempt: number;
   readonly epoch: number;
@@ -43,12 +43,12 @@ const VERSION = { version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion
 export class Node {
   readonly envoys: Envoy[] = [];
   readonly violations: string[] = [];
-  standIns: readonly StandIn[] = [];
+  standIns: readonly StandInProcess[] = [];
   /**
    * Stand-in processes that are waiting for a draining Envoy to exit, so that they can take over its hot restart
    * socket.
    */
-  #waiting: readonly StandIn[] = [];
+  #waiting: readonly StandInProcess[] = [];
   /**
    * Envoys that have sent the final hot restart message, "terminate", to the process standing in for their dead parent.
    */
@@ -75,7 +75,7 @@ export class Node {
     return this.envoys.filter(({ state }) => state !== "dead");
   }
 
-  publish(owner: NonNullable<Node["files"]["owner"]>): void {
+  writeOwnerAndHeartbeatFiles(owner: NonNullable<Node["files"]["owner"]>): void {
     if (owner.endsNow && owner.standsInFor !== undefined) this.epochsToTerminate.add(owner.standsInFor);
     this.files.owner = owner;
     this.files.beat = { epoch: owner.epoch, atMs: this.wallMs };
@@ -99,42 +99,42 @@ export class Node {
     return this.socketIndexes.includes(socketIndex) || this.standIns.some(({ epoch }) => epoch % 3 === socketIndex);
   }
 
-  spawn(pod: number, attempt: number, number: number, isStuck: boolean, exited: (exit: Exit) => void): void {
+  spawnEnvoy(podIndex: number, attempt: number, epoch: number, isStuck: boolean, exited: (exit: Exit) => void): void {
     const others = this.living;
-    if (number === 0 && others.length > 0) {
+    if (epoch === 0 && others.length > 0) {
       this.#recordViolation(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
     }
-    const parent = number === 0 ? undefined : others.find((other) => other.number % 3 === (number + 2) % 3);
+    const parent = epoch === 0 ? undefined : others.find((other) => other.number % 3 === (epoch + 2) % 3);
     const startedAtMs = this.scheduler.nowMs;
     const envoy: Envoy = {
-      pod,
+      pod: podIndex,
       attempt,
       startedAtMs,
-      number,
+      number: epoch,
       parent,
       isUnbound: true,
       state: "starting",
       accepts: false,
       exited,
     };
-    const isTaken = this.#isSocketBound(number % 3);
+    const isTaken = this.#isSocketBound(epoch % 3);
     this.envoys.push(envoy);
     if (isTaken) {
-      this.#recordViolation(`epoch ${number} of pod ${pod} uses a socket index that is already bound`);
-      return this.#schedule(1, 5, () => this.#die(envoy, { code: 1 }));
+      this.#recordViolation(`epoch ${epoch} of pod ${podIndex} uses a socket index that is already bound`);
+      return this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
     }
-    if (number > 0 && this.#initializingEnvoy !== undefined) {
+    if (epoch > 0 && this.#initializingEnvoy !== undefined) {
       // INITIALIZING is set because another child is starting or died while starting, so Envoy exits.
-      return this.#schedule(1, 5, () => this.#die(envoy, { code: 1 }));
+      return this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     const early = others.find(({ state }) => state === "starting" || state === "attached");
     if (this.envoysOutliveSupervisor && early !== undefined) {
-      this.#recordViolation(`epoch ${number} was started while epoch ${early.number} is initialising`);
+      this.#recordViolation(`epoch ${epoch} was started while epoch ${early.number} is initialising`);
     }
-    this.#schedule(
+    this.#scheduleAfterRandomDelay(
       this.envoysOutliveSupervisor ? 1 : 0,
       this.envoysOutliveSupervisor ? 120 : 0,
-      () => this.#bind(envoy, isStuck),
+      () => this.#bindHotRestartSocket(envoy, isStuck),
     );
   }
 
@@ -146,28 +146,30 @@ export class Node {
    */
   envoysOutliveSupervisor = false;
 
-  #bind(envoy: Envoy, isStuck: boolean): void {
+  #bindHotRestartSocket(envoy: Envoy, isStuck: boolean): void {
     if (envoy.state !== "starting") return;
     const { number, parent } = envoy;
     if (number > 0 && this.#initializingEnvoy !== undefined) return this.#die(envoy, { code: 1 });
     this.#initializingEnvoy = envoy;
     envoy.isUnbound = false;
-    this.#schedule(10, 80, () => {
+    this.#scheduleAfterRandomDelay(10, 80, () => {
       if (envoy.state !== "starting") return;
       envoy.state = "attached";
       this.#admin = envoy;
       // When epoch N+2 attaches, epoch N is terminated.
       if (parent?.parent !== undefined && parent.parent.state !== "dead") this.#die(parent.parent, { code: 0 });
-      this.#terminateStandIns(number - 2);
-      if (!isStuck) this.#schedule(20, 300, () => this.#becomeLive(envoy));
+      this.#terminateStandInProcesses(number - 2);
+      if (!isStuck) this.#scheduleAfterRandomDelay(20, 300, () => this.#becomeLive(envoy));
     });
   }
 
   /** Delivers a signal to an Envoy. SIGTERM to an Envoy that has attached to its parent terminates the parent too. */
   signal(envoy: Envoy, signal: "SIGTERM" | "SIGKILL"): void {
     if (envoy.state === "dead") return;
-    if (signal === "SIGKILL") return this.#schedule(0, 10, () => this.#die(envoy, { code: 137, signal: "SIGKILL" }));
-    this.#schedule(1, 400, () => {
+    if (signal === "SIGKILL") {
+      return this.#scheduleAfterRandomDelay(0, 10, () => this.#die(envoy, { code: 137, signal: "SIGKILL" }));
+    }
+    this.#scheduleAfterRandomDelay(1, 400, () => {
       if (envoy.state === "dead") return;
       const { parent, state } = envoy;
       this.#die(envoy, { code: 0 }, this.childOf(envoy) === undefined);
@@ -175,7 +177,7 @@ export class Node {
     });
   }
 
-  identity(): Identity | undefined {
+  adminServerInfo(): Identity | undefined {
     if (this.#admin === undefined || this.#admin.state === "dead") return undefined;
     const { number, state } = this.#admin;
     return { epoch: number, state: state === "live" ? "LIVE" : "PRE_INITIALIZING", ...VERSION };
@@ -185,7 +187,7 @@ export class Node {
    * Lets a stand-in process bind the hot restart socket of the Envoy that it replaces. Returns false if the socket is
    * in use.
    */
-  bindStandIn(one: StandIn): boolean {
+  bindHotRestartSocketForStandIn(one: StandInProcess): boolean {
     if (this.#isSocketBound(one.epoch % 3)) return false;
     this.standIns = [...this.standIns, one];
     one.began();
@@ -193,32 +195,32 @@ export class Node {
   }
 
   /** Lets a stand-in process bind an Envoy's hot restart socket as soon as that Envoy has exited and released it. */
-  bindStandInWhenFree(one: StandIn): void {
+  bindHotRestartSocketForStandInWhenFree(one: StandInProcess): void {
     this.#waiting = [...this.#waiting, one];
     const take = () => {
       if (!this.#waiting.includes(one)) return;
-      if (this.bindStandIn(one)) this.#waiting = this.#waiting.filter((other) => other !== one);
+      if (this.bindHotRestartSocketForStandIn(one)) this.#waiting = this.#waiting.filter((other) => other !== one);
       else this.scheduler.schedule(20, take);
     };
     take();
   }
 
-  hasWaitingStandIn(epoch: number): boolean {
+  isStandInWaitingForSocketOf(epoch: number): boolean {
     return this.#waiting.some((one) => one.epoch === epoch);
   }
 
-  standInsOf(pod: number): readonly StandIn[] {
+  standInProcessesOfPod(pod: number): readonly StandInProcess[] {
     return [...this.standIns, ...this.#waiting].filter((one) => one.pod === pod);
   }
 
-  endStandIn(one: StandIn, end: StandInEnd): void {
+  endStandInProcess(one: StandInProcess, end: StandInEnd): void {
     if (!this.standIns.includes(one) && !this.#waiting.includes(one)) return;
     this.standIns = this.standIns.filter((other) => other !== one);
     this.#waiting = this.#waiting.filter((other) => other !== one);
     one.ended(end);
   }
 
-  holdsAdmin(envoy: Envoy): boolean {
+  holdsAdminAddress(envoy: Envoy): boolean {
     return this.#admin === envoy && envoy.state !== "dead";
   }
 
@@ -227,7 +229,7 @@ export class Node {
   }
 
   /** Clears Envoy's INITIALIZING flag in hot restart shared memory, and returns whether it was set. */
-  repair(): boolean {
+  clearInitializingFlag(): boolean {
     if (this.#initializingEnvoy === undefined) return false;
     if (this.#initializingEnvoy.state !== "dead") {
       this.#recordViolation(
@@ -261,7 +263,7 @@ export class Node {
     this.scheduler.schedule(this.parentShutdownTimeMs, () => {
       if (envoy.state === "dead") return;
       if (parent !== undefined) this.#die(parent, { code: 0 });
-      this.#terminateStandIns(number - 1);
+      this.#terminateStandInProcesses(number - 1);
     });
   }
 
@@ -273,7 +275,7 @@ export class Node {
     envoy.accepts = false;
     envoy.exited(exit);
     for (const one of this.standIns) {
-      if (one.epoch === envoy.number - 1 && !this.isAlive(one.pod)) this.endStandIn(one, { kind: "bound_over" });
+      if (one.epoch === envoy.number - 1 && !this.isAlive(one.pod)) this.endStandInProcess(one, { kind: "bound_over" });
     }
     // A child that did not request the exit keeps sending to the dead parent, and aborts after ten failed tries.
     if (child === undefined || isExpected) return;
@@ -285,15 +287,15 @@ export class Node {
     this.scheduler.schedule(700, () => tries(10));
   }
 
-  #terminateStandIns(epoch: number): void {
+  #terminateStandInProcesses(epoch: number): void {
     for (const one of this.standIns) {
       if (one.epoch !== epoch) continue;
       for (const envoy of this.living) if (envoy.number === epoch + 1) this.#doneWithParent.add(envoy);
-      this.endStandIn(one, { kind: "terminated" });
+      this.endStandInProcess(one, { kind: "terminated" });
     }
   }
 
-  #schedule(fromMs: number, toMs: number, act: () => void): void {
+  #scheduleAfterRandomDelay(fromMs: number, toMs: number, act: () => void): void {
     this.scheduler.schedule(this.random.between(fromMs, toMs), act);
   }
 

@@ -13,10 +13,10 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { Drains } from "../world/drains.ts";
+import { DrainingEnvoys } from "../world/drains.ts";
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
-import type { Envoy, Node, StandIn } from "./node.ts";
+import type { Envoy, Node, StandInProcess } from "./node.ts";
 
 const PLAN: Plan = {
   key: "b0+x0",
@@ -38,7 +38,7 @@ export class Pod {
   /** If true, this supervisor's Envoys never become LIVE. */
   isStuck = false;
   readonly factLog: string[] = [];
-  readonly #drains = new Drains();
+  readonly #drains = new DrainingEnvoys();
   /**
    * Ids of stand-in processes (which take over a dead Envoy's hot restart socket) that were cancelled before they
    * started.
@@ -50,14 +50,14 @@ export class Pod {
   #isStepping = false;
 
   /** @param activeSlot Which of the pod's two Envoy containers the pod annotation selects to serve at startup. */
-  constructor(readonly node: Node, readonly index: number, public settings: Settings, named?: PodSlot) {
+  constructor(readonly node: Node, readonly index: number, public settings: Settings, activeSlot?: PodSlot) {
     this.#timers = new VirtualTimers(node.scheduler, (name) => this.submit({ kind: "timer", name }));
-    if (named !== undefined) this.submit({ kind: "slot_named", slot: named });
+    if (activeSlot !== undefined) this.submit({ kind: "slot_named", slot: activeSlot });
     this.submit({ kind: "start" });
   }
 
-  get #standIns(): readonly StandIn[] {
-    return this.node.standInsOf(this.index);
+  get #standIns(): readonly StandInProcess[] {
+    return this.node.standInProcessesOfPod(this.index);
   }
 
   get hasExited(): boolean {
@@ -77,11 +77,16 @@ export class Pod {
     this.#eventQueue.push(event);
     if (this.#isStepping) return;
     this.#isStepping = true;
-    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) this.#step(next);
+    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) {
+      this.#processEvent(next);
+    }
     this.#isStepping = false;
   }
 
-  trigger(source: "signal" | "api", how: { readonly takeover?: boolean; readonly drained?: boolean } = {}): void {
+  triggerRestart(
+    source: "signal" | "api",
+    how: { readonly takeover?: boolean; readonly drained?: boolean } = {},
+  ): void {
     this.submit({
       kind: "trigger",
       trigger: { source, requests: [], when: "always", force: false, jitter: 0, ...how },
@@ -89,7 +94,7 @@ export class Pod {
   }
 
   /** Sends SIGKILL to this supervisor's Envoy with the highest epoch. */
-  killNewest(): void {
+  killNewestEnvoy(): void {
     const newest = this.envoys.toSorted((a, b) => b.number - a.number)[0];
     if (newest !== undefined) this.node.signal(newest, "SIGKILL");
   }
@@ -101,12 +106,12 @@ export class Pod {
     if (!outlives) { for (const envoy of this.envoys) this.node.signal(envoy, "SIGKILL"); }
     for (const one of this.#standIns) {
       if (outlives && !one.isPrecaution) continue;
-      this.node.endStandIn(one, { kind: "failed", problem: "its supervisor died" });
+      this.node.endStandInProcess(one, { kind: "failed", problem: "its supervisor died" });
     }
     this.#lock.release();
   }
 
-  #step(event: EventData): void {
+  #processEvent(event: EventData): void {
     if (this.hasExited) return;
     const { state, effects, facts } = transition(
       this.state,
@@ -117,25 +122,30 @@ export class Pod {
     for (const { kind, ...rest } of facts) {
       this.factLog.push(`${this.node.scheduler.nowMs} ${kind} ${JSON.stringify(rest)}`);
     }
-    for (const effect of effects) this.#perform(effect);
+    for (const effect of effects) this.#performEffect(effect);
     for (const name of this.#timers.unexpectedTimers(state)) {
       this.#recordViolation(`timer ${name} is still running in phase ${state.phase.kind}`);
     }
     if (state.phase.kind === "ended") this.#lock.release();
   }
 
-  #perform(effect: Effect): void {
+  #performEffect(effect: Effect): void {
     const { node } = this;
     switch (effect.kind) {
       case "preflight":
-        return this.#schedule(1, 250, () => {
-          this.submit({ kind: "preflight_passed", attempt: effect.attempt, plan: this.#plan(), cached: false });
+        return this.#scheduleAfterRandomDelay(1, 250, () => {
+          this.submit({
+            kind: "preflight_passed",
+            attempt: effect.attempt,
+            plan: this.#buildEnvoyLaunchPlan(),
+            cached: false,
+          });
         });
       case "spawn": {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
-        node.spawn(this.index, attempt, epoch, this.isStuck, (exit) => {
-          this.#schedule(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
+        node.spawnEnvoy(this.index, attempt, epoch, this.isStuck, (exit) => {
+          this.#scheduleAfterRandomDelay(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
         });
         return this.submit({ kind: "spawned", attempt, pid: 1_000 + attempt });
       }
@@ -146,9 +156,9 @@ export class Pod {
         // SIGTERM to a parent Envoy normally requires a stand-in process that is waiting to take over its hot restart
         // socket. Also allow it if the child Envoy's supervisor has just been killed, because that kills the stand-in
         // too.
-        const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(effect.attempt);
+        const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(effect.attempt);
         const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.epochsToTerminate.has(envoy.number)) &&
-          (node.hasWaitingStandIn(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
+          (node.isStandInWaitingForSocketOf(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
         if (child !== undefined && child.pod !== this.index && !isRelieved) {
           this.#recordViolation(
             `${effect.signal} to epoch ${envoy.number}, to which epoch ${child.number} is attached`,
@@ -159,8 +169,8 @@ export class Pod {
       case "query_identity": {
         const { attempt } = effect;
         const askedAtMs = node.scheduler.nowMs;
-        return this.#schedule(1, 30, () => {
-          const identity = node.identity();
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
+          const identity = node.adminServerInfo();
           const answer = identity === undefined
             ? { kind: "silent", why: "refused", detail: "refused" } as const
             : { kind: "answered", identity } as const;
@@ -169,50 +179,50 @@ export class Pod {
       }
       case "query_inventory": {
         const askedAtMs = node.scheduler.nowMs;
-        return this.#schedule(1, 30, () => {
-          const inventory = node.identity() === undefined ? undefined : { listeners: 1, clusters: 1 };
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
+          const inventory = node.adminServerInfo() === undefined ? undefined : { listeners: 1, clusters: 1 };
           this.submit({ kind: "inventory", attempt: effect.attempt, askedAtMs, inventory });
         });
       }
       case "query_connections":
-        return this.#schedule(1, 30, () => {
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
           this.submit({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
         });
       case "query_remaining_connections":
-        return this.#schedule(1, 30, () => {
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           if (envoy === undefined) return;
           const held = this.#drains.countConnections(effect.attempt, node.random.between(0, 1), node.scheduler.nowMs);
           this.submit({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
         });
       case "query_vitals":
-        return this.#schedule(1, 10, () => {
+        return this.#scheduleAfterRandomDelay(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           const alive = envoy !== undefined;
-          const listens = { admin: alive && node.holdsAdmin(envoy), traffic: alive && envoy.accepts };
+          const listens = { admin: alive && node.holdsAdminAddress(envoy), traffic: alive && envoy.accepts };
           this.submit({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", listens });
         });
       case "drain": {
         const envoy = this.#findEnvoy(effect.attempt);
-        const ok = envoy !== undefined && node.holdsAdmin(envoy);
+        const ok = envoy !== undefined && node.holdsAdminAddress(envoy);
         if (ok && effect.form === "listeners") node.drain(envoy, this.settings.drainTimeMs);
-        return this.#schedule(1, 30, () => {
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
           this.submit({ kind: "drain_result", attempt: effect.attempt, ok, detail: "drain" });
         });
       }
       case "repair_segment":
-        return this.#schedule(1, 10, () => {
+        return this.#scheduleAfterRandomDelay(1, 10, () => {
           if (this.hasExited) return;
-          const outcome = { kind: node.repair() ? "cleared" : "clean" } as const;
+          const outcome = { kind: node.clearInitializingFlag() ? "cleared" : "clean" } as const;
           this.submit({ kind: "segment_repaired", attempt: effect.attempt, outcome });
         });
       case "stand_in":
-        return this.#startStandIn(effect);
+        return this.#startStandInProcess(effect);
       case "end_stand_in":
-        return this.#schedule(0, 5, () => {
+        return this.#scheduleAfterRandomDelay(0, 5, () => {
           const one = this.#standIns.find(({ attempt }) => attempt === effect.attempt);
           if (one === undefined) this.#cancelledStandIns.add(effect.attempt);
-          else node.endStandIn(one, { kind: "failed", problem: "signal SIGKILL" });
+          else node.endStandInProcess(one, { kind: "failed", problem: "signal SIGKILL" });
         });
       case "take_handoff_lock":
         return this.#lock.acquire(effect.waitMs, (taken) => {
@@ -221,7 +231,7 @@ export class Pod {
       case "release_handoff_lock":
         return this.#lock.release();
       case "request_slot_stop":
-        return this.#schedule(0, 5, () => {
+        return this.#scheduleAfterRandomDelay(0, 5, () => {
           if (effect.isAsked && !this.hasExited) node.stopRequestedBy = this.index;
           else if (node.stopRequestedBy === this.index) node.stopRequestedBy = undefined;
         });
@@ -229,19 +239,26 @@ export class Pod {
         return this.#observePeers(effect);
       case "publish": {
         const { endsNow, epoch, isPredecessorOverdue, ready, slot, standsInFor } = effect;
-        return this.#schedule(1, 15, () => {
+        return this.#scheduleAfterRandomDelay(1, 15, () => {
           const { beat } = node.files;
           const isSuccessors = beat !== undefined && beat.epoch > epoch && node.files.owner?.pod !== this.index &&
             Math.abs(node.wallMs - beat.atMs) < 2_500;
           if (!this.hasExited && !isSuccessors) {
             const relief = standsInFor === undefined ? {} : { standsInFor, ...(endsNow && { endsNow }) };
-            node.publish({ pod: this.index, epoch, ready, isPredecessorOverdue, ...relief, ...(slot && { slot }) });
+            node.writeOwnerAndHeartbeatFiles({
+              pod: this.index,
+              epoch,
+              ready,
+              isPredecessorOverdue,
+              ...relief,
+              ...(slot && { slot }),
+            });
           }
           this.submit({ kind: "published", problem: undefined });
         });
       }
       case "signal_orphan":
-        return this.#schedule(0, 10, () => this.#signalOrphan(effect));
+        return this.#scheduleAfterRandomDelay(0, 10, () => this.#signalOrphanedEnvoy(effect));
       case "write_marker":
         this.marker = true;
         return;
@@ -257,22 +274,29 @@ export class Pod {
     }
   }
 
-  #startStandIn({ attempt, epoch, timeoutMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
-    const ended: StandIn["ended"] = (end) => {
-      this.#schedule(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
+  #startStandInProcess({ attempt, epoch, timeoutMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
+    const ended: StandInProcess["ended"] = (end) => {
+      this.#scheduleAfterRandomDelay(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
     };
     const began = () => this.submit({ kind: "stand_in_began", attempt, pid: 1_000 + attempt });
-    const one: StandIn = { pod: this.index, attempt, epoch, isPrecaution: rest.isPrecaution === true, began, ended };
-    this.#schedule(1, 25, () => {
+    const one: StandInProcess = {
+      pod: this.index,
+      attempt,
+      epoch,
+      isPrecaution: rest.isPrecaution === true,
+      began,
+      ended,
+    };
+    this.#scheduleAfterRandomDelay(1, 25, () => {
       if (this.hasExited) return;
       if (this.#cancelledStandIns.has(attempt)) return ended({ kind: "failed", problem: "signal SIGKILL" });
       if (rest.awaits) {
         this.submit({ kind: "stand_in_ready", attempt });
-        this.node.bindStandInWhenFree(one);
-      } else if (!this.node.bindStandIn(one)) {
+        this.node.bindHotRestartSocketForStandInWhenFree(one);
+      } else if (!this.node.bindHotRestartSocketForStandIn(one)) {
         return ended({ kind: "name_taken", problem: "another process has the name" });
       }
-      this.node.scheduler.schedule(timeoutMs, () => this.node.endStandIn(one, { kind: "bound_over" }));
+      this.node.scheduler.schedule(timeoutMs, () => this.node.endStandInProcess(one, { kind: "bound_over" }));
     });
   }
 
@@ -281,13 +305,13 @@ export class Pod {
     const asks = admin !== undefined || askOwner === true;
     const askedAtMs = node.scheduler.nowMs;
     // Read the files and query the admin at different times, because the real observation is not atomic either.
-    this.#schedule(0, 5, () => {
+    this.#scheduleAfterRandomDelay(0, 5, () => {
       const { beat, owner } = node.files;
       const slots = node.socketIndexes;
       const isLocked = node.lockedBy !== undefined && node.lockedBy !== this.index;
       const isToEnd = node.stopRequestedBy !== undefined && node.stopRequestedBy !== this.index;
-      this.#schedule(0, 20, () => {
-        const identity = asks && slots.length > 0 ? node.identity() : undefined;
+      this.#scheduleAfterRandomDelay(0, 20, () => {
+        const identity = asks && slots.length > 0 ? node.adminServerInfo() : undefined;
         const observation: PeerObservation = {
           heartbeat: beat === undefined
             ? { kind: "none" }
@@ -296,11 +320,11 @@ export class Pod {
           socketIndexes: slots,
           ...(owner === undefined
             ? {}
-            : { owner: { ...this.#owner(owner.pod), ...owner, pod: `pod-${owner.pod}` }, sameBoot: true }),
+            : { owner: { ...this.#buildOwnerRecord(owner.pod), ...owner, pod: `pod-${owner.pod}` }, sameBoot: true }),
           identity,
           ...(probeLock ? { handoffUnderWay: isLocked } : {}),
           ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
-          ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#launches() } : {}),
+          ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#findOrphanedAndStartingEnvoys() } : {}),
         };
         this.submit({ kind: "peers_observed", askedAtMs, observation });
       });
@@ -311,7 +335,7 @@ export class Pod {
    * Returns the Envoys whose supervisor has died, and the Envoy that is still starting, if any. The real epochd derives
    * both from its records of the Envoy processes that it has spawned.
    */
-  #launches(): Launches {
+  #findOrphanedAndStartingEnvoys(): Launches {
     const { node } = this;
     const living = node.living.toReversed();
     const isOwned = living.some(({ pod }) => this.#isPodAlive(pod));
@@ -325,11 +349,11 @@ export class Pod {
     return { unfinished, orphans };
   }
 
-  #signalOrphan({ pid, signal, unlessLive }: Extract<Effect, { kind: "signal_orphan" }>): void {
+  #signalOrphanedEnvoy({ pid, signal, unlessLive }: Extract<Effect, { kind: "signal_orphan" }>): void {
     const { node } = this;
     const envoy = node.living.find((one) => pidOf(one) === pid);
     if (this.hasExited || envoy === undefined || this.#isPodAlive(envoy.pod)) return;
-    if (unlessLive && this.#launches().unfinished?.pid !== pid) return;
+    if (unlessLive && this.#findOrphanedAndStartingEnvoys().unfinished?.pid !== pid) return;
     const child = node.childOf(envoy);
     if (child !== undefined && child.startedAtMs + 20_000 > node.scheduler.nowMs) {
       this.#recordViolation(
@@ -343,14 +367,14 @@ export class Pod {
     return this.node.isAlive(pod);
   }
 
-  #owner(pod: number) {
+  #buildOwnerRecord(pod: number) {
     const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs } = this.settings;
     const times = { drainTimeMs, parentShutdownTimeMs, gracePeriodMs };
     const names = { instance: `i${pod}`, pod: `pod-${pod}`, bootId: "boot", version: "1", envoyVersion: "x" };
     return { admin: PLAN.admin, baseId: 7, concurrency: 2, uid: 0, ...times, ...names };
   }
 
-  #plan(): Plan {
+  #buildEnvoyLaunchPlan(): Plan {
     const { drainTimeMs, parentShutdownTimeMs } = this.settings;
     return { ...PLAN, drainTimeMs, parentShutdownTimeMs };
   }
@@ -359,7 +383,7 @@ export class Pod {
     return this.envoys.find((envoy) => envoy.attempt === attempt);
   }
 
-  #schedule(fromMs: number, toMs: number, act: () => void): void {
+  #scheduleAfterRandomDelay(fromMs: number, toMs: number, act: () => void): void {
     this.node.scheduler.schedule(this.node.random.between(fromMs, toMs), act);
   }
 

@@ -61,13 +61,13 @@ export const disruptiveActions = fc.oneof(
 
 export function podScenario(
   action: fc.Arbitrary<Action>,
-  stuck: fc.Arbitrary<readonly number[]>,
+  podsThatNeverBecomeLive: fc.Arbitrary<readonly number[]>,
 ): fc.Arbitrary<Scenario> {
   return fc.record({
     seed: fc.nat(),
     whenSuperseded: fc.constantFrom("wait" as const, "exit" as const),
     drain: fc.constantFrom("full_time" as const, "until_empty" as const),
-    stuck,
+    stuck: podsThatNeverBecomeLive,
     actions: timedActions(action),
   });
 }
@@ -78,10 +78,10 @@ export class PodSimulation extends NodeSimulation {
 
   constructor(readonly scenario: Scenario, readonly settings: Settings = SETTINGS) {
     super(scenario.seed, settings);
-    this.start();
+    this.startPod();
     for (const { afterMs, action } of scenario.actions) {
       this.runFor(afterMs);
-      this.#perform(action);
+      this.#applyScenarioAction(action);
     }
   }
 
@@ -97,7 +97,7 @@ export class PodSimulation extends NodeSimulation {
     return `pod ${index}`;
   }
 
-  start(): void {
+  startPod(): void {
     const { whenSuperseded, drain } = this.scenario;
     const settings = { ...this.settings, whenSuperseded, drain };
     if (this.pods.filter((pod) => !pod.hasExited).length >= 4) return;
@@ -106,11 +106,11 @@ export class PodSimulation extends NodeSimulation {
     this.pods.push(pod);
   }
 
-  #perform(action: Action): void {
-    if (action.kind === "start") return this.start();
+  #applyScenarioAction(action: Action): void {
+    if (action.kind === "start") return this.startPod();
     if (action.kind === "replace") {
       this.pods.at(-1)?.kill();
-      return this.start();
+      return this.startPod();
     }
     if (action.kind === "kill_newest") {
       const newest = this.node.living.at(-1);
@@ -122,13 +122,13 @@ export class PodSimulation extends NodeSimulation {
       case "stop":
         return pod.submit({ kind: "stop", source: "SIGTERM" });
       case "hangup":
-        return pod.trigger("signal");
+        return pod.triggerRestart("signal");
       case "finish_drain":
         return pod.submit({ kind: "finish_drain" });
       case "kill_pod":
         return pod.kill();
       case "kill_envoy":
-        return pod.killNewest();
+        return pod.killNewestEnvoy();
     }
   }
 

@@ -82,7 +82,7 @@ property(
     const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
     const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 600_000, gracePeriodMs: 0 });
     for (const epoch of [0, 1, 2]) {
-      if (epoch > 0) simulation.start();
+      if (epoch > 0) simulation.startPod();
       simulation.runFor(20_000);
       assert.deepEqual(simulation.node.living.map(({ number }) => number), [epoch], simulation.formatTimeline());
     }
@@ -99,7 +99,7 @@ property(
     const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
     const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 30_000, gracePeriodMs: 0 });
     for (let change = 0; change < 400; change++) {
-      if (change % 100 === 99) simulation.start();
+      if (change % 100 === 99) simulation.startPod();
       const drain = change % 2 === 0 ? "full_time" : "until_empty";
       for (const pod of runningPods(simulation)) {
         pod.settings = { ...pod.settings, drain };

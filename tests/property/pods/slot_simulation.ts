@@ -61,13 +61,13 @@ export const disruptiveActions: fc.Arbitrary<SlotAction> = fc.oneof(
 
 export function slotScenario(
   action: fc.Arbitrary<SlotAction>,
-  stuck: fc.Arbitrary<readonly PodSlot[]> = fc.constant([]),
+  slotsThatNeverBecomeLive: fc.Arbitrary<readonly PodSlot[]> = fc.constant([]),
 ): fc.Arbitrary<SlotScenario> {
   return fc.record({
     seed: fc.nat(),
     failover: fc.boolean(),
     drain: fc.constantFrom("full_time" as const, "until_empty" as const),
-    stuck,
+    stuck: slotsThatNeverBecomeLive,
     actions: timedActions(action),
   });
 }
@@ -78,12 +78,12 @@ export class SlotSimulation extends NodeSimulation {
 
   constructor(readonly scenario: SlotScenario) {
     super(scenario.seed, SETTINGS);
-    this.#start("a");
+    this.#startContainer("a");
     this.runFor(this.random.between(0, 800));
-    this.#start("b");
+    this.#startContainer("b");
     for (const { afterMs, action } of scenario.actions) {
       this.runFor(afterMs);
-      this.#perform(action);
+      this.#applyScenarioAction(action);
     }
   }
 
@@ -100,10 +100,10 @@ export class SlotSimulation extends NodeSimulation {
     const container = this.running.get(name);
     if (container === undefined || !container.hasExited) return;
     this.running.delete(name);
-    this.scheduler.schedule(this.random.between(100, 1_500), () => this.#start(name));
+    this.scheduler.schedule(this.random.between(100, 1_500), () => this.#startContainer(name));
   }
 
-  #start(name: PodSlot): void {
+  #startContainer(name: PodSlot): void {
     const { drain, failover } = this.scenario;
     const settings: Settings = { ...SETTINGS, drain, slot: { name, failover } };
     const container = new Pod(this.node, this.pods.length, settings, this.named);
@@ -112,7 +112,7 @@ export class SlotSimulation extends NodeSimulation {
     this.running.set(name, container);
   }
 
-  #perform(action: SlotAction): void {
+  #applyScenarioAction(action: SlotAction): void {
     switch (action.kind) {
       case "name":
         this.named = action.slot;
@@ -135,19 +135,19 @@ export class SlotSimulation extends NodeSimulation {
     if (pod === undefined || pod.hasExited) return;
     switch (action.kind) {
       case "takeover":
-        return pod.trigger("api", { takeover: true });
+        return pod.triggerRestart("api", { takeover: true });
       case "takeover_drained":
-        return pod.trigger("api", { takeover: true, drained: true });
+        return pod.triggerRestart("api", { takeover: true, drained: true });
       case "hangup":
-        return pod.trigger("signal");
+        return pod.triggerRestart("signal");
       case "drained":
-        return pod.trigger("api", { drained: true });
+        return pod.triggerRestart("api", { drained: true });
       case "kill":
         return pod.kill();
       case "stop":
         return pod.submit({ kind: "stop", source: "SIGTERM" });
       case "kill_envoy":
-        return pod.killNewest();
+        return pod.killNewestEnvoy();
     }
   }
 

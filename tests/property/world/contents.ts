@@ -27,7 +27,7 @@ export type PreflightResult = { readonly kind: "passed"; readonly plan: Plan } |
 
 const storedBinaryPath = (digest: string): string => `/slots/${digest}`;
 
-export class Contents {
+export class SimulatedFiles {
   current: FileContents = {
     bootstrap: { digest: "b0", behaviour: "good", usable: true },
     binary: { digest: "x0", behaviour: "good", usable: true },
@@ -38,21 +38,21 @@ export class Contents {
   readonly #writes: (() => void)[] = [];
   #trial: { readonly digest: string; readonly before: Content } | undefined;
 
-  put(subject: WatchedFile, content: Content): void {
+  setFileContent(subject: WatchedFile, content: Content): void {
     this.#known.set(content.digest, content);
     this.current = { ...this.current, [subject]: content };
   }
 
-  push(binary: Content): void {
+  pushBinary(binary: Content): void {
     this.#trial = { digest: binary.digest, before: this.current.binary };
-    this.put("binary", binary);
+    this.setFileContent("binary", binary);
   }
 
   /**
    * Queues an update of the symlinks that select the stored Envoy binary, to either keep or roll back a pushed binary.
    * Returns a function that performs the oldest queued update, so that updates happen in order, as in the real epochd.
    */
-  queueLinkWrite(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
+  queueBinarySymlinkUpdate(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
     const trial = this.#trial;
     this.#writes.push(() => {
       const isOpen = trial !== undefined && trial === this.#trial;
@@ -61,17 +61,17 @@ export class Contents {
       const { path, died } = effect;
       if (isOpen) {
         if (this.current.binary.digest !== trial.digest || path === storedBinaryPath(trial.digest)) return;
-        this.put("binary", trial.before);
+        this.setFileContent("binary", trial.before);
         this.rolledBack.add(trial.digest);
       }
       if (!isOpen && died !== undefined && storedBinaryPath(this.current.binary.digest) !== died) return;
       const serving = [...this.#known.values()].find(({ digest }) => storedBinaryPath(digest) === path);
-      if (serving !== undefined) this.put("binary", serving);
+      if (serving !== undefined) this.setFileContent("binary", serving);
     });
     return () => this.#writes.shift()?.();
   }
 
-  behaviourOf({ bootstrapDigest, binaryDigest }: Plan): Behaviour {
+  envoyBehaviourFor({ bootstrapDigest, binaryDigest }: Plan): Behaviour {
     const [bootstrap, binary] = [bootstrapDigest, binaryDigest].map((one) => this.#known.get(one)?.behaviour ?? "good");
     return (bootstrap === "good" ? binary : bootstrap) ?? "good";
   }

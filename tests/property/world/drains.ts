@@ -16,7 +16,7 @@ interface Drain {
   flushed: { readonly flush: number; readonly connections: number };
 }
 
-export class Drains {
+export class DrainingEnvoys {
   readonly #all = new Map<number, Drain>();
 
   /** Returns a draining Envoy's remaining connections, given that clients currently want `connections` open. */
@@ -31,7 +31,7 @@ export class Drains {
     return { listens, sockets: drain.held, ...drain.flushed };
   }
 
-  isEmpty(attempt: number): boolean {
+  hasNoConnections(attempt: number): boolean {
     return this.#all.get(attempt)?.held === 0;
   }
 }

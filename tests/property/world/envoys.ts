@@ -80,7 +80,7 @@ export class Envoys {
     return this.initialising?.state === "dead";
   }
 
-  find(attempt: number): Envoy | undefined {
+  findByAttemptId(attempt: number): Envoy | undefined {
     return this.all.find((envoy) => envoy.attempt === attempt);
   }
 
@@ -114,7 +114,7 @@ export class Envoys {
     return envoy;
   }
 
-  identity(): Identity | "refused" | "timeout" {
+  queryAdminServerInfo(): Identity | "refused" | "timeout" {
     const holder = this.adminHolder;
     if (holder === undefined || holder.state === "dead") return "refused";
     if (holder.frozen !== "no") return "timeout";
@@ -181,7 +181,7 @@ export class Envoys {
    * Clears the INITIALIZING flag in hot restart shared memory, as epochd does after a failed start. Returns whether it
    * was set.
    */
-  repair(): boolean {
+  clearInitializingFlag(): boolean {
     const child = this.living.find(({ state }) => state !== "live");
     if (child !== undefined) {
       this.recordViolation("repair_beside_child", `epoch ${child.epoch} (${child.attempt}) is starting`);
@@ -205,10 +205,10 @@ export class Envoys {
    * Sends a message to the hot restart socket of an Envoy's dead parent. Calls `onResponse` if a stand-in process
    * responds in the parent's place. Otherwise the Envoy retries and finally aborts.
    */
-  #sendToDeadParent(orphan: Envoy, go: () => void, tries = 0): void {
-    if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return go();
+  #sendToDeadParent(orphan: Envoy, onResponse: () => void, tries = 0): void {
+    if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return onResponse();
     if (tries >= MAX_SEND_RETRIES) return this.exit(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
-    this.#schedule(orphan, 1_000, () => this.#sendToDeadParent(orphan, go, tries + 1));
+    this.#schedule(orphan, 1_000, () => this.#sendToDeadParent(orphan, onResponse, tries + 1));
   }
 
   #schedule(envoy: Envoy, afterMs: number, act: () => void): void {
@@ -235,32 +235,36 @@ export class Envoys {
     const collides = others.some(({ epoch, state }) => state !== "booting" && epoch % 3 === envoy.epoch % 3);
     if (collides) return this.exit(envoy, { code: 1 }, "refused_to_start");
     const parent = others.find(({ epoch, state }) => epoch === envoy.epoch - 1 && state === "live");
-    if (parent !== undefined) this.#attach(envoy, parent);
+    if (parent !== undefined) this.#attachToParent(envoy, parent);
     else if (this.standIns.isUp(envoy.epoch - 1)) envoy.orphanOf = envoy.epoch - 1;
     if (envoy.behaviour === "dies_early") {
       return this.#schedule(envoy, random.between(0, 80), () => this.exit(envoy, { code: 1 }, "content"));
     }
-    this.#schedule(envoy, random.between(5, 60), () => this.#requestFromParent(envoy, () => this.#takeAdmin(envoy)));
+    this.#schedule(
+      envoy,
+      random.between(5, 60),
+      () => this.#requestFromParent(envoy, () => this.#takeOverAdminAddress(envoy)),
+    );
   }
 
-  #attach(envoy: Envoy, parent: Envoy): void {
+  #attachToParent(envoy: Envoy, parent: Envoy): void {
     envoy.parent = parent;
     const grandparent = parent.parent;
     // Envoy allows only two generations, so the parent immediately terminates its own parent, even if it has
     // connections.
-    if (grandparent !== undefined) this.#terminate(parent, grandparent, this.random.between(0, 400));
-    else this.#terminateStandIn(parent);
+    if (grandparent !== undefined) this.#terminateParent(parent, grandparent, this.random.between(0, 400));
+    else this.#sendTerminateToParentStandIn(parent);
   }
 
   /** Sends a request to the parent and then calls `onResponse`. A frozen parent responds once it resumes. */
-  #requestFromParent(envoy: Envoy, go: () => void): void {
+  #requestFromParent(envoy: Envoy, onResponse: () => void): void {
     const { parent } = envoy;
-    if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, go);
-    if (parent === undefined || parent.frozen === "no") return go();
-    parent.postponed.push(() => this.#schedule(envoy, 1, go));
+    if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, onResponse);
+    if (parent === undefined || parent.frozen === "no") return onResponse();
+    parent.postponed.push(() => this.#schedule(envoy, 1, onResponse));
   }
 
-  #takeAdmin(envoy: Envoy): void {
+  #takeOverAdminAddress(envoy: Envoy): void {
     const { random } = this;
     if (this.adminHolder === envoy.parent) this.adminHolder = undefined;
     // The admin address is briefly unbound while it passes from the parent to the child.
@@ -284,11 +288,11 @@ export class Envoys {
       parent.draining = true;
       parent.drainsSinceMs ??= this.scheduler.nowMs;
       this.#schedule(envoy, this.parentShutdownTimeMs, () => {
-        if (envoy.parent === parent) this.#terminate(envoy, parent, this.random.between(0, 300));
+        if (envoy.parent === parent) this.#terminateParent(envoy, parent, this.random.between(0, 300));
       });
     }
     if (envoy.orphanOf !== undefined) this.#pollDeadParent(envoy);
-    this.#schedule(envoy, this.parentShutdownTimeMs, () => this.#terminateStandIn(envoy));
+    this.#schedule(envoy, this.parentShutdownTimeMs, () => this.#sendTerminateToParentStandIn(envoy));
     if (envoy.behaviour === "dies_after_live") {
       this.#schedule(
         envoy,
@@ -302,7 +306,7 @@ export class Envoys {
    * Makes an Envoy whose parent has died send its final hot restart message, "terminate", to the stand-in process that
    * responds in the parent's place.
    */
-  #terminateStandIn(orphan: Envoy): void {
+  #sendTerminateToParentStandIn(orphan: Envoy): void {
     const { orphanOf } = orphan;
     if (orphanOf === undefined) return;
     this.#sendToDeadParent(orphan, () => {
@@ -312,8 +316,8 @@ export class Envoys {
     });
   }
 
-  #terminate(by: Envoy, parent: Envoy, afterMs: number): void {
-    by.parent = undefined;
+  #terminateParent(child: Envoy, parent: Envoy, afterMs: number): void {
+    child.parent = undefined;
     this.#schedule(parent, afterMs, () => this.exit(parent, { code: 0 }, "protocol"));
   }
 }

@@ -19,7 +19,7 @@ export class Random {
     return from + Math.floor(this.next() * (to - from + 1));
   }
 
-  chance(part: number): boolean {
-    return this.next() < part;
+  chance(probability: number): boolean {
+    return this.next() < probability;
   }
 }

@@ -8,7 +8,7 @@ import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
 import type { TrafficCounters } from "../../../lib/core/model/traffic.ts";
 import { ADMIN_TIMEOUT_MS } from "./time_limits.ts";
-import type { Drains } from "./drains.ts";
+import type { DrainingEnvoys } from "./drains.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
 import type { Random } from "./random.ts";
 
@@ -35,7 +35,7 @@ export class Responder {
 
   constructor(
     private readonly envoys: Envoys,
-    private readonly drains: Drains,
+    private readonly drains: DrainingEnvoys,
     private readonly random: Random,
     private readonly seesSockets: boolean,
     private readonly submit: (answer: EventData) => void,
@@ -55,7 +55,7 @@ export class Responder {
     const askedAtMs = this.#nowMs;
     switch (query.kind) {
       case "query_identity": {
-        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
           kind: "identity",
           attempt,
           askedAtMs,
@@ -66,7 +66,7 @@ export class Responder {
       }
       case "query_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
-        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
           kind: "inventory",
           attempt,
           askedAtMs,
@@ -74,7 +74,7 @@ export class Responder {
         }));
       }
       case "query_remaining_connections": {
-        const envoy = this.envoys.find(attempt);
+        const envoy = this.envoys.findByAttemptId(attempt);
         return this.respondAfter(1, 30, () => {
           const held = this.seesSockets && envoy?.draining
             ? this.drains.countConnections(attempt, this.connections, this.#nowMs)
@@ -84,21 +84,21 @@ export class Responder {
       }
       case "query_traffic": {
         const { slowRequestMs } = query;
-        return this.#queryAdmin(() => this.envoys.identity(), () => {
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), () => {
           const { adminHolder: envoy } = this.envoys;
-          const traffic = envoy?.attempt === attempt ? this.#traffic(envoy, slowRequestMs) : undefined;
+          const traffic = envoy?.attempt === attempt ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
           return { kind: "traffic", attempt, askedAtMs, traffic };
         });
       }
       case "query_connections": {
-        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
           kind: "connections",
           attempt,
           connections: typeof answer === "string" ? undefined : { active: this.connections, total: 10 },
         }));
       }
       case "query_vitals": {
-        const envoy = this.envoys.find(attempt);
+        const envoy = this.envoys.findByAttemptId(attempt);
         return this.respondAfter(1, 10, () => {
           const alive = envoy !== undefined && envoy.state !== "dead" && envoy.frozen !== "stopped";
           const traffic = alive && envoy.state === "live" && !envoy.draining;
@@ -107,7 +107,7 @@ export class Responder {
         });
       }
       case "drain": {
-        return this.#queryAdmin(() => this.envoys.identity(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
           kind: "drain_result",
           attempt,
           ok: typeof answer !== "string",
@@ -143,7 +143,7 @@ export class Responder {
   }
 
   /** Returns counters for ten requests per second. As in Envoy, histograms only reflect the last flush. */
-  #traffic({ behaviour }: Envoy, thresholdMs?: number): TrafficCounters {
+  #simulateTrafficCounters({ behaviour }: Envoy, thresholdMs?: number): TrafficCounters {
     const all = Math.floor(this.#nowMs / 100);
     const none = { all: 0, bad: 0 };
     const flush = Math.floor(this.#nowMs / this.flushMs);

@@ -9,7 +9,7 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
-import { World } from "./world.ts";
+import { SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
@@ -205,46 +205,46 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 });
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
-export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): World {
-  const world = new World(scenario.settings, scenario.seed, keepsTrace);
+export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): SupervisorSimulation {
+  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
   for (const { afterMs, action } of scenario.actions) {
     world.runFor(afterMs);
     count++;
-    perform(world, action, count, history);
+    applyScenarioAction(world, action, count, history);
   }
   world.runFor(settleMs);
   return world;
 }
 
-function perform(
-  world: World,
+function applyScenarioAction(
+  world: SupervisorSimulation,
   action: Action,
-  count: number,
+  actionNumber: number,
   history: Record<WatchedFile, [string, Behaviour][]>,
 ): void {
   const living = world.envoys.living;
   switch (action.kind) {
     case "hangup":
-      return world.trigger("signal");
+      return world.triggerRestart("signal");
     case "request":
-      return world.trigger("api", [`r${count}`], action.force, action.drained);
+      return world.triggerRestart("api", [`r${actionNumber}`], action.force, action.drained);
     case "push":
-      return world.push(`x${count}`, action.behaviour, `r${count}`);
+      return world.pushBinary(`x${actionNumber}`, action.behaviour, `r${actionNumber}`);
     case "edit": {
-      const digest = `${action.subject === "bootstrap" ? "b" : "x"}${count}`;
+      const digest = `${action.subject === "bootstrap" ? "b" : "x"}${actionNumber}`;
       history[action.subject].push([digest, action.behaviour]);
-      return world.edit(action.subject, digest, action.behaviour);
+      return world.editFile(action.subject, digest, action.behaviour);
     }
     case "revert": {
       const past = history[action.subject];
       const [digest, behaviour] = past[Math.max(0, past.length - 2 - action.steps)]!;
       past.push([digest, behaviour]);
-      return world.edit(action.subject, digest, behaviour);
+      return world.editFile(action.subject, digest, behaviour);
     }
     case "spoil":
-      return world.makeUnusable(action.subject);
+      return world.makeFileUnusable(action.subject);
     case "kill": {
       const envoy = living[living.length - 1 - action.which];
       return envoy && world.envoys.signal(envoy, action.signal, "outside");
@@ -273,10 +273,10 @@ function perform(
       world.responder.connections = action.count;
       return;
     case "reopen":
-      return world.submit({ kind: "reopen_logs" });
+      return world.submitEvent({ kind: "reopen_logs" });
     case "finish_drain":
       return world.finishDrain();
     case "stop":
-      return world.stop();
+      return world.requestStop();
   }
 }

@@ -8,9 +8,9 @@
 
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import { runScenario, type Scenario } from "./scenario.ts";
-import type { World } from "./world.ts";
+import type { SupervisorSimulation } from "./world.ts";
 
-export function formatTimeline(world: World): string[] {
+export function formatTimeline(world: SupervisorSimulation): string[] {
   const lines = world.trace.flatMap(({ event, after, effects, facts }) => {
     const factLines = facts.filter(({ kind }) => kind !== "stale_event").map(formatFact);
     const effectLines = effects.filter(({ kind }) => kind === "signal" || kind === "spawn").map((effect) =>

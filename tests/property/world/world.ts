@@ -17,9 +17,9 @@ import { PREDECESSOR_MARGIN_MS } from "../../../lib/core/model/timing.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Responder } from "./responder.ts";
-import { type Content, Contents, simulatePreflight } from "./contents.ts";
+import { type Content, SimulatedFiles, simulatePreflight } from "./contents.ts";
 import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
-import { Drains } from "./drains.ts";
+import { DrainingEnvoys } from "./drains.ts";
 import { Random } from "./random.ts";
 import { StandIns } from "./stand_ins.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
@@ -63,7 +63,7 @@ export interface SimulatedGate {
   persistApproved(bootstrap: string): void;
 }
 
-export class World {
+export class SupervisorSimulation {
   readonly scheduler: Scheduler;
   readonly envoys: Envoys;
   readonly standIns: StandIns;
@@ -73,10 +73,10 @@ export class World {
   state: State = initialState;
   markerWorks = true;
   repairWorks = true;
-  readonly #drains = new Drains();
+  readonly #drains = new DrainingEnvoys();
   readonly #random: Random;
   readonly #timers: VirtualTimers;
-  readonly contents = new Contents();
+  readonly contents = new SimulatedFiles();
   readonly #snapshots = new Set<string>();
   readonly #cancelled = new Set<number>();
   /** Ids (`attempt`) of the draining Envoys whose drain the user asked to end early. */
@@ -93,22 +93,23 @@ export class World {
   ) {
     this.scheduler = fleet?.scheduler ?? new Scheduler();
     this.#random = new Random(seed);
-    this.#timers = new VirtualTimers(this.scheduler, (name) => this.submit({ kind: "timer", name }));
+    this.#timers = new VirtualTimers(this.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
     // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
     const seesSockets = this.#random.chance(0.8);
     this.standIns = new StandIns(
       this.scheduler,
       this.#random,
       (slot) => this.envoys.living.some(({ epoch, state }) => state !== "booting" && epoch % 3 === slot),
-      (attempt) => this.submit({ kind: "stand_in_ready", attempt }),
-      (attempt) => this.submit({ kind: "stand_in_began", attempt, pid: 1000 + attempt }),
-      (attempt, end) => this.submit({ kind: "stand_in_ended", attempt, end }),
+      (attempt) => this.submitEvent({ kind: "stand_in_ready", attempt }),
+      (attempt) => this.submitEvent({ kind: "stand_in_began", attempt, pid: 1000 + attempt }),
+      (attempt, end) => this.submitEvent({ kind: "stand_in_ended", attempt, end }),
     );
     this.envoys = new Envoys(
       this.scheduler,
       this.#random,
       settings.parentShutdownTimeMs,
-      ({ attempt }, exit) => this.responder.schedule(0, 20, () => this.submit({ kind: "child_exited", attempt, exit })),
+      ({ attempt }, exit) =>
+        this.responder.schedule(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit })),
       (rule, detail) => this.#recordViolation(rule, detail),
       this.standIns,
     );
@@ -117,12 +118,12 @@ export class World {
       this.#drains,
       this.#random,
       seesSockets,
-      (answer) => this.submit(answer),
+      (answer) => this.submitEvent(answer),
     );
-    this.#reportContent("bootstrap");
-    this.#reportContent("binary");
-    if (fleet !== undefined) this.submit({ kind: "gate_found", record: fleet.record });
-    this.submit({ kind: "start" });
+    this.#notifyCoreOfFileContent("bootstrap");
+    this.#notifyCoreOfFileContent("binary");
+    if (fleet !== undefined) this.submitEvent({ kind: "gate_found", record: fleet.record });
+    this.submitEvent({ kind: "start" });
   }
 
   get hasEnded(): boolean {
@@ -143,60 +144,62 @@ export class World {
     this.#isOver = true;
   }
 
-  submit(event: EventData): void {
+  submitEvent(event: EventData): void {
     if (this.#isOver) return;
     this.#eventQueue.push(event);
     if (this.#isStepping) return;
     this.#isStepping = true;
-    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) this.#step(next);
+    for (let next = this.#eventQueue.shift(); next !== undefined; next = this.#eventQueue.shift()) {
+      this.#processEvent(next);
+    }
     this.#isStepping = false;
   }
 
   finishDrain(): void {
     const { predecessor } = this.state.envoys;
     if (predecessor !== undefined) this.#finished.add(predecessor.epoch.attempt);
-    this.submit({ kind: "finish_drain" });
+    this.submitEvent({ kind: "finish_drain" });
   }
 
-  trigger(source: TriggerSource, requests: readonly string[] = [], force = false, drained = false): void {
+  triggerRestart(source: TriggerSource, requests: readonly string[] = [], force = false, drained = false): void {
     const how = drained ? { force, drained } : { force };
-    this.submit({ kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0 } });
+    this.submitEvent({ kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0 } });
   }
 
-  edit(subject: WatchedFile, digest: string, behaviour: Behaviour): void {
-    this.#put(subject, { digest, behaviour, usable: true });
+  editFile(subject: WatchedFile, digest: string, behaviour: Behaviour): void {
+    this.#setFileContent(subject, { digest, behaviour, usable: true });
   }
 
-  makeUnusable(subject: WatchedFile): void {
-    this.#put(subject, { ...this.contents.current[subject], usable: false });
+  makeFileUnusable(subject: WatchedFile): void {
+    this.#setFileContent(subject, { ...this.contents.current[subject], usable: false });
   }
 
   /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
-  push(digest: string, behaviour: Behaviour, request: string): void {
+  pushBinary(digest: string, behaviour: Behaviour, request: string): void {
     const { phase, switched } = this.state;
     const mayAsk = switched === undefined || switched.kind === "on_trial";
     if (!mayAsk || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
-    this.contents.push({ digest, behaviour, usable: true });
-    this.#reportContent("binary");
-    this.trigger("push", [request]);
+    this.contents.pushBinary({ digest, behaviour, usable: true });
+    this.#notifyCoreOfFileContent("binary");
+    this.triggerRestart("push", [request]);
   }
 
-  #put(subject: WatchedFile, content: Content): void {
-    this.contents.put(subject, content);
-    this.#reportContent(subject);
+  #setFileContent(subject: WatchedFile, content: Content): void {
+    this.contents.setFileContent(subject, content);
+    this.#notifyCoreOfFileContent(subject);
   }
 
-  stop(): void {
-    this.submit({ kind: "stop", source: "SIGTERM" });
+  requestStop(): void {
+    this.submitEvent({ kind: "stop", source: "SIGTERM" });
   }
 
-  #step(data: EventData): void {
+  #processEvent(data: EventData): void {
     if (this.hasEnded) return;
     const event = { ...data, atMs: this.scheduler.nowMs };
     const before = this.state;
     const { state, effects, facts } = transition(before, event, this.settings);
     this.state = state;
-    for (const effect of effects) this.#perform(effect);
+    for (const effect of effects) this.#performEffect(effect);
     for (const name of this.#timers.unexpectedTimers(state)) {
       this.#recordViolation("stray_timer", `${name} in ${state.phase.kind}`);
     }
@@ -215,7 +218,7 @@ export class World {
     });
   }
 
-  #perform(effect: Effect): void {
+  #performEffect(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
         return this.#preflight(effect.attempt, effect.depth, effect.snapshot);
@@ -223,9 +226,9 @@ export class World {
         this.#cancelled.add(effect.attempt);
         return;
       case "spawn":
-        return this.#spawn(effect.attempt, effect.epoch, effect.plan);
+        return this.#spawnEnvoy(effect.attempt, effect.epoch, effect.plan);
       case "signal": {
-        const envoy = this.envoys.find(effect.attempt);
+        const envoy = this.envoys.findByAttemptId(effect.attempt);
         if (envoy === undefined) return this.#recordViolation("signal_to_no_envoy", `attempt ${effect.attempt}`);
         this.#checkSignalAllowed(envoy, effect.signal);
         return this.envoys.signal(envoy, effect.signal, "core");
@@ -242,10 +245,14 @@ export class World {
         const { attempt } = effect;
         return this.responder.respondAfter(1, 25, () => {
           if (!this.repairWorks) {
-            return this.submit({ kind: "segment_repaired", attempt, outcome: { kind: "failed", detail: "EACCES" } });
+            return this.submitEvent({
+              kind: "segment_repaired",
+              attempt,
+              outcome: { kind: "failed", detail: "EACCES" },
+            });
           }
-          const outcome = { kind: this.envoys.repair() ? "cleared" : "clean" } as const;
-          this.submit({ kind: "segment_repaired", attempt, outcome });
+          const outcome = { kind: this.envoys.clearInitializingFlag() ? "cleared" : "clean" } as const;
+          this.submitEvent({ kind: "segment_repaired", attempt, outcome });
         });
       }
       case "stand_in":
@@ -258,24 +265,24 @@ export class World {
       case "write_marker":
       case "remove_marker":
         return this.responder.respondAfter(0, 10, () => {
-          this.submit({ kind: "marker", problem: this.markerWorks ? undefined : "ENOSPC" });
+          this.submitEvent({ kind: "marker", problem: this.markerWorks ? undefined : "ENOSPC" });
         });
       case "prune_snapshots":
         for (const digest of this.#snapshots) if (!effect.keepDigests.includes(digest)) this.#snapshots.delete(digest);
         return;
       case "keep_links":
       case "undo_links": {
-        const write = this.contents.queueLinkWrite(effect);
+        const write = this.contents.queueBinarySymlinkUpdate(effect);
         return this.responder.respondAfter(1, 100, () => {
           write();
-          this.#reportContent("binary");
-          this.submit({ kind: "links_written" });
+          this.#notifyCoreOfFileContent("binary");
+          this.submitEvent({ kind: "links_written" });
         });
       }
       case "request_approval":
-        return this.fleet?.acquire(effect.serving, (answer) => this.submit({ kind: "gate_response", answer }));
+        return this.fleet?.acquire(effect.serving, (answer) => this.submitEvent({ kind: "gate_response", answer }));
       case "release_fleet_lock":
-        return this.fleet?.release((problem) => this.submit({ kind: "fleet_lock_released", problem }));
+        return this.fleet?.release((problem) => this.submitEvent({ kind: "fleet_lock_released", problem }));
       case "save_fleet_lock":
         return this.fleet?.persistLock(effect.why);
       case "save_approved_bootstrap":
@@ -302,19 +309,19 @@ export class World {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
         const result = simulatePreflight(now, depth);
-        if (result.kind === "refused") return this.submit({ ...result, kind: "preflight_refused", attempt });
+        if (result.kind === "refused") return this.submitEvent({ ...result, kind: "preflight_refused", attempt });
         this.#snapshots.add(now.bootstrap.digest);
-        this.submit({ ...result, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
+        this.submitEvent({ ...result, kind: "preflight_passed", attempt, cached: random.chance(0.5) });
       });
     });
   }
 
-  #spawn(attempt: number, epoch: number, plan: Plan): void {
+  #spawnEnvoy(attempt: number, epoch: number, plan: Plan): void {
     if (!this.#snapshots.has(plan.bootstrapDigest)) this.#recordViolation("snapshot_gone", plan.bootstrapDigest);
     if (this.contents.rolledBack.has(plan.binaryDigest)) this.#recordViolation("undone_started", plan.binaryDigest);
-    const behaviour = this.contents.behaviourOf(plan);
+    const behaviour = this.contents.envoyBehaviourFor(plan);
     if (behaviour === "not_spawned") {
-      return this.submit({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
+      return this.submitEvent({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
     const other = this.envoys.living.find(({ state }) => state !== "live");
     if (other !== undefined) {
@@ -323,7 +330,7 @@ export class World {
     // The first start skips validation, so an invalid bootstrap makes Envoy exit instead.
     const runs = behaviour === "refused" || behaviour === "unreadable" ? "dies_early" : behaviour;
     const envoy = this.envoys.start(attempt, epoch, plan, runs);
-    this.submit({ kind: "spawned", attempt, pid: envoy.pid });
+    this.submitEvent({ kind: "spawned", attempt, pid: envoy.pid });
   }
 
   #checkSignalAllowed(envoy: Envoy, signal: string): void {
@@ -335,7 +342,7 @@ export class World {
     // epochd may signal a draining Envoy that has no connections left, or whose drain the user ended early. A stand-in
     // process must be ready to take over that Envoy's hot restart socket.
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
-    const isEmpty = this.settings.drain === "until_empty" && this.#drains.isEmpty(envoy.attempt);
+    const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(envoy.attempt);
     if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;
     this.#recordViolation(
       "signalled_with_successor",
@@ -343,11 +350,11 @@ export class World {
     );
   }
 
-  #reportContent(subject: WatchedFile): void {
+  #notifyCoreOfFileContent(subject: WatchedFile): void {
     this.responder.schedule(0, 60, () => {
       const { digest, usable } = this.contents.current[subject];
       const content = usable ? { kind: "usable" as const, digest } : { kind: "unusable" as const, problem: "ENOENT" };
-      this.submit({ kind: "content", subject, content, jitter: this.#random.next() });
+      this.submitEvent({ kind: "content", subject, content, jitter: this.#random.next() });
     });
   }
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { removeSegment } from "./base_ids.ts";
+import { removeSharedMemory } from "./base_ids.ts";
 import { envoyPath } from "./envoys.ts";
 import { epochdCommand, type Program } from "../epochd.ts";
 import { fetchOnce, type Target } from "../traffic/http_client.ts";
@@ -74,7 +74,7 @@ export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvo
       process.signal("SIGTERM");
       await within("the process to exit", exit, 10_000).catch(() => process.signal("SIGKILL"));
       await within(`process ${pid} to exit`, exit);
-      if (baseId !== undefined) removeSegment(baseId);
+      if (baseId !== undefined) removeSharedMemory(baseId);
       await directory[Symbol.asyncDispose]();
     },
   };

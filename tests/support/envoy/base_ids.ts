@@ -28,29 +28,29 @@ export function socketNumber(baseId: number, socketIndex: number): bigint {
 function allocateBaseId(first: number, last: number): number {
   while (true) {
     const baseId = Math.floor(first + Math.random() * (last - first));
-    if (handedOut.has(baseId) || hasSegment(baseId) || domainSockets(baseId).length > 0) continue;
-    if (handedOut.size === 0) globalThis.addEventListener("unload", () => handedOut.forEach(removeSegment));
+    if (handedOut.has(baseId) || hasSharedMemory(baseId) || domainSockets(baseId).length > 0) continue;
+    if (handedOut.size === 0) globalThis.addEventListener("unload", () => handedOut.forEach(removeSharedMemory));
     handedOut.add(baseId);
     return baseId;
   }
 }
 
-export function segmentPath(baseId: number): string {
+export function sharedMemoryPath(baseId: number): string {
   return `/dev/shm/envoy_shared_memory_${baseId * 10}`;
 }
 
-export function hasSegment(baseId: number): boolean {
+export function hasSharedMemory(baseId: number): boolean {
   try {
-    Deno.statSync(segmentPath(baseId));
+    Deno.statSync(sharedMemoryPath(baseId));
     return true;
   } catch {
     return false;
   }
 }
 
-export function removeSegment(baseId: number): void {
+export function removeSharedMemory(baseId: number): void {
   try {
-    Deno.removeSync(segmentPath(baseId));
+    Deno.removeSync(sharedMemoryPath(baseId));
   } catch (error) {
     if (!(error instanceof Deno.errors.NotFound)) throw error;
   }
@@ -73,13 +73,13 @@ const FLAGS_OFFSET = 96;
 
 /** Reads the flags word of the shared memory segment. Bit 0 is Envoy's INITIALIZING flag. */
 export function segmentFlags(baseId: number): bigint {
-  const bytes = Deno.readFileSync(segmentPath(baseId));
+  const bytes = Deno.readFileSync(sharedMemoryPath(baseId));
   return new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(FLAGS_OFFSET, true);
 }
 
 /** Sets Envoy's INITIALIZING flag in the shared memory segment, to simulate a child that died during startup. */
 export function setInitializingFlag(baseId: number): void {
-  using segment = Deno.openSync(segmentPath(baseId), { write: true });
+  using segment = Deno.openSync(sharedMemoryPath(baseId), { write: true });
   segment.seekSync(FLAGS_OFFSET, Deno.SeekMode.Start);
   segment.writeSync(Uint8Array.of(1));
 }

@@ -53,7 +53,7 @@ function delay(ms: number | "never"): Promise<void> {
   return ms === 0 ? Promise.resolve() : new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-async function dieIfAt(moment: "before_init" | "after_admin" | "after_live"): Promise<void> {
+async function dieIfConfiguredAt(moment: "before_init" | "after_admin" | "after_live"): Promise<void> {
   const { dieAt } = readBehaviour();
   if (dieAt?.moment !== moment) return;
   if (dieAt.afterMs !== undefined) await delay(dieAt.afterMs);
@@ -100,11 +100,11 @@ async function serve(): Promise<void> {
   if (segment === undefined) exit({ signal: "SIGABRT" }, "cannot open shared memory region, errno=2");
   if (segment.initializing) exit({ code: 1 }, "previous envoy process is still initializing");
   segment.initializing = true;
-  await dieIfAt("before_init");
+  await dieIfConfiguredAt("before_init");
 
   const parent = epoch === 0 ? undefined : await ChildSide.connect(flags.baseId, epoch - 1);
   if (epoch > 0 && parent === undefined && !flags.skipOnNoParent) exit({ signal: "SIGABRT" }, "no parent, errno=111");
-  parent?.onLost(() => exit({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
+  parent?.onParentLost(() => exit({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
   await parent?.request("shutdown_admin");
 
   const admin = FakeAdmin.start({
@@ -127,14 +127,14 @@ async function serve(): Promise<void> {
     }
     if (what === "terminate") queueMicrotask(() => exit({ code: 0 }, "terminated by the successor"));
   });
-  await dieIfAt("after_admin");
+  await dieIfConfiguredAt("after_admin");
 
   await delay(readBehaviour().liveAfterMs ?? 20);
   segment.initializing = false;
   admin.state = "LIVE";
   record({ kind: "live" });
   await parent?.request("drain");
-  await dieIfAt("after_live");
+  await dieIfConfiguredAt("after_live");
   await delay(flags.parentShutdownTimeS * 1000);
   await parent?.request("terminate");
 }

@@ -82,7 +82,7 @@ export class ChildSide {
   }
 
   /** Registers a callback for the case that the parent exits before it was sent `terminate`. */
-  onLost(lost: () => void): void {
+  onParentLost(lost: () => void): void {
     this.#onLost = lost;
   }
 

@@ -66,12 +66,12 @@ export class FleetLockServer implements AsyncDisposable {
     if (this.fault === "no_etcd") return new Response("context deadline exceeded\n", { status: 500 });
     const { client_params: { id, group } } = JSON.parse(body);
     this.requests.push({ operation, id, group });
-    const refusal = operation === "pre-reboot" ? this.#acquire(id) : void this.holders.delete(id);
+    const refusal = operation === "pre-reboot" ? this.#acquireOrReturnError(id) : void this.holders.delete(id);
     if (this.fault === "loses_answers") return new Response("", { status: 504 });
     return refusal === undefined ? new Response(null, { status: 200 }) : new Response(`${refusal}\n`, { status: 500 });
   }
 
-  #acquire(id: string): string | undefined {
+  #acquireOrReturnError(id: string): string | undefined {
     if (!this.holders.has(id) && this.holders.size >= this.capacity) {
       return `all ${this.capacity} semaphore slots currently locked`;
     }

@@ -120,7 +120,7 @@ export class HttpConnection implements Disposable {
       if (request.body === undefined || typeof request.body === "string") await sending;
       const response = await this.#receive(request, timeoutMs);
       await sending;
-      if (this.#reusable) this.#watchIdle();
+      if (this.#reusable) this.#watchForIdleClose();
       else this.close();
       return response;
     } catch (error) {
@@ -150,7 +150,7 @@ export class HttpConnection implements Disposable {
     }, ms);
   }
 
-  #watchIdle(): void {
+  #watchForIdleClose(): void {
     const read = this.conn.read(this.#scratch);
     this.#idleRead = read;
     const ended = (bytes: number | null) => {
@@ -207,7 +207,7 @@ export class HttpConnection implements Disposable {
       this.#reusable = false;
       take(this.#buffer);
       this.#buffer = new Uint8Array(0);
-      while (await this.#fill()) {
+      while (await this.#readMoreIntoBuffer()) {
         take(this.#buffer);
         this.#buffer = new Uint8Array(0);
       }
@@ -228,7 +228,7 @@ export class HttpConnection implements Disposable {
 
   async #takeBytes(count: number, take: (piece: Uint8Array) => void): Promise<void> {
     for (let left = count; left > 0;) {
-      if (this.#buffer.length === 0) await this.#mustFill(`${left} of ${count} body bytes missing`);
+      if (this.#buffer.length === 0) await this.#readMoreOrThrow(`${left} of ${count} body bytes missing`);
       const piece = this.#buffer.subarray(0, left);
       this.#buffer = this.#buffer.subarray(piece.length);
       left -= piece.length;
@@ -247,15 +247,15 @@ export class HttpConnection implements Disposable {
       }
       if (this.#buffer.length > 1_000_000) throw new HttpFailure("malformed", "no end of line in 1 MB");
       from = Math.max(0, this.#buffer.length - mark.length);
-      await this.#mustFill(this.#buffer.length === 0 ? "before the response" : "in the middle of a line");
+      await this.#readMoreOrThrow(this.#buffer.length === 0 ? "before the response" : "in the middle of a line");
     }
   }
 
-  async #mustFill(where: string): Promise<void> {
-    if (!await this.#fill()) throw new HttpFailure("closed_early", where);
+  async #readMoreOrThrow(where: string): Promise<void> {
+    if (!await this.#readMoreIntoBuffer()) throw new HttpFailure("closed_early", where);
   }
 
-  async #fill(): Promise<boolean> {
+  async #readMoreIntoBuffer(): Promise<boolean> {
     const read = this.#idleRead ?? this.conn.read(this.#scratch);
     this.#idleRead = undefined;
     const count = await read;
@@ -294,10 +294,10 @@ function parseHead(bytes: Uint8Array): { status: number; headers: Map<string, st
   return { status: Number(match[1]), headers };
 }
 
-function indexOf(bytes: Uint8Array, mark: readonly number[], from: number): number {
-  const first = mark[0] ?? 0;
+function indexOf(bytes: Uint8Array, delimiter: readonly number[], from: number): number {
+  const first = delimiter[0] ?? 0;
   for (let at = bytes.indexOf(first, from); at >= 0; at = bytes.indexOf(first, at + 1)) {
-    if (mark.every((byte, index) => bytes[at + index] === byte)) return at;
+    if (delimiter.every((byte, index) => bytes[at + index] === byte)) return at;
   }
   return -1;
 }

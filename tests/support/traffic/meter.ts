@@ -65,7 +65,7 @@ export class Meter {
   recordSuccess(latencyMs: number, headers: ReadonlyMap<string, string>): void {
     this.#requests++;
     this.#latency.add(latencyMs);
-    this.#closeGap(performance.now());
+    this.#updateLongestResponseGap(performance.now());
     const generation = headers.get("x-generation");
     if (generation !== undefined) this.#generations.add(generation);
     const epoch = headers.get("x-epoch");
@@ -92,7 +92,7 @@ export class Meter {
   finish(): void {
     if (this.#endMs !== undefined) return;
     this.#endMs = performance.now();
-    this.#closeGap(this.#endMs);
+    this.#updateLongestResponseGap(this.#endMs);
   }
 
   report(): TrafficReport {
@@ -115,7 +115,7 @@ export class Meter {
     };
   }
 
-  #closeGap(nowMs: number): void {
+  #updateLongestResponseGap(nowMs: number): void {
     const gapMs = nowMs - this.#lastGoodMs;
     if (gapMs > this.#longestGapMs) {
       this.#longestGapMs = gapMs;

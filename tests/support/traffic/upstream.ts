@@ -82,7 +82,7 @@ function chunkStream(
   chunks: number,
   everyMs: number,
   name: string,
-  streams: Set<() => void>,
+  openStreamClosers: Set<() => void>,
 ): ReadableStream<Uint8Array> {
   const encoder = new TextEncoder();
   const beganMs = performance.now();
@@ -107,7 +107,7 @@ function chunkStream(
       };
       const finish = (how: () => void) => {
         clearInterval(timer);
-        streams.delete(end);
+        openStreamClosers.delete(end);
         endings.delete(name);
         how();
       };
@@ -120,13 +120,13 @@ function chunkStream(
           } catch { /* the client has disconnected */ }
         });
       };
-      streams.add(end);
+      openStreamClosers.add(end);
       timer = setInterval(send, everyMs);
       send();
     },
     cancel() {
       clearInterval(timer);
-      streams.delete(end);
+      openStreamClosers.delete(end);
       endings.delete(name);
     },
   });
@@ -146,14 +146,14 @@ async function countUpload(request: Request, add: (bytes: number) => void): Prom
   return new Response(`${total}\n`);
 }
 
-function echoWebSocket(request: Request, streams: Set<() => void>): Response {
+function echoWebSocket(request: Request, openStreamClosers: Set<() => void>): Response {
   if (request.headers.get("upgrade")?.toLowerCase() !== "websocket") {
     return new Response("expected a WebSocket upgrade\n", { status: 426 });
   }
   const { socket, response } = Deno.upgradeWebSocket(request);
   const end = () => socket.close();
-  streams.add(end);
+  openStreamClosers.add(end);
   socket.onmessage = (message) => socket.send(message.data);
-  socket.onclose = () => streams.delete(end);
+  socket.onclose = () => openStreamClosers.delete(end);
   return response;
 }

@@ -31,7 +31,7 @@ export interface XdsServer extends AsyncDisposable {
   /** All discovery requests received on any stream, in order of arrival. */
   readonly requests: readonly DiscoveryRequest[];
   /** Sets how the server responds from now on. Leaving `silent` sends the responses that were withheld. */
-  setResponseMode(setResponseMode: ResponseMode): void;
+  setResponseMode(mode: ResponseMode): void;
   /** Replaces the resources and pushes them to all connected Envoys. */
   serve(snapshot: Snapshot): void;
   /** Closes all streams and stops listening, so that new connections are refused. */
@@ -60,9 +60,9 @@ class Server implements XdsServer {
     return this.#open.size;
   }
 
-  setResponseMode(pace: ResponseMode): void {
-    this.#responseMode = pace;
-    if (pace !== "silent") { for (const stream of this.#open) stream.pushAll(); }
+  setResponseMode(mode: ResponseMode): void {
+    this.#responseMode = mode;
+    if (mode !== "silent") { for (const stream of this.#open) stream.pushAll(); }
   }
 
   serve(snapshot: Snapshot): void {
@@ -137,7 +137,7 @@ class AdsStream {
   constructor(private readonly stream: http2.ServerHttp2Stream, private readonly backend: StreamBackend) {
     stream.respond({ ":status": 200, "content-type": "application/grpc" });
     stream.on("data", (bytes: Uint8Array) => {
-      for (const request of this.#frames.take(bytes)) this.#onRequest(request);
+      for (const request of this.#frames.decodeChunk(bytes)) this.#onRequest(request);
     });
     // Envoy resets its streams when it exits, so ignore stream errors.
     stream.on("error", () => {});
@@ -170,14 +170,14 @@ class AdsStream {
   }
 
   #push(type: TypeUrl): void {
-    const pace = this.backend.responseMode();
-    if (pace === "silent" || ("silent" in pace && pace.silent === type)) return;
-    if ("silent" in pace) return this.#send(type);
-    if (pace.delayMs === 0) return this.#send(type);
+    const mode = this.backend.responseMode();
+    if (mode === "silent" || ("silent" in mode && mode.silent === type)) return;
+    if ("silent" in mode) return this.#send(type);
+    if (mode.delayMs === 0) return this.#send(type);
     const timer = setTimeout(() => {
       this.#timers.delete(timer);
       this.#send(type);
-    }, pace.delayMs);
+    }, mode.delayMs);
     this.#timers.add(timer);
   }
 

@@ -78,7 +78,7 @@ export function encodeFrame(payload: Uint8Array): Uint8Array<ArrayBuffer> {
 export class FrameDecoder {
   #rest = new Uint8Array(0);
 
-  take(bytes: Uint8Array): Uint8Array[] {
+  decodeChunk(bytes: Uint8Array): Uint8Array[] {
     this.#rest = concatBytes([this.#rest, bytes]);
     const whole: Uint8Array[] = [];
     while (this.#rest.length >= 5) {

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
 import { findResets, increase, type Point, rate, totalIncrease } from "../../../bench/continuity/promql.ts";
 import { applyStatsdLine } from "../../../bench/continuity/statsd.ts";
-import { countMismatches, lostAtResetsMs, rateDeviation } from "../../../bench/continuity/deviation.ts";
+import { countMismatches, lossPerResetAsMsOfLoad, rateDeviation } from "../../../bench/continuity/deviation.ts";
 
 /** Returns `values` as samples taken every `stepMs`, starting at `fromMs`. */
 function makeSamples(values: readonly number[], stepMs = 1_000, fromMs = 0): Point[] {
@@ -68,9 +68,9 @@ Deno.test("the rate deviation is zero for identical series and shows a dip where
 
 Deno.test("increments lost at a reset are expressed in milliseconds of load, and double counting is negative", () => {
   const truth = makeSamples([0, 100, 200, 300, 400]);
-  assertClose(lostAtResetsMs(makeSamples([0, 100, 40, 140, 240]), truth)[0], 600);
-  assertClose(lostAtResetsMs(makeSamples([0, 100, 99, 199, 120]), truth)[1], -200);
-  assert.deepEqual(lostAtResetsMs(truth, truth), []);
+  assertClose(lossPerResetAsMsOfLoad(makeSamples([0, 100, 40, 140, 240]), truth)[0], 600);
+  assertClose(lossPerResetAsMsOfLoad(makeSamples([0, 100, 99, 199, 120]), truth)[1], -200);
+  assert.deepEqual(lossPerResetAsMsOfLoad(truth, truth), []);
 });
 
 Deno.test("a gauge's samples are compared with the true value at the same time", () => {

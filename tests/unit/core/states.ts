@@ -8,17 +8,17 @@ import type { Child, Epoch, Plan } from "../../../lib/core/model/epoch.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { Envoys, Handoff, Predecessor } from "../../../lib/core/model/envoys.ts";
 import { initialState, type Phase, type Serving, type State } from "../../../lib/core/model/state.ts";
-import { namedPlan } from "../../transcripts/script.ts";
+import { launchPlanFromName } from "../../transcripts/script.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 
 export const settings: Settings = DEFAULTS;
-export { namedPlan as plan };
+export { launchPlanFromName as plan };
 
-export function makeChild(attempt: number, number: number, epochPlan: Plan = namedPlan("b0")): Child {
+export function makeChild(attempt: number, number: number, epochPlan: Plan = launchPlanFromName("b0")): Child {
   return { attempt, number, plan: epochPlan, spawnedAtMs: 1_000, pid: 1_000 + attempt };
 }
 
-export function makeEpoch(attempt: number, number: number, epochPlan: Plan = namedPlan("b0")): Epoch {
+export function makeEpoch(attempt: number, number: number, epochPlan: Plan = launchPlanFromName("b0")): Epoch {
   const version = "x/1.40.0/Clean/RELEASE/BoringSSL";
   return { ...makeChild(attempt, number, epochPlan), liveAtMs: 1_500, version, hotRestartVersion: "11.104" };
 }

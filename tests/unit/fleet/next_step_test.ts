@@ -5,20 +5,20 @@
  */
 import assert from "node:assert/strict";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
-import { type Flaw, FleetWorld, formatStep, SPEC } from "../../support/fleet_world.ts";
+import { type Flaw, formatStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 const NEW_IMAGES = { a: "envoy:2", b: "envoy:2" };
 
-function createStableFleet(count: number, flaws: Readonly<Record<string, Flaw>> = {}): FleetWorld {
-  const world = new FleetWorld(count, OLD, new Map(Object.entries(flaws)));
+function createStableFleet(count: number, flaws: Readonly<Record<string, Flaw>> = {}): SimulatedFleet {
+  const world = new SimulatedFleet(count, OLD, new Map(Object.entries(flaws)));
   runUntilIdle(world);
   assert.deepEqual(world.memory.proven, OLD);
   return world;
 }
 
 /** Runs the rollout until it is idle and returns one line per step. Consecutive identical steps are listed once. */
-function runUntilIdle(world: FleetWorld, maxSteps = 500): string[] {
+function runUntilIdle(world: SimulatedFleet, maxSteps = 500): string[] {
   const lines: string[] = [];
   let idleMs = 0;
   for (let steps = 0; idleMs < 2 * SPEC.deadlineMs; steps++) {
@@ -83,7 +83,7 @@ Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never
 
 Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops again if it is still bad", () => {
   const flaws = new Map<string, Flaw>([["two", "bad_traffic"]]);
-  const world = new FleetWorld(3, OLD, flaws);
+  const world = new SimulatedFleet(3, OLD, flaws);
   runUntilIdle(world);
   world.goal = { ...OLD, bootstrap: "two" };
   runUntilIdle(world);
@@ -195,7 +195,7 @@ Deno.test("recreating pods deletes them in waves, and a missing pod counts as in
 
 Deno.test("resuming after a failed image pull pulls the image again", () => {
   const flaws = new Map<string, Flaw>([["envoy:2", "no_image"]]);
-  const world = new FleetWorld(2, OLD, flaws);
+  const world = new SimulatedFleet(2, OLD, flaws);
   runUntilIdle(world);
   world.goal = { ...OLD, images: NEW_IMAGES };
   assert.ok(runUntilIdle(world).includes("pod-node1 failed: ImageNotPulled: ErrImagePull"));
@@ -281,7 +281,7 @@ Deno.test("after a resume the rollout skips an unresponsive node, which catches 
 });
 
 Deno.test("the operator changes nothing while no epochd responds", () => {
-  const world = new FleetWorld(2, OLD, new Map());
+  const world = new SimulatedFleet(2, OLD, new Map());
   for (const node of world.nodes) Object.assign(node, { unresponsive: true, isReady: true });
   assert.deepEqual(runUntilIdle(world), ["wait for unreachable epochd instances"]);
   for (const node of world.nodes) node.isReady = false;
@@ -336,7 +336,7 @@ Deno.test("an unusable standby in an unchanged pod blocks the rollout only until
  * Makes the node at index `at` run the new bootstrap without approval, as after a SIGHUP, and report it as LIVE for
  * `liveForMs`.
  */
-function applyWithoutApproval(world: FleetWorld, at: number, liveForMs = 1_000_000): void {
+function applyWithoutApproval(world: SimulatedFleet, at: number, liveForMs = 1_000_000): void {
   Object.assign(world.nodes[at]!, { bootstrap: world.goal.bootstrap, liveAtMs: world.nowMs - liveForMs });
 }
 

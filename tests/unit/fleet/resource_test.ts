@@ -9,7 +9,7 @@ import { buildFleetStatus, buildUnusableStatus, readPersistedState, statusSchema
 import { formatFleets } from "../../../lib/cli/output/fleet_text.ts";
 import { parseFirstServiceStatus } from "../../../lib/fleet/status_parser.ts";
 import { nextStep } from "../../../lib/fleet/next_step.ts";
-import { FleetWorld, SPEC } from "../../support/fleet_world.ts";
+import { SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
 
 const GOAL = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 
@@ -31,7 +31,7 @@ Deno.test("an EnvoyFleet spec needs only a workload, and percentages, node names
 });
 
 Deno.test("the fleet status persists the operator's state and stays the same while the fleet is unchanged", () => {
-  const world = new FleetWorld(3, GOAL, new Map([["two", "refused" as const]]));
+  const world = new SimulatedFleet(3, GOAL, new Map([["two", "refused" as const]]));
   world.nowMs = 1_700_000_000_000;
   world.apply(nextStep(world.fleet));
   world.goal = { ...GOAL, bootstrap: "two" };
@@ -85,7 +85,7 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
 });
 
 Deno.test("an unresponsive node is shown in the fleet status and not counted as updated", () => {
-  const world = new FleetWorld(3, GOAL, new Map());
+  const world = new SimulatedFleet(3, GOAL, new Map());
   for (let pass = 0; pass < 10; pass++) world.apply(nextStep(world.fleet));
   world.nodes[1]!.unresponsive = true;
   const { phase, updated, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);

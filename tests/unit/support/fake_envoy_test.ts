@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { adminRequest, fetchStats, serverInfo } from "../../support/envoy/admin.ts";
-import { domainSockets, freeBaseId, removeSegment, segmentFlags } from "../../support/envoy/base_ids.ts";
+import { domainSockets, freeBaseId, removeSharedMemory, segmentFlags } from "../../support/envoy/base_ids.ts";
 import { bootstrapText } from "../../support/envoy/bootstrap.ts";
 import { type BareEnvoy, spawnEnvoy } from "../../support/envoy/envoys.ts";
 import { type FakeBehaviours, type FakeEnvoy, fakeEnvoy } from "../../support/fake_envoy/fake_envoy.ts";
@@ -38,7 +38,7 @@ function createFixture(behaviours: FakeBehaviours = {}, format: "yaml" | "json" 
     },
     async [Symbol.asyncDispose]() {
       for (const envoy of started) await envoy[Symbol.asyncDispose]();
-      removeSegment(baseId);
+      removeSharedMemory(baseId);
       await scratch[Symbol.asyncDispose]();
     },
   };

@@ -65,7 +65,10 @@ Deno.test("the log collector separates epochd's events from Envoy's lines howeve
   assert.deepEqual(log.events.map((event) => event.n), [1, 2]);
   assert.deepEqual(log.envoyLines, ["[2026][info] envoy text", `{"not":"ours"}`, "half {"]);
   assert.equal((await log.waitFor("a", { where: (event) => event.n === 2 })).n, 2);
-  await assert.rejects(log.waitFor("a", { since: log.mark(), timeoutMs: 20 }), /until epochd logs a[^]*envoy text/);
+  await assert.rejects(
+    log.waitFor("a", { since: log.nextEventIndex(), timeoutMs: 20 }),
+    /until epochd logs a[^]*envoy text/,
+  );
   log.end("epochd exited with 1");
   await assert.rejects(log.waitFor("b"), /epochd did not log b: epochd exited with 1/);
 });

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import {
   domainSockets,
   freeBaseId,
-  hasSegment,
-  removeSegment,
+  hasSharedMemory,
+  removeSharedMemory,
   segmentFlags,
-  segmentPath,
+  sharedMemoryPath,
 } from "../../support/envoy/base_ids.ts";
 import { canBind, freePort, freePorts } from "../../support/ports.ts";
 
@@ -42,19 +42,19 @@ Deno.test("a port that a process listens on does not count as free", () => {
 Deno.test("allocated base ids are distinct and have no shared memory segment", () => {
   const ids = Array.from({ length: 50 }, freeBaseId);
   assert.equal(new Set(ids).size, 50);
-  assert.ok(ids.every((id) => id * 10 < 2 ** 31 && !hasSegment(id)));
+  assert.ok(ids.every((id) => id * 10 < 2 ** 31 && !hasSharedMemory(id)));
 });
 
 Deno.test("the base id helpers detect a segment, its flags and hot restart sockets", () => {
   const baseId = freeBaseId();
   const bytes = new Uint8Array(104);
   bytes[96] = 1;
-  Deno.writeFileSync(segmentPath(baseId), bytes);
-  assert.equal(hasSegment(baseId), true);
+  Deno.writeFileSync(sharedMemoryPath(baseId), bytes);
+  assert.equal(hasSharedMemory(baseId), true);
   assert.equal(segmentFlags(baseId), 1n);
-  removeSegment(baseId);
-  removeSegment(baseId);
-  assert.equal(hasSegment(baseId), false);
+  removeSharedMemory(baseId);
+  removeSharedMemory(baseId);
+  assert.equal(hasSharedMemory(baseId), false);
 
   const name = `envoy_domain_socket_udp_child_${baseId * 10 + 2}`;
   using _socket = Deno.listen({ transport: "unix", path: `\0${name}`.padEnd(108, "\0") });

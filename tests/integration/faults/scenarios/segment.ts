@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { freeBaseId, segmentFlags, segmentPath } from "../../../support/envoy/base_ids.ts";
+import { freeBaseId, segmentFlags, sharedMemoryPath } from "../../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath, spawnEnvoy } from "../../../support/envoy/envoys.ts";
 import { epochdCommand } from "../../../support/epochd.ts";
@@ -89,7 +89,7 @@ const refusals: readonly Scenario[] = INVALID_SEGMENTS.map(({ description, creat
   name: `a shared memory segment ${description} fails the start with exit code 3 and is left untouched`,
   async run(context) {
     const baseId = freeBaseId();
-    const path = segmentPath(baseId);
+    const path = sharedMemoryPath(baseId);
     create(path);
     // The usual segment cleanup cannot remove a directory.
     context.use({ [Symbol.dispose]: () => void Deno.remove(path, { recursive: true }).catch(() => {}) });
@@ -106,7 +106,9 @@ export const scenarios: readonly Scenario[] = [
     name: "a leftover segment with INITIALIZING set is recreated at startup",
     async run(context) {
       const baseId = freeBaseId();
-      Deno.writeFileSync(segmentPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), { mode: 0o600 });
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), {
+        mode: 0o600,
+      });
       const fixture = await context.startServing({ baseId });
       assert.equal(segmentFlags(baseId) & 1n, 0n);
       assert.equal(await fixture.applyValidChange(), 1);
@@ -147,7 +149,9 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const nobody = 65_534;
       const baseId = freeBaseId();
-      Deno.writeFileSync(segmentPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 });
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 0 }), {
+        mode: 0o600,
+      });
       const directory = context.use(tempDir());
       Deno.mkdirSync(directory.at("run"), { mode: 0o700 });
       for (const path of [directory.path, directory.at("run")]) Deno.chownSync(path, nobody, nobody);
@@ -166,11 +170,13 @@ export const scenarios: readonly Scenario[] = [
     skipReason: rootSkipReason,
     async run(context) {
       const baseId = freeBaseId();
-      Deno.writeFileSync(segmentPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), { mode: 0o600 });
-      Deno.chownSync(segmentPath(baseId), 65_534, 65_534);
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), {
+        mode: 0o600,
+      });
+      Deno.chownSync(sharedMemoryPath(baseId), 65_534, 65_534);
       const fixture = await context.startServing({ baseId });
       assert.equal(await fixture.applyValidChange(), 1);
-      assert.equal(Deno.statSync(segmentPath(baseId)).uid, 0);
+      assert.equal(Deno.statSync(sharedMemoryPath(baseId)).uid, 0);
       return "segment replaced; handoffs work";
     },
   },

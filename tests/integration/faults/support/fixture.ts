@@ -71,7 +71,7 @@ export class ScenarioFixture {
   }
 
   markLog(): number {
-    return this.epochd.log.mark();
+    return this.epochd.log.nextEventIndex();
   }
 
   countEvents(name: string, since = 0): number {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { domainSockets, removeSegment } from "../../../support/envoy/base_ids.ts";
+import { domainSockets, removeSharedMemory } from "../../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { type CommandResult, epochdCommand, type Program, runEpochd } from "../../../support/epochd.ts";
 import type { LogEvent } from "../../../support/log_lines.ts";
@@ -175,5 +175,5 @@ export async function cleanUpPods(pods: readonly Pod[], baseId: number): Promise
     for (const pid of findLeftovers()) Deno.kill(pid, "SIGKILL");
     return findLeftovers().length === 0 && domainSockets(baseId).length === 0;
   });
-  removeSegment(baseId);
+  removeSharedMemory(baseId);
 }
