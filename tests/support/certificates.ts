@@ -7,6 +7,8 @@
 import type { TempDir } from "./tempdir.ts";
 
 export interface CertificateRequest {
+  /** One more extension, in the syntax of openssl's `-addext`. */
+  readonly extension?: string;
   /** Distinguished name of the subject. Default: `/CN=<name>`. */
   readonly subject?: string;
   /** Subject alternative names in openssl syntax, such as `DNS:localhost,URI:spiffe://x/y`. */
@@ -55,6 +57,7 @@ export function makeCertificate(dir: TempDir, name: string, request: Certificate
     ...[
       ["-CA", authority.certPath, "-CAkey", authority.keyPath],
       ["-addext", "basicConstraints=critical,CA:FALSE"],
+      ...(request.extension === undefined ? [] : [["-addext", request.extension]]),
       ...(altNames === undefined ? [] : [["-addext", `subjectAltName=${altNames}`]]),
     ].flat(),
   );

@@ -70,6 +70,15 @@ test("a name in Latin-1 cannot pass for the same name in UTF-8", async () => {
   assert.equal(readCertificateNames(await createDerWithAltName(TAG.dns, "ä.example")), undefined);
 });
 
+test("a non-ASCII name is read from a certificate that has an extension with a UUID as its OID", async () => {
+  const name = Buffer.from("Jürgen");
+  const placeholder = "#".repeat(name.length);
+  const extension = "2.25.329800735698586629295641978511506172918=ASN1:UTF8String:x";
+  const der = await createDer({ subject: `/CN=${placeholder}`, extension });
+  der.set(name, der.indexOf(placeholder));
+  assert.deepEqual(readCertificateNames(der)?.subject, ["CN=Jürgen"]);
+});
+
 test("a common name is read from a PrintableString, TeletexString or BMPString", async () => {
   const cases = [
     [TAG.printable, Buffer.from("alice"), "CN=alice"],
