@@ -17,6 +17,7 @@ import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts
 import type { SocketNames } from "../envoy/socket_names.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
+import { signalName } from "../system/signals.ts";
 
 export interface EnvoyProcessesOptions {
   readonly flagsOf: (plan: Plan) => EpochFlags;
@@ -121,6 +122,15 @@ export const directChildStarter: ProcessStarter = {
     ),
 };
 
+/**
+ * Recovers the exit status of a child that was killed by a signal for which Deno has no name, such as a real-time
+ * signal. Deno 2.6.10 and 2.9.8 then reject `status` with "Invalid signal: 34".
+ */
+function exitFromStatusError(error: unknown): Exit {
+  const number = Number(/Invalid signal: (\d+)/.exec(String(error))?.[1]);
+  return Number.isNaN(number) ? { code: 255, why: String(error) } : { code: 128 + number, signal: signalName(number) };
+}
+
 class EnvoyProcess implements ChildProcess {
   readonly pid: number;
   readonly exit: Promise<Exit>;
@@ -130,8 +140,7 @@ class EnvoyProcess implements ChildProcess {
     this.pid = pid;
     this.exit = status.then(
       ({ code, signal }): Exit => signal === null ? { code } : { code, signal },
-      // Deno rejects if the child was killed by a signal that it has no name for, such as a real-time signal.
-      () => ({ code: 255 }),
+      exitFromStatusError,
     ).then((exit) => {
       this.#hasExited = true;
       return exit;

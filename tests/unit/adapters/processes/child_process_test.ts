@@ -10,6 +10,7 @@ import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service
 import { writeProgram } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
+import { signalName } from "../../../../lib/adapters/system/signals.ts";
 
 const flags: EpochFlags = {
   baseId: 7,
@@ -104,6 +105,12 @@ Deno.test("Envoy's exit status is reported, and a reaped pid is never signalled"
   }
   const exits = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exit 9")) });
   deepStrictEqual(await within("the child to exit", exits.exit), { code: 9 });
+});
+
+Deno.test("an Envoy that a real-time signal kills is reported as killed by that signal", async () => {
+  await using dir = tempDir();
+  const child = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "kill -35 $$")) });
+  deepStrictEqual(await within("the child to exit", child.exit), { code: 163, signal: signalName(35) });
 });
 
 Deno.test("each reason why Envoy cannot be spawned has its own refusal", async () => {
