@@ -138,7 +138,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     droppedLogLines: () => log.countDroppedLines(),
     getStateDir: (name) => runningServices.stateDirOf(name),
     connectionCount: (name) => runningServices.connectionCount(name),
-    envoyMetrics: (name, request) => runningServices.envoyMetrics(name, request),
+    envoyMetrics: (name, request) => runningServices.scrapeEnvoyMetrics(name, request),
     onHistoryError: (problem) => log.supervisor({ kind: "handoff_history_failed", problem }),
     onTraceError: (problem) => log.supervisor({ kind: "traces_failed", problem }),
     otel: readOtelSettings((name) => Deno.env.get(name)),

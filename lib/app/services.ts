@@ -206,7 +206,7 @@ export class Services implements RunningServices {
     return first.kind === "refused" ? first.refusal : undefined;
   }
 
-  async connections(name: string): Promise<number | undefined> {
+  async countActiveConnections(name: string): Promise<number | undefined> {
     const entry = this.#entries.get(name);
     const newest = entry?.service.newest;
     if (entry === undefined || newest === undefined) return undefined;
@@ -220,7 +220,7 @@ export class Services implements RunningServices {
     return newest === undefined ? undefined : await entry?.adapters.countConnections(newest, entry.service.hasParent);
   }
 
-  async envoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
+  async scrapeEnvoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
     return await this.#entries.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
   }
 

@@ -215,7 +215,7 @@ export class FileBinaryStore implements BinaryStore {
     this.#lock.release();
   }
 
-  links(): Promise<LinkTargets> {
+  readSymlinkTargets(): Promise<LinkTargets> {
     return this.#links.readTargets();
   }
 
@@ -238,8 +238,8 @@ export class FileBinaryStore implements BinaryStore {
     const digest = this.digestOf(binaryPath);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
-    const links: LinkTargets = { current: digest, previous };
-    return await this.#links.setTargets(links).then(() => undefined, describeError);
+    const readSymlinkTargets: LinkTargets = { current: digest, previous };
+    return await this.#links.setTargets(readSymlinkTargets).then(() => undefined, describeError);
   }
 
   async list(runningPath: string | undefined): Promise<readonly StoredBinary[]> {

@@ -79,7 +79,7 @@ export class EnvoyAdmin implements Admin {
     return { kind: "silent", why: "garbage", detail };
   }
 
-  async queryInventory(
+  async queryLoadedResources(
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,

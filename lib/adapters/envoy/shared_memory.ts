@@ -119,7 +119,7 @@ export class SharedMemory implements Segment {
     }
   }
 
-  async repair(): Promise<RepairOutcome> {
+  async clearInitializingFlag(): Promise<RepairOutcome> {
     const failed = (why: string): RepairOutcome => ({
       kind: "failed",
       detail: `clear INITIALIZING in ${this.path}: ${why}`,
@@ -153,7 +153,7 @@ export class SharedMemory implements Segment {
     return readHotRestartSockets(this.baseId, { procDir: this.#procDir, path });
   }
 
-  async checkVitals(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
+  async checkProcessHealth(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
     const process = readProcStatSync(pid, this.#procDir);
     if (process === undefined) return { alive: false, detail: `process ${pid} is gone` };
     const dead = describeHaltedState(process.state);

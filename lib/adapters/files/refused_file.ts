@@ -57,7 +57,7 @@ export class RefusedBootstrapsFile implements RefusedBootstraps {
     return first === undefined ? { refused } : { refused, instead: { first, configured } };
   }
 
-  async all(): Promise<readonly RefusedBootstrap[]> {
+  async readAll(): Promise<readonly RefusedBootstrap[]> {
     await this.#queue.flush();
     return (await this.#read()).refused;
   }

@@ -42,7 +42,7 @@ export interface SharedPodStateOptions {
   readonly sockets: (baseId: number) => Promise<readonly HotRestartSocket[]>;
   /**
    * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
-   * each `publish` call.
+   * `writeHeartbeatAndOwner`.
    */
   readonly self: () => Omit<Owner, "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "slot" | "succeeds">;
   /**
@@ -132,7 +132,7 @@ export class SharedPodState implements PodState {
     };
   }
 
-  publish(state: Published): Promise<string | undefined> {
+  writeHeartbeatAndOwner(state: Published): Promise<string | undefined> {
     return this.#publishQueue.run(async () => {
       let owner: string | undefined;
       const beat = { epoch: state.epoch, unixMs: Math.round(this.#wallMs()) };

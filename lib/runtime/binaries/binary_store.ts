@@ -47,7 +47,7 @@ export interface BinaryStore {
   /** Locks the links against other supervisors. Resolves to an error message on failure. */
   lock(): Promise<string | undefined>;
   unlock(): void;
-  links(): Promise<LinkTargets>;
+  readSymlinkTargets(): Promise<LinkTargets>;
   switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal>;
   /**
    * Restores the links from before the switch. Resolves to false, changing nothing, if another tool has moved `current`

@@ -161,14 +161,15 @@ export class BinarySwitch {
    */
   async #isCurrentAndServing(digest: string | undefined): Promise<boolean> {
     const { store, getServingPlan } = this.options;
-    return (await store.links()).current === digest && getServingPlan()?.binaryPath === store.pathOf(digest);
+    return (await store.readSymlinkTargets()).current === digest &&
+      getServingPlan()?.binaryPath === store.pathOf(digest);
   }
 
   async #resolveRollbackTarget(to: string | undefined): Promise<{ readonly digest: string | undefined } | Refusal> {
     const { store } = this.options;
     if (to === "installed") return { digest: undefined };
     if (to === undefined) {
-      const { current, previous } = await store.links();
+      const { current, previous } = await store.readSymlinkTargets();
       if (current === undefined && previous === undefined) {
         return refusal("stored_binary_unknown", "cannot roll back the executable: there is no previous one");
       }

@@ -101,7 +101,7 @@ export class SwitchedLinks implements BinaryLinks {
       }
       // Another tool may have linked a newer binary since.
       const isNewer = !isOpen && died !== undefined &&
-        (await this.store.links()).current !== this.store.digestOf(died);
+        (await this.store.readSymlinkTargets()).current !== this.store.digestOf(died);
       if (isNewer) return undefined;
       return path === undefined ? undefined : await this.store.lock() ?? await this.store.pointCurrentAt(path);
     });

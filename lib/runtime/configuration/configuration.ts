@@ -285,7 +285,7 @@ export class Configuration {
     const counts = new Map<string, number>();
     await Promise.all(
       listInterruptedServices(diff, requested.config, restartAll).map(async (name) => {
-        const count = await this.options.runningServices.connections(name);
+        const count = await this.options.runningServices.countActiveConnections(name);
         if (count !== undefined) counts.set(name, count);
       }),
     );

@@ -12,7 +12,7 @@ export interface RunningServices {
   /** Runs the preflight checks for this configuration without starting an epoch. */
   preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined>;
   /** Returns the serving epoch's open connections, or undefined if Envoy does not respond. */
-  connections(name: string): Promise<number | undefined>;
+  countActiveConnections(name: string): Promise<number | undefined>;
   /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */
   updateSettings(name: string, config: ServiceConfig): void;
   /** Starts a new service. Resolves to an error message if one of its directories is unusable. */

@@ -87,7 +87,7 @@ export class EffectRunner {
         // With thousands of listeners, the response is large and slow.
         return this.#runCoalesced(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
-          const inventory = await this.ports.admin.queryInventory(
+          const inventory = await this.ports.admin.queryLoadedResources(
             admin,
             controlPlaneClusters,
             this.#pidOf(attempt),
@@ -130,7 +130,7 @@ export class EffectRunner {
         return this.#runCoalesced(`vitals ${attempt}`, async () => {
           const pid = this.#pidOf(attempt);
           if (pid === undefined) return;
-          this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkVitals(pid, epoch, admin) });
+          this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkProcessHealth(pid, epoch, admin) });
         });
       }
       case "drain": {
@@ -145,7 +145,7 @@ export class EffectRunner {
         const { attempt } = effect;
         return this.#submitResult(
           effect.kind,
-          this.ports.segment.repair(),
+          this.ports.segment.clearInitializingFlag(),
           (outcome) => ({ kind: "segment_repaired", attempt, outcome }),
         );
       }
@@ -230,7 +230,11 @@ export class EffectRunner {
       }
       case "publish": {
         const { kind, ...state } = effect;
-        return this.#submitResult(kind, pods.publish(state), (problem) => ({ kind: "published", problem }));
+        return this.#submitResult(
+          kind,
+          pods.writeHeartbeatAndOwner(state),
+          (problem) => ({ kind: "published", problem }),
+        );
       }
       case "observe_peers": {
         const askedAtMs = this.clock.nowMs();

@@ -50,6 +50,6 @@ export function performPersistentEffect(
     case "save_rolled_back":
       return reportRejection(refused?.save(effect.refused, effect.good));
     case "read_rolled_back":
-      return submitResult(refused?.all(), (refused) => ({ kind: "refused_found", refused }));
+      return submitResult(refused?.readAll(), (refused) => ({ kind: "refused_found", refused }));
   }
 }

@@ -85,7 +85,7 @@ export interface Processes {
  */
 export interface Admin {
   queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
-  queryInventory(
+  queryLoadedResources(
     admin: AdminAddress,
     controlPlaneClusters?: readonly string[],
     pid?: number,
@@ -133,8 +133,8 @@ export interface Preflight {
 
 export interface Segment {
   /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
-  repair(): Promise<RepairOutcome>;
-  checkVitals(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
+  clearInitializingFlag(): Promise<RepairOutcome>;
+  checkProcessHealth(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
 }
 
 /**
@@ -154,7 +154,7 @@ export interface FleetGate {
 export interface RefusedBootstraps {
   /** Saves the list. `good` is the snapshot that is serving instead. */
   save(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
-  all(): Promise<readonly RefusedBootstrap[]>;
+  readAll(): Promise<readonly RefusedBootstrap[]>;
 }
 
 /** A process that answers an Envoy's hot restart RPCs in place of its exited parent. */
@@ -231,7 +231,7 @@ export interface WatchedContent {
 export interface PodState {
   observePeers(question: PeerQuery): Promise<PeerObservation>;
   /** Writes the heartbeat file and owner.json. Resolves to an error message on failure. */
-  publish(state: Published): Promise<string | undefined>;
+  writeHeartbeatAndOwner(state: Published): Promise<string | undefined>;
   /**
    * Acquires handoff.lock. It is held from before a spawn until the Envoy is LIVE, or until it has been reaped and
    * shared memory repaired.

@@ -35,7 +35,7 @@ for (const version of ENVOY_VERSIONS) {
     const { version: fullVersion, ...identity } = response.identity;
     deepStrictEqual(identity, { epoch: 0, state: "LIVE", hotRestartVersion: "11.104", concurrency: 1 });
     strictEqual(fullVersion.split("/")[1], version);
-    deepStrictEqual(await envoy.admin.queryInventory(admin), { listeners: 1, clusters: 0 });
+    deepStrictEqual(await envoy.admin.queryLoadedResources(admin), { listeners: 1, clusters: 0 });
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: counts open connections during a drain, excluding admin connections`, async () => {
@@ -154,7 +154,7 @@ for (const version of ENVOY_VERSIONS) {
     };
     Deno.kill(child.pid, "SIGSTOP");
     strictEqual(await probeIdentity(), "timeout");
-    strictEqual(await admin.queryInventory(envoy.plan.admin), undefined);
+    strictEqual(await admin.queryLoadedResources(envoy.plan.admin), undefined);
     strictEqual(await admin.queryConnections(envoy.plan.admin), undefined);
     Deno.kill(child.pid, "SIGCONT");
     await until("the admin responds again", async () => await probeIdentity() === "answered");
@@ -171,7 +171,8 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 200 } });
     await envoy.startLive(0);
     // Pass the xDS cluster's name, because Envoy briefly reports itself as connected during each attempt.
-    const { subscriptions = [], ...inventory } = await envoy.admin.queryInventory(envoy.plan.admin, ["xds"]) ?? {};
+    const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.plan.admin, ["xds"]) ??
+      {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
     deepStrictEqual(subscriptions.map(({ name, isAnswered }) => [name, isAnswered]), [
       ["cluster_manager.cds", false],

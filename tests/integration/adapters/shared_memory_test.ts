@@ -9,7 +9,7 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: repairing the segment after a child died early lets the next child start`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
-    deepStrictEqual(await envoy.segment.repair(), { kind: "clean" });
+    deepStrictEqual(await envoy.segment.clearInitializingFlag(), { kind: "clean" });
     const broken = envoy.dir.write("broken.yaml", "admin: {address");
     const dead = envoy.start(1, { plan: { bootstrapPath: broken } });
     strictEqual((await dead.exit).code !== 0, true);
@@ -17,7 +17,7 @@ for (const version of ENVOY_VERSIONS) {
     const look = await envoy.segment.inspect();
     strictEqual(look.kind === "present" && look.initializing, true);
     strictEqual((await envoy.start(1).exit).code !== 0, true, "Envoy started although INITIALIZING was still set");
-    deepStrictEqual(await envoy.segment.repair(), { kind: "cleared" });
+    deepStrictEqual(await envoy.segment.clearInitializingFlag(), { kind: "cleared" });
     strictEqual(segmentFlags(envoy.baseId), 0n);
     await envoy.startLive(1);
     strictEqual((await fetchOnce({ port: envoy.listenPort }, { path: "/direct" })).status, 200);
@@ -26,14 +26,15 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: only a running, unpaused process of the given epoch counts as alive`, async () => {
     await using envoy = new RealEnvoy(version);
     const first = await envoy.startLive(0);
-    const isEpochAlive = async (pid: number, epoch: number) => (await envoy.segment.checkVitals(pid, epoch)).alive;
+    const isEpochAlive = async (pid: number, epoch: number) =>
+      (await envoy.segment.checkProcessHealth(pid, epoch)).alive;
     strictEqual(await isEpochAlive(first.pid, 0), true);
     strictEqual(await isEpochAlive(first.pid, 1), false);
     Deno.kill(first.pid, "SIGSTOP");
     const stopped = `process ${first.pid} is stopped`;
     await until(
       "Envoy is reported as stopped",
-      async () => (await envoy.segment.checkVitals(first.pid, 0)).detail === stopped,
+      async () => (await envoy.segment.checkProcessHealth(first.pid, 0)).detail === stopped,
     );
     strictEqual(await isEpochAlive(first.pid, 0), false);
     Deno.kill(first.pid, "SIGCONT");

@@ -72,7 +72,7 @@ const buildPublication = (epoch: number, ready = true, admin = ADMIN) => ({
 Deno.test("SharedPodState: a peer reads the published state, in the format shared with the Go supervisor", async () => {
   await using dir = tempDir();
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b", { nowMs: NOW + 700 })];
-  assert.equal(await a.state.publish(buildPublication(4)), undefined);
+  assert.equal(await a.state.writeHeartbeatAndOwner(buildPublication(4)), undefined);
   assert.equal(Deno.readTextFileSync(dir.at("epoch")), `4 ${NOW}\n`);
   const seen = await b.state.observePeers({ probeLock: false });
   assert.deepEqual(seen.heartbeat, { kind: "beat", epoch: 4, ageMs: 700 });
@@ -103,7 +103,7 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
 
 Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only an epoch that has sockets", async () => {
   await using dir = tempDir();
-  await createPodState(dir, "a").state.publish(buildPublication(4, true, ELSEWHERE));
+  await createPodState(dir, "a").state.writeHeartbeatAndOwner(buildPublication(4, true, ELSEWHERE));
   const there = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await there.state.observePeers({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
   assert.deepEqual(there.host.queriedPorts, [9902]);
@@ -131,7 +131,9 @@ Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", asyn
 
 Deno.test("SharedPodState: an admin address recorded before a reboot is not queried", async () => {
   await using dir = tempDir();
-  await createPodState(dir, "a", {}, "an older boot").state.publish(buildPublication(4, true, ELSEWHERE));
+  await createPodState(dir, "a", {}, "an older boot").state.writeHeartbeatAndOwner(
+    buildPublication(4, true, ELSEWHERE),
+  );
   const b = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
   const seen = await b.state.observePeers({ admin: ADMIN, askOwner: true, probeLock: false });
   assert.deepEqual([seen.sameBoot, seen.identity?.epoch], [false, 1]);
@@ -140,7 +142,7 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
 
 Deno.test("SharedPodState: state of another base id is ignored, except to report that its Envoy is running", async () => {
   await using dir = tempDir();
-  await createPodState(dir, "a", {}, "boot", 8).state.publish(buildPublication(4));
+  await createPodState(dir, "a", {}, "boot", 8).state.writeHeartbeatAndOwner(buildPublication(4));
   for (const lives of [true, false]) {
     const b = createPodState(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
     const seen = await b.state.observePeers({ probeLock: false });
@@ -152,18 +154,18 @@ Deno.test("SharedPodState: state of another base id is ignored, except to report
 Deno.test("SharedPodState: a predecessor does not overwrite its successor's fresh state", async () => {
   await using dir = tempDir();
   const [a, b] = [createPodState(dir, "a"), createPodState(dir, "b")];
-  await a.state.publish(buildPublication(4));
+  await a.state.writeHeartbeatAndOwner(buildPublication(4));
   b.host.nowMs += 100;
-  await b.state.publish(buildPublication(5, false));
+  await b.state.writeHeartbeatAndOwner(buildPublication(5, false));
   a.host.nowMs += 300;
-  assert.equal(await a.state.publish(buildPublication(4)), undefined);
+  assert.equal(await a.state.writeHeartbeatAndOwner(buildPublication(4)), undefined);
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 5);
   // After 10 s the successor's heartbeat is stale, so the predecessor publishes again.
   a.host.nowMs += 10_000;
-  await a.state.publish(buildPublication(4));
+  await a.state.writeHeartbeatAndOwner(buildPublication(4));
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 4);
   // A supervisor may lower the epoch that it published itself, as after a restart in place.
-  await a.state.publish(buildPublication(0));
+  await a.state.writeHeartbeatAndOwner(buildPublication(0));
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 0);
 });
 
@@ -171,15 +173,15 @@ Deno.test("SharedPodState: the heartbeat is skipped with a reason while another 
   await using dir = tempDir();
   const { state } = createPodState(dir);
   const holder = await holdLock(dir.at("epoch.lock"));
-  assert.match((await state.publish(buildPublication(4))) ?? "", /epoch\.lock is held by another/);
+  assert.match((await state.writeHeartbeatAndOwner(buildPublication(4))) ?? "", /epoch\.lock is held by another/);
   await holder[Symbol.asyncDispose]();
-  assert.equal(await state.publish(buildPublication(4)), undefined);
+  assert.equal(await state.writeHeartbeatAndOwner(buildPublication(4)), undefined);
 });
 
 Deno.test("SharedPodState: an unwritable directory is returned as a problem instead of thrown", async () => {
   const state = createPodState({ path: "/proc/self/nowhere" } as TempDir).state;
   assert.match(
-    (await state.publish(buildPublication(4))) ?? "",
+    (await state.writeHeartbeatAndOwner(buildPublication(4))) ?? "",
     /^cannot write heartbeat \/proc\/self\/nowhere\/epoch: /,
   );
   assert.match((await state.takeHandoffLock(0)).problem ?? "", /^cannot lock \/proc\/self\/nowhere\/handoff\.lock: /);
@@ -199,7 +201,7 @@ Deno.test("SharedPodState: handoff.lock is exclusive, visible to peers and relea
     "a supervisor's own lock must not count as a peer's handoff",
   );
   assert.equal((await b.observePeers({ probeLock: false })).handoffUnderWay, undefined);
-  const published = a.publish(buildPublication(4));
+  const published = a.writeHeartbeatAndOwner(buildPublication(4));
   a.releaseHandoffLock();
   assert.deepEqual(await b.takeHandoffLock(5_000), { taken: true });
   assert.equal((await b.observePeers({ probeLock: false })).owner?.epoch, 4);

@@ -101,13 +101,13 @@ const getOutcomeName = (switched: SwitchResult) => switched.kind === "refused" ?
 Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
-  deepStrictEqual(await fixture.slots.links(), { current: one });
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: one });
   const listed = await fixture.change.list();
   deepStrictEqual(listed.kind === "listed" && listed.list.trial, { to: one, live: true });
   await fixture.keep();
   deepStrictEqual(fixture.loggedKinds(), ["binary_switched", "binary_proven"]);
   const two = await fixture.pushAndGoLive("two");
-  deepStrictEqual(await fixture.slots.links(), { current: two, previous: one });
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: two, previous: one });
 });
 
 Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
@@ -117,7 +117,7 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
   await fixture.undo(fixture.slots.pathOf(one));
   const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
-  deepStrictEqual(await fixture.slots.links(), { current: one });
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: one });
   strictEqual(await fixture.slots.lock(), undefined);
 });
 
@@ -127,7 +127,7 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
   fixture.world.onTrigger = () => undone = fixture.links.revert("it was dropped", "/envoy");
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
-  deepStrictEqual(await fixture.slots.links(), {});
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), {});
   ok(fixture.loggedKinds().includes("binary_rolled_back"));
 });
 
@@ -159,7 +159,7 @@ Deno.test("if the epoch on probation dies while the next push is checked, both b
   unblockCheck();
   strictEqual(getOutcomeName(await second), "push_not_now");
   await undone;
-  deepStrictEqual(await fixture.slots.links(), {});
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), {});
 });
 
 Deno.test("a push is refused if the epoch on probation dies while the symlinks are being written", async () => {
@@ -175,7 +175,7 @@ Deno.test("a push is refused if the epoch on probation dies while the symlinks a
   };
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_not_now");
   await undone;
-  deepStrictEqual(await slots.links(), {});
+  deepStrictEqual(await slots.readSymlinkTargets(), {});
 });
 
 Deno.test("probation can end while the next push is being received, and that push continues", async () => {
@@ -188,7 +188,7 @@ Deno.test("probation can end while the next push is being received, and that pus
   unblockCheck();
   const switched = await second;
   ok(switched.kind === "switched");
-  deepStrictEqual(await fixture.slots.links(), { current: switched.digest, previous: one });
+  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: switched.digest, previous: one });
 });
 
 Deno.test("a binary accepted just before shutdown needs no repair at the next start", async () => {
@@ -200,14 +200,16 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
     fixture.slots.directory,
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
-  deepStrictEqual([await later.prepare(), await later.links()], [{ repairs: [] }, { current: one }]);
+  deepStrictEqual([await later.prepare(), await later.readSymlinkTargets()], [{ repairs: [] }, { current: one }]);
 });
 
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   await fixture.undo(fixture.slots.pathOf(one));
-  deepStrictEqual([await fixture.slots.links(), fixture.loggedKinds()], [{ current: one }, ["binary_switched"]]);
+  deepStrictEqual([await fixture.slots.readSymlinkTargets(), fixture.loggedKinds()], [{ current: one }, [
+    "binary_switched",
+  ]]);
 });
 
 Deno.test("a binary that fails its check is not stored, and the store's lock is released", async () => {
@@ -236,7 +238,7 @@ Deno.test("after a rollback from a binary that another tool linked, `current` po
   await fixture.slots.switchTo(received.digest);
   await fixture.slots.commitSwitch();
   await fixture.undo(fixture.slots.pathOf(one));
-  strictEqual((await fixture.slots.links()).current, one);
+  strictEqual((await fixture.slots.readSymlinkTargets()).current, one);
 });
 
 Deno.test("if a push fails as the serving epoch dies, `current` is rolled back unless another tool has changed it", async () => {
@@ -255,6 +257,6 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
       links.revert("superseded_by_crash", slots.pathOf(one)),
       links.revert("it died", "/envoy", slots.pathOf(one)),
     ]);
-    strictEqual((await slots.links()).current, isNewer ? received.digest : undefined);
+    strictEqual((await slots.readSymlinkTargets()).current, isNewer ? received.digest : undefined);
   }
 });

@@ -26,7 +26,7 @@ export class FakeServices implements RunningServices {
     return Promise.resolve(this.preflights.get(name));
   }
 
-  connections(): Promise<number | undefined> {
+  countActiveConnections(): Promise<number | undefined> {
     return Promise.resolve(this.openConnections);
   }
 

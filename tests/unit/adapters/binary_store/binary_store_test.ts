@@ -34,18 +34,18 @@ Deno.test("a binary switch moves `current` to `previous`, and a rollback restore
   const store = await prepareStore(directory);
   const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
   await store.switchTo(one);
-  deepStrictEqual(await store.links(), { current: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   await store.commitSwitch();
   const trial = await store.switchTo(two);
-  deepStrictEqual(await store.links(), { current: two, previous: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: two, previous: one });
   ok("before" in trial);
   strictEqual(await store.revertSwitch(trial), true);
-  deepStrictEqual(await store.links(), { current: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   const installed = await store.switchTo(undefined);
-  deepStrictEqual(await store.links(), { previous: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { previous: one });
   ok("before" in installed);
   await store.revertSwitch(installed);
-  deepStrictEqual(await store.links(), { current: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
 });
 
 Deno.test("a rollback leaves `current` alone if another tool has changed it", async () => {
@@ -63,7 +63,7 @@ Deno.test("a rollback leaves `current` alone if another tool has changed it", as
   Deno.symlinkSync(three, directory.at("slots/envoy/current"));
   ok("before" in trial);
   strictEqual(await store.revertSwitch(trial), false);
-  strictEqual((await store.links()).current, three);
+  strictEqual((await store.readSymlinkTargets()).current, three);
 });
 
 Deno.test("an upload that is invalid, too large or interrupted leaves no files in the binary store", async () => {

@@ -22,15 +22,15 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   ok("repairs" in result);
   strictEqual(result.repairs.length, 3, result.repairs.join("\n"));
   deepStrictEqual(listStoreEntries(directory), ["current", one, two].sort());
-  deepStrictEqual(await store.links(), { current: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   await store.switchTo(two);
   await store.commitSwitch();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
   ok("repairs" in await openStore(directory).prepare());
-  deepStrictEqual(await store.links(), { current: one });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   Deno.writeTextFileSync(directory.at(`slots/envoy/${one}/envoy`), "rotten");
   ok("repairs" in await openStore(directory).prepare());
-  deepStrictEqual(await store.links(), {});
+  deepStrictEqual(await store.readSymlinkTargets(), {});
   deepStrictEqual(await openStore(directory).prepare(), { repairs: [] });
 });
 
@@ -61,7 +61,7 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
   for (let count = 1; count <= steps.length; count++) {
     for (const step of steps.slice(0, count)) step();
     ok("repairs" in await openStore(directory).prepare());
-    deepStrictEqual(await store.links(), before, `after ${count} steps`);
+    deepStrictEqual(await store.readSymlinkTargets(), before, `after ${count} steps`);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
 });
@@ -80,14 +80,14 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
     await store.switchTo(one);
     await store.switchTo(second);
     ok("repairs" in await openStore(directory).prepare());
-    deepStrictEqual(await store.links(), { current: zero }, second);
+    deepStrictEqual(await store.readSymlinkTargets(), { current: zero }, second);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
   // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
   await store.switchTo(one);
   const trial = await store.switchTo(two);
   ok("before" in trial && await store.revertSwitch(trial));
-  deepStrictEqual(await store.links(), { current: one, previous: zero });
+  deepStrictEqual(await store.readSymlinkTargets(), { current: one, previous: zero });
 });
 
 Deno.test("an invalid trial.json leaves the binary store's links unchanged", async () => {
@@ -99,11 +99,11 @@ Deno.test("an invalid trial.json leaves the binary store's links unchanged", asy
   }
   await store.switchTo(undefined);
   await store.commitSwitch();
-  const before = await store.links();
+  const before = await store.readSymlinkTargets();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
     deepStrictEqual(await openStore(directory).prepare(), { repairs: [] }, text);
-    deepStrictEqual(await store.links(), before, text);
+    deepStrictEqual(await store.readSymlinkTargets(), before, text);
   }
 });
 
@@ -114,7 +114,7 @@ Deno.test("a binary switch that cannot be written leaves the links and trial.jso
   // Make each of the three writes fail in turn, by putting a non-empty directory at the path of its temporary file.
   for (const name of ["trial.json", "previous", "current"]) {
     await store.switchTo(one);
-    const before = await store.links();
+    const before = await store.readSymlinkTargets();
     const readTrialFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
     const trial = readTrialFile();
     const obstacle = getTemporaryPath(directory.at("slots/envoy", name));
@@ -122,7 +122,7 @@ Deno.test("a binary switch that cannot be written leaves the links and trial.jso
     const switched = await store.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });
     deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
-    deepStrictEqual(await store.links(), before, name);
+    deepStrictEqual(await store.readSymlinkTargets(), before, name);
     deepStrictEqual(readTrialFile(), trial, name);
     strictEqual(await store.revertSwitch(trial), true);
   }
@@ -136,7 +136,7 @@ Deno.test("while one supervisor holds the binary store's lock, another neither r
   await store.switchTo(digest);
   const other = openStore(directory);
   deepStrictEqual(await other.prepare(), { repairs: [] });
-  strictEqual((await other.links()).current, digest);
+  strictEqual((await other.readSymlinkTargets()).current, digest);
   ok((await other.lock())?.startsWith("another supervisor holds"));
   store.unlock();
   strictEqual(await other.lock(), undefined);

@@ -99,7 +99,7 @@ Deno.test("the inventory needs the listener and cluster stats, and omits the con
     JSON.stringify({ stats: Object.entries(stats).map(([name, value]) => ({ name, value })) });
   const both = { "listener_manager.total_listeners_active": 2, "cluster_manager.active_clusters": 5 };
   const fetchInventory = (stats: Record<string, number>) =>
-    withStubAdmin(rows(stats), 200, (admin, port) => admin.queryInventory(loopbackAddress(port)));
+    withStubAdmin(rows(stats), 200, (admin, port) => admin.queryLoadedResources(loopbackAddress(port)));
   deepStrictEqual(await fetchInventory(both), { listeners: 2, clusters: 5 });
   deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 0 }), {
     listeners: 2,
@@ -124,7 +124,7 @@ Deno.test("the control plane does not count as connected while its cluster is st
     };
     const body = JSON.stringify({ stats: Object.entries(rows).map(([name, value]) => ({ name, value })) });
     return await withStubAdmin(body, 200, async (admin, port) => {
-      return (await admin.queryInventory(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
+      return (await admin.queryLoadedResources(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
     });
   };
   const [pending, active] = ["cluster.xds_one.upstream_rq_pending_active", "cluster.xds_one.upstream_rq_active"];
@@ -160,7 +160,7 @@ Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to ev
     return new Response('{"stats":[]}');
   });
   try {
-    await new EnvoyAdmin().queryInventory(loopbackAddress(server.addr.port), ["xds"]);
+    await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port), ["xds"]);
     await countConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
     // This query also reads connection totals, which are counters.
     await new EnvoyAdmin().queryConnections(loopbackAddress(server.addr.port));

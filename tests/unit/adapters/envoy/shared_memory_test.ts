@@ -38,10 +38,10 @@ Deno.test("the shared memory segment has the path that Envoy uses", () => {
 Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
   withFakeSegment(async (fake) => {
     const before = writeSegment(fake, { flags: 0x0102_0305 });
-    deepStrictEqual(await fake.segment.repair(), { kind: "cleared" });
+    deepStrictEqual(await fake.segment.clearInitializingFlag(), { kind: "cleared" });
     before[96] = 0x04;
     deepStrictEqual(Deno.readFileSync(fake.segment.path), before);
-    deepStrictEqual(await fake.segment.repair(), { kind: "clean" });
+    deepStrictEqual(await fake.segment.clearInitializingFlag(), { kind: "clean" });
   }));
 
 Deno.test("a segment of another size or layout is not repaired, and the error describes it", () =>
@@ -52,7 +52,7 @@ Deno.test("a segment of another size or layout is not repaired, and the error de
     for (const options of cases) {
       const bytes = options.size === 0 ? new Uint8Array(0) : writeSegment(fake, options);
       if (options.size === 0) Deno.writeFileSync(fake.segment.path, bytes);
-      const outcome = await fake.segment.repair();
+      const outcome = await fake.segment.clearInitializingFlag();
       strictEqual(outcome.kind, "failed", JSON.stringify(options));
       if (outcome.kind === "failed") match(outcome.detail, /expected 104 bytes with layout 11, found/);
       deepStrictEqual(Deno.readFileSync(fake.segment.path), bytes);
@@ -61,7 +61,7 @@ Deno.test("a segment of another size or layout is not repaired, and the error de
 
 Deno.test("repairing a missing segment fails", () =>
   withFakeSegment(async ({ segment }) => {
-    deepStrictEqual(await segment.repair(), {
+    deepStrictEqual(await segment.clearInitializingFlag(), {
       kind: "failed",
       detail: `clear INITIALIZING in ${segment.path}: no such file or directory`,
     });
@@ -108,7 +108,7 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
     const readVitals = async (state: string, sockets: string[]) => {
       fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
       fake.dir.write("proc/net/unix", sockets.map(makeProcNetUnixLine).join("\n"));
-      return await fake.segment.checkVitals(42, 4);
+      return await fake.segment.checkProcessHealth(42, 4);
     };
     const own = ["envoy_domain_socket_parent_71"];
     deepStrictEqual(await readVitals("S", own), {
@@ -136,7 +136,7 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
         listens: undefined,
       });
     }
-    deepStrictEqual(await fake.segment.checkVitals(43, 4), { alive: false, detail: "process 43 is gone" });
+    deepStrictEqual(await fake.segment.checkProcessHealth(43, 4), { alive: false, detail: "process 43 is gone" });
   }));
 
 Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
@@ -151,13 +151,13 @@ Deno.test("a healthy epoch's sockets are cached until one of its file descriptor
     for (const [fd, inode] of [[3, 4242], [4, 100], [5, 101]]) {
       Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/42/fd/${fd}`));
     }
-    const healthy = await segment.checkVitals(42, 4, admin);
+    const healthy = await segment.checkProcessHealth(42, 4, admin);
     deepStrictEqual([healthy.alive, healthy.listens], [true, { admin: true, traffic: true }]);
     // The result comes from the cache, so emptying /proc/net/unix has no effect.
     dir.write("proc/net/unix", "");
-    deepStrictEqual(await segment.checkVitals(42, 4, admin), healthy);
+    deepStrictEqual(await segment.checkProcessHealth(42, 4, admin), healthy);
     Deno.removeSync(dir.at("proc/42/fd/5"));
-    const after = await segment.checkVitals(42, 4, admin);
+    const after = await segment.checkProcessHealth(42, 4, admin);
     deepStrictEqual([after.alive, after.listens?.traffic], [false, false]);
   }));
 

@@ -31,6 +31,6 @@ Deno.test("a corrupt refused.json counts as empty", async () => {
   await using directory = tempDir();
   for (const text of ["", "{", "null", "7", `{"refused":7}`, `{"refused":[7,{"digest":1},null]}`]) {
     directory.write("refused.json", text);
-    assert.deepEqual(await new RefusedBootstrapsFile(directory.path).all(), [], text);
+    assert.deepEqual(await new RefusedBootstrapsFile(directory.path).readAll(), [], text);
   }
 });
