@@ -17,7 +17,10 @@ export interface Build {
   readonly commit: string;
   /** The version of the Deno that bundled the code. It can differ from the runtime in the executable. */
   readonly bundler: string;
-  /** The PyPI package that the substitute runtime was extracted from, as `name==version`. Absent for Deno's own. */
+  /**
+   * The PyPI package, as `name==version`, that supplied the executable's Deno runtime. Absent if the official Deno
+   * runtime was used.
+   */
   readonly substitutePin?: string;
 }
 

@@ -68,16 +68,17 @@ import {
  * that the event handlers need not. `before` is the state before the event.
  */
 const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = [
-  // Cleanup comes first, because whatever is left over would block the next handoff.
-  // This one must see the `serving` phase, which `startQueuedHandoff` may leave again in the same step.
+  // Cleanup comes first, because whatever is left over would block the next handoff. `dropFulfilledTakeover` must see
+  // the `serving` phase, which `startQueuedHandoff` may leave again in the same step.
   dropFulfilledTakeover,
-  // A peer's draining epoch blocks handoffs.
+  // Forget a peer's draining epoch once it is obsolete, since it blocks handoffs.
   dropObsoletePeerEpoch,
-  // A stand-in may hold the socket name that the next epoch needs.
+  // The stand-in process that responds in place of a dead Envoy may hold the hot restart socket that the next epoch
+  // must bind.
   stopUnneededStandIn,
-  // This starts writing the binary store's links, which the next preflight must wait for.
+  // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   finishBinarySwitch,
-  // A verdict that was just disabled must not start a rollback, or keep holding the fleet lock.
+  // An error rate check that was just disabled must not start a rollback, or keep holding the fleet lock.
   closeObsoleteVerdict,
 
   // The only step that can change the phase. All that follow must see the phase that it chose.
@@ -85,11 +86,11 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
 
   // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
   releaseUnneededFleetLock,
-  // If a handoff has just started, SIGUSR1 must wait for the successor.
+  // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.
   reopenLogs,
 
-  // These two publish the difference between `before` and the final state, so they come last. The ready marker is
-  // written first, because a peer removes its own marker when it reads that this supervisor is Ready.
+  // The last two steps publish the difference between `before` and the final state. The ready marker is written first,
+  // because a peer removes its own marker when it reads that this supervisor is Ready.
   updateReadiness,
   updatePeers,
 ];
@@ -263,7 +264,7 @@ function dispatchToPhase(b: StepBuilder, event: Event): void {
   }
 }
 
-/** Carries out a phase change that a handler requested with `b.next`. */
+/** Carries out a phase change that a handler requested with `b.requestPhase`. */
 function enterPhase(b: StepBuilder, change: PhaseChange): void {
   switch (change.kind) {
     case "join":

@@ -25,8 +25,8 @@ export async function checkBootstrap({ config, serving }: CheckedService): Promi
     return [{ check: "udp", ...unreadable }, { check: "control_plane", ...unreadable }];
   }
   const raw = findRawUdpListeners(trees);
-  // What matters is the version of the next handoff's parent: the serving Envoy, or else the binary that would be
-  // started.
+  // UDP packet loss depends on the Envoy version of the next handoff's parent: the serving Envoy, or else the binary
+  // that would be started.
   const version = raw.length === 0
     ? undefined
     : serving?.identity?.version ?? await readEnvoyVersion(await resolveEnvoyBinary(config));

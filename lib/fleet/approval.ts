@@ -12,7 +12,10 @@ export function formatApproval(digest: string, mark?: string): string {
   return mark === undefined ? digest : `${digest}@${mark}`;
 }
 
-/** Returns the retry token of a `DIGEST@MARK` approval, or undefined if it has none. */
+/**
+ * Returns the `MARK` of a `DIGEST@MARK` approval, or undefined if it has none. A new mark lets a pod retry a bootstrap
+ * that it rolled back.
+ */
 export function getRetryToken(approval: string): string | undefined {
   return approval.split("@")[1];
 }

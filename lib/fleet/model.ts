@@ -19,12 +19,14 @@ export interface FleetSpec {
   readonly wave: NodeCount;
   /** How long a node must serve with a change before it counts as updated. */
   readonly holdMs: number;
-  /** Timeout for updating one node, including `holdMs` and the verdict window. */
+  /**
+   * Timeout for updating one node, including `holdMs` and the time in which epochd checks the new Envoy's error rates.
+   */
   readonly deadlineMs: number;
   readonly paused: boolean;
   /** Roll back the nodes in progress and start no others. */
   readonly abort: boolean;
-  /** Roll all nodes back to the last proven images. */
+  /** Roll all nodes back to the last images that were rolled out to the whole fleet. */
   readonly undo: boolean;
   /** Allow the operator to delete pods in order to apply template changes that cannot be patched in. */
   readonly recreate: boolean;
@@ -34,7 +36,7 @@ export interface FleetSpec {
 
 export type Images = Readonly<Record<Slot, string>>;
 
-/** The desired state of every pod in the fleet. The operator does not manage an aspect that is undefined. */
+/** The desired state of every pod in the fleet. The operator does not manage a field that is undefined. */
 export interface Goal {
   readonly images?: Images;
   /** SHA-256 digest of the bootstrap in the ConfigMap that the pods mount. */
@@ -44,8 +46,8 @@ export interface Goal {
 }
 
 /**
- * The parts of a goal, in rollout order. The bootstrap precedes the images because a slot that takes over loads the
- * current bootstrap, which must be proven by then.
+ * The parts of a fleet's desired state, in rollout order. The bootstrap precedes the images because a slot that takes
+ * over loads the current bootstrap, which must have been rolled out successfully by then.
  */
 export const ASPECTS = ["template", "bootstrap", "images"] as const;
 export type Aspect = typeof ASPECTS[number];
@@ -113,7 +115,7 @@ export interface Pod {
   readonly pulls: Readonly<Record<string, ImagePull>>;
   /** Approvals for the bootstraps that the pod may load. Undefined if the operator has not set the annotation yet. */
   readonly approvals?: readonly string[];
-  /** The changes that the operator has started on this pod, by aspect. */
+  /** The changes that the operator has started on this pod, by what they change (template, bootstrap or images). */
   readonly changeMarkers: Readonly<Partial<Record<Aspect, ChangeMarker>>>;
   /** Paths of the fields in which the pod differs from its template and which cannot be patched. */
   readonly differences: readonly string[];
@@ -148,7 +150,7 @@ export interface Failure {
 
 /** Operator state that is persisted in the EnvoyFleet's status. */
 export interface PersistedFleetState {
-  /** The last goal that all nodes reached. */
+  /** The last desired state (images, bootstrap and template) that all nodes reached. */
   readonly proven: Goal;
   readonly failures: readonly Failure[];
 }
@@ -175,18 +177,21 @@ export type PodAction =
   | { readonly kind: "set_image"; readonly slot: Slot; readonly image: string }
   | { readonly kind: "activate"; readonly slot: Slot }
   | { readonly kind: "delete" }
-  /** The pod already has the target. Write only its change marker, which starts the canary checks. */
+  /**
+   * The pod already has the desired version. Only write the annotation that records the change, which starts the canary
+   * checks.
+   */
   | { readonly kind: "check" }
   /** Mark the pod's change as complete, and change nothing else. */
   | { readonly kind: "arrive" }
-  /** Abandon the pod's change by removing its change marker. */
+  /** Abandon the pod's change by removing the annotation that records it. */
   | { readonly kind: "forget"; readonly aspect: Aspect };
 
 export type AspectChangeMarker = ChangeMarker & { readonly aspect: Aspect };
 
 /** The next thing that the operator does for a fleet. */
 export type Step =
-  /** Applies `action` to a pod. `mark` is the change marker to write in the same patch. */
+  /** Applies `action` to a pod. `mark` is the annotation that records the change, written in the same patch. */
   | { readonly kind: "change"; readonly pod: string; readonly action: PodAction; readonly mark?: AspectChangeMarker }
   /** Persists a node failure in the status. This precedes any rollback. */
   | { readonly kind: "fail"; readonly failure: Failure }

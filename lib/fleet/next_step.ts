@@ -35,7 +35,10 @@ function nextRolloutStep(rollout: Rollout, fleet: Fleet): Step {
     waitStep(stopped ? "a new target or a resume" : describeWait(rollout, fleet.spec));
 }
 
-/** Returns the step for a fleet with no rollout in progress: record the goal as proven, or wait. */
+/**
+ * Returns the step for a fleet with no rollout in progress: record that all nodes have reached the desired state, or
+ * wait.
+ */
 function nextIdleStep(fleet: Fleet): Step {
   const goal = getEffectiveGoal(fleet);
   const { proven } = fleet.persisted;
@@ -46,7 +49,10 @@ function nextIdleStep(fleet: Fleet): Step {
   return isGoalReached(fleet) ? { kind: "prove", goal } : waitStep("unreachable epochd instances");
 }
 
-/** Approves the proven bootstrap on a pod that lacks it, so that its containers can restart during any rollout. */
+/**
+ * Approves the last fully rolled-out bootstrap on a pod that lacks it, so that its containers can restart during any
+ * rollout.
+ */
 function approveProvenBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
   const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
@@ -107,8 +113,8 @@ function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: Flee
 
 /**
  * Returns the next step that rolls back an unfinished or failed pod, by restoring its old image or revoking its
- * bootstrap approval. epochd itself rolls back a bootstrap that is already serving. The pod's change marker is removed
- * last, so that its change starts over after a resume.
+ * bootstrap approval. epochd itself rolls back a bootstrap that is already serving. The annotation that records the
+ * pod's change is removed last, so that its change starts over after a resume.
  */
 function nextRollbackStep(
   { podStates, aspect, target, goal }: Rollout,
@@ -216,7 +222,7 @@ function changeStep(
 }
 
 /**
- * Returns the fleet as it will be after `step`, or undefined if that cannot be predicted without status the cluster
+ * Returns the fleet as it will be after `step`, or undefined if that cannot be predicted without reading the cluster
  * again. Only approvals and completion markers are predictable. This lets a wave of hundreds of nodes start in one
  * reconcile pass.
  */

@@ -1,5 +1,5 @@
 /**
- * Computes what a single pod needs next in order to reach the fleet's goal.
+ * Computes what a single pod needs next in order to reach the fleet's desired state.
  *
  * @module
  */
@@ -25,7 +25,10 @@ export type Progress =
   | { readonly kind: "wait"; readonly for: string; readonly atDeadline?: FailureReason }
   | { readonly kind: "failed"; readonly reason: FailureReason; readonly message: string };
 
-/** The checks that a node must pass before it counts as updated. A rollback to the proven version has none. */
+/**
+ * The checks that a node must pass before it counts as updated. A rollback to the last fully rolled-out version has
+ * none.
+ */
 export interface CanaryChecks {
   readonly holdMs: number;
 }
@@ -33,8 +36,8 @@ export interface CanaryChecks {
 export const AT_TARGET: Progress = { kind: "there" };
 
 /**
- * Returns what the pod needs next to reach one aspect of the goal. `approvals` lists the bootstrap approvals that the
- * pod should have, with the goal's first.
+ * Returns what the pod needs next to reach the desired template, bootstrap or images. `approvals` lists the bootstrap
+ * approvals that the pod should have, with the one for the desired bootstrap first.
  */
 export function computeProgress(
   pod: Pod,
@@ -144,7 +147,7 @@ function checkStandby({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
   return { kind: "failed", reason: "SlotUnable", message: `slot ${slot} cannot take over: ${detail}` };
 }
 
-/** Applies the canary checks to a serving slot: its traffic verdict must pass and the hold period must be over. */
+/** Applies the canary checks to a serving slot: its error rate check must pass and the hold period must be over. */
 function applyCanaryChecks(
   { verdict, liveForMs }: Extract<SlotStatus, { kind: "serves" }>,
   checks: CanaryChecks | undefined,

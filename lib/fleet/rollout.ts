@@ -17,7 +17,8 @@ export interface Rollout {
   /** The approval that lets a pod load the target. Only set for a bootstrap rollout. */
   readonly approval: string | undefined;
   /**
-   * True if the target is the fleet's last proven version. All nodes may then change together, without canary checks.
+   * True if the target is the last version that was rolled out to the whole fleet. All nodes may then change together,
+   * without canary checks.
    */
   readonly isRollback: boolean;
   /** Failures of this target since the fleet was last resumed. */
@@ -55,14 +56,17 @@ export function findActiveRollout(fleet: Fleet): Rollout | undefined {
   );
 }
 
-/** Whether a node failure or `spec.abort` has stopped the rollout. A rollback to the proven version never stops. */
+/**
+ * Whether a node failure or `spec.abort` has stopped the rollout. A rollback to the last fully rolled-out version never
+ * stops.
+ */
 export function isRolloutStopped({ isRollback, failures }: Rollout, { spec }: Fleet): boolean {
   return !isRollback && (failures.length > 0 || spec.abort);
 }
 
 /**
- * Whether all pods match the goal in the given aspects. Pods that are both unreachable and not Ready are ignored, but
- * at least one pod must match.
+ * Whether all pods match the desired state in the given aspects (template, bootstrap, images). Pods that are both
+ * unreachable and not Ready are ignored, but at least one pod must match.
  */
 export function isGoalReached(fleet: Fleet, aspects: readonly Aspect[] = ASPECTS): boolean {
   return listRollouts(fleet).filter(({ aspect }) => aspects.includes(aspect)).every(({ podStates }) =>
@@ -91,14 +95,17 @@ function listRollouts(fleet: Fleet): readonly Rollout[] {
 }
 
 /**
- * Returns the fleet's goal, with the last proven images substituted if `spec.undo` is set. Undo does not cover the
- * bootstrap, which can only be rolled back by editing its ConfigMap.
+ * Returns the fleet's desired state, with the last fully rolled-out images substituted if `spec.undo` is set. Undo does
+ * not cover the bootstrap, which can only be rolled back by editing its ConfigMap.
  */
 export function getEffectiveGoal({ spec, goal, persisted: { proven } }: Fleet): Goal {
   return spec.undo && proven.images !== undefined ? { ...goal, images: proven.images } : goal;
 }
 
-/** Returns the string that identifies one aspect of a goal in annotations and status, or undefined if it is not set. */
+/**
+ * Returns the string that identifies the desired template, bootstrap or images in annotations and status, or undefined
+ * if it is not set.
+ */
 export function formatTarget(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
   if (aspect === "images") return images && `images:${images.a}${images.a === images.b ? "" : `+${images.b}`}`;
   if (aspect === "template") return template && `template:${template}`;

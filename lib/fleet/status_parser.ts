@@ -39,13 +39,18 @@ const statusSchema = z.object({ services: z.record(word, z.unknown()) });
 
 type Service = z.infer<typeof serviceSchema>;
 
-/** Parses the first service in a status response (the chart runs one per container). Invalid input yields `silent`. */
+/**
+ * Parses the first service in a status response (the chart runs one per container). Invalid input is treated like an
+ * unreachable epochd (`silent`).
+ */
 export function parseFirstServiceStatus(status: unknown): SlotStatus {
   const [service] = listServices(status);
   return service === undefined ? { kind: "silent", problem: "its status lists no service" } : parseService(service[1]);
 }
 
-/** Parses every service in a status response, keyed by name. An invalid service yields `silent`. */
+/**
+ * Parses every service in a status response, keyed by name. An invalid service is treated as unreachable (`silent`).
+ */
 export function parseServiceStatuses(status: unknown): ReadonlyMap<string, SlotStatus> {
   return new Map(listServices(status).map(([name, service]) => [name, parseService(service)]));
 }
@@ -95,7 +100,7 @@ function toVerdict(verdict: Service["verdict"]): TrafficVerdict {
   if (verdict === undefined) return { kind: "off" };
   if (verdict.outcome === "awaited") return { kind: "pending" };
   if (verdict.outcome === "good") return { kind: "good" };
-  // The bad epoch has been rolled back, and the epoch that serves now needs no verdict.
+  // The epoch with too many errors has been rolled back, and the epoch that serves now needs no error rate check.
   if (verdict.outcome === "bad" && verdict.back?.kind === "serves") return { kind: "good" };
   return { kind: verdict.outcome === "bad" ? "bad" : "none", detail: verdict.why ?? "" };
 }

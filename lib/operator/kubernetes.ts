@@ -51,7 +51,7 @@ export interface PodEvent {
 }
 
 const REQUEST_TIMEOUT_MS = 15_000;
-/** The largest response lists the pods of a fleet, at about 15 kB each. */
+/** The size limit for an API server response. The largest one lists the pods of a fleet, at about 15 kB each. */
 const MAX_BODY_BYTES = 134_217_728;
 
 /** A request to the API server failed before a complete response arrived. */

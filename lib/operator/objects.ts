@@ -173,7 +173,10 @@ function toUnixMs(value: Date | string | undefined): number {
   return value === undefined ? 0 : new Date(value).getTime();
 }
 
-/** Parses the change markers in a pod's annotations. Each has the form `TARGET START_TIME [arrived]`. */
+/**
+ * Parses the pod annotations that record which changes the operator has started. Each has the form
+ * `TARGET START_TIME [arrived]`.
+ */
 function parseChangeMarkers(annotations: Readonly<Record<string, string>>): Pod["changeMarkers"] {
   return Object.fromEntries(ASPECTS.flatMap((aspect): [Aspect, ChangeMarker][] => {
     const [target, since, arrived] = (annotations[`${CHANGE_ANNOTATION_PREFIX}${aspect}`] ?? "").split(" ");

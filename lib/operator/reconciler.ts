@@ -152,8 +152,8 @@ export class FleetReconciler {
     const pod = objects.find(({ metadata }) => metadata?.name === step.pod)!;
     if (action.kind === "delete") await this.kubernetes.deletePod(step.pod, pod.metadata!.uid);
     else {
-      // Write the change marker before pulling. A repeated pull is harmless, but a pod without a marker would not count
-      // against the wave size.
+      // Annotate the pod as changing before pulling the image. A repeated pull is harmless, but a pod without the
+      // annotation would not count against the wave size.
       if (action.kind !== "pull" || mark !== undefined) {
         await this.kubernetes.patchPod(step.pod, buildPodPatch(step, pod));
       }

@@ -71,7 +71,7 @@ export interface FieldDescription extends FieldMeta {
 /**
  * Returns the description of each setting in `shape`.
  *
- * @throws {Error} If a schema was not passed through `field`.
+ * @throws {Error} If a schema was not passed through `defineField`.
  */
 export function describeFields(shape: Readonly<Record<string, z.ZodMiniType>>): readonly FieldDescription[] {
   return Object.entries(shape).map(([key, schema]) => describeField(key, schema));

@@ -1,6 +1,6 @@
 /**
- * Coordinates with peers in cross-pod mode: publishes the heartbeat and owner.json, polls for a peer's successor, and
- * releases handoff.lock.
+ * Coordinates with peers (other supervisors on the same base id) in cross-pod mode: publishes the heartbeat and
+ * owner.json, polls for a peer's successor, and releases handoff.lock.
  *
  * @module
  */
@@ -31,7 +31,8 @@ export function publishedEpoch(phase: Phase): Epoch | undefined {
 }
 
 /**
- * In cross-pod mode, publishes what changed since `before`, and releases handoff.lock if the phase no longer needs it.
+ * In cross-pod mode, updates the files that peers read if the state differs from `before`, and releases handoff.lock if
+ * the phase no longer needs it.
  */
 export function updatePeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
@@ -46,7 +47,8 @@ export function updatePeers(b: StepBuilder, before: State): void {
     before.envoys.peerEpoch?.isFinishRequested !== b.state.envoys.peerEpoch?.isFinishRequested ||
     (b.settings.slot !== undefined && hasSlotRecordChanged(before, b.state));
   if (is !== undefined && hasChanged) publishEpoch(b);
-  // Include `replacing`: a queued trigger can start a handoff in the same step in which the epoch became LIVE.
+  // Poll for peers in the `replacing` phase too: a queued trigger can start a handoff in the same step in which the
+  // epoch became LIVE.
   const pollsPeers = phase.kind === "serving" || phase.kind === "replacing";
   if (is !== undefined && was === undefined && pollsPeers) b.setTimer("observe_peers", PEER_POLL_MS);
   if (is === undefined && was !== undefined) b.stopTimer("heartbeat");
@@ -108,7 +110,7 @@ export function isAwaitingTakeover({ phase }: Pick<State, "phase">): boolean {
   return phase.kind === "stopping" && phase.after === undefined && phase.step.kind === "awaiting_successor";
 }
 
-/** Whether this slot needs the other slot to stop its Envoy and not start another. */
+/** Whether this container (slot) needs the pod's other one to stop its Envoy and not start another. */
 function needsOtherSlotStopped(phase: Phase): boolean {
   switch (phase.kind) {
     case "standing_by":
@@ -123,8 +125,8 @@ function needsOtherSlotStopped(phase: Phase): boolean {
 }
 
 /**
- * Polls for a peer's successor and schedules the next poll. With "ask" it also queries the admin endpoint, which costs
- * Envoy more.
+ * Polls for a peer's successor and schedules the next poll. If `mode` is "ask", it also queries the admin endpoint,
+ * which costs Envoy more.
  */
 export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";

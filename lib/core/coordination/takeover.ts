@@ -1,5 +1,6 @@
 /**
- * Reports the outcome of a slot takeover, and handles the outgoing slot's part. standing_by.ts starts takeovers.
+ * Reports the outcome of a takeover between a pod's two Envoy containers (slots), and handles the outgoing slot's part.
+ * standing_by.ts starts takeovers.
  *
  * @module
  */
@@ -14,7 +15,10 @@ import { exitFact } from "../envoys/termination.ts";
 import { dropPending } from "../triggers/triggers.ts";
 import { beginVerdict, verdictDue } from "../probation/judgement.ts";
 
-/** Reports a takeover as LIVE, if this start was one. Returns the peer's epoch that is now draining, if any. */
+/**
+ * If this epoch was started to take over from the pod's other container, reports that takeover as LIVE. Returns the
+ * peer's epoch that is now draining, if any.
+ */
 export function reportTakeoverLive(
   b: StepBuilder,
   { takeover, peerEpoch }: StartGoal,
@@ -86,7 +90,7 @@ export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): vo
 
 /**
  * Fails a takeover whose epoch died while the other slot's was still draining. The other slot then restarts its own
- * plan.
+ * binary and bootstrap.
  */
 export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
   b.report(exitFact(b, epoch, exit, "newest"), {

@@ -24,7 +24,10 @@ export function beginDraining(
   scheduleEmptyCheck(b);
 }
 
-/** Moves the predecessor to the third generations, because its successor has been replaced or has exited. */
+/**
+ * Moves the draining predecessor to the list of older epochs that are about to exit (`thirdGenerations`), because its
+ * successor has been replaced or has exited.
+ */
 export function becomeThirdGeneration(b: StepBuilder): void {
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor === undefined) return;
@@ -41,8 +44,8 @@ export function releasePredecessor(b: StepBuilder): Predecessor | undefined {
 }
 
 /**
- * Removes a draining Envoy that has exited and reports its handoff as done. Returns undefined if `attempt` was not
- * draining.
+ * Removes a draining Envoy that has exited and reports its handoff as done. Returns undefined if the Envoy with this
+ * attempt id was not draining.
  */
 export function reapDraining(
   b: StepBuilder,
@@ -88,7 +91,7 @@ export function onPredecessorOverdue(b: StepBuilder): void {
   b.setTimer("predecessor", PREDECESSOR_MARGIN_MS);
 }
 
-/** Kills the third generations that have passed their deadline. */
+/** Kills the third generations (draining epochs older than the predecessor) that have passed their deadline. */
 export function onThirdGenerationOverdue(b: StepBuilder): void {
   const { thirdGenerations } = b.state.envoys;
   for (const one of thirdGenerations) if (overdueAtMs(one) <= b.nowMs) killOverdue(b, one);
@@ -104,7 +107,10 @@ function overdueAtMs({ drainsSinceMs, overdueAfterMs: timeoutMs }: Predecessor):
   return drainsSinceMs + timeoutMs;
 }
 
-/** Kills all third generations. Call it only when no other Envoy is running, so that none is attached to them. */
+/**
+ * Kills all third generations (draining epochs older than the predecessor). Call it only when no other Envoy is
+ * running, so that none is attached to them.
+ */
 export function killThirdGenerations(b: StepBuilder): void {
   for (const { epoch } of b.state.envoys.thirdGenerations) {
     terminateEnvoy(b, epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
@@ -112,8 +118,8 @@ export function killThirdGenerations(b: StepBuilder): void {
 }
 
 /**
- * Sends SIGCONT to the predecessor. If it is stopped, its successor blocks waiting for its statistics; otherwise the
- * signal is harmless.
+ * Sends SIGCONT to the predecessor. A stopped predecessor blocks its successor, which waits for the parent's
+ * statistics; otherwise the signal is harmless.
  */
 export function wakePredecessor(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;

@@ -14,7 +14,7 @@ import type { Stopping, StopStep } from "../model/state.ts";
 import { KILL_AFTER_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
 import { startStandInForOrphan } from "./stand_in.ts";
 
-/** The shutdown step that terminates orphans. */
+/** The shutdown step that terminates orphans (Envoys whose supervisor has died). */
 export type EndingOrphans = Extract<StopStep, { kind: "ending_orphans" }>;
 
 /** How long an orphan whose parent has exited may take to become LIVE. A start without a parent needs no longer. */
@@ -30,7 +30,8 @@ const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
  */
 export function awaitStartingEnvoy(b: StepBuilder, phase: Joining, seen: PeerObservation): "none" | "waiting" | string {
   const unfinished = seen.launches?.unfinished;
-  // If it responds LIVE, the INITIALIZING flag was left by a dead child that no supervisor recorded.
+  // If the Envoy that seems to be starting responds LIVE, the INITIALIZING flag was left by a dead child that no
+  // supervisor recorded.
   if (unfinished === undefined || isLive(seen, unfinished.epoch)) return "none";
   const { epoch, pid, ageMs, isOrphan } = unfinished;
   // A child whose parent has exited may wait for it forever, and nothing serves meanwhile. Use a short timeout.
@@ -42,13 +43,15 @@ export function awaitStartingEnvoy(b: StepBuilder, phase: Joining, seen: PeerObs
       Math.round(ageMs / 1000)
     } s ` + "and cannot be killed";
   }
-  // The orphan's parent may have lost its own parent and need a stand-in. Check that once.
+  // The orphaned Envoy's parent may have lost its own parent, and would abort unless a stand-in process responds in
+  // place of that dead one. Check that once.
   if (isOrphan && epoch > 0 && phase.awaited !== pid && seen.socketIndexes.includes((epoch - 1) % 3)) {
     startStandInForOrphan(b, epoch - 1, seen);
   }
   if (isOrphan && leftMs <= 0) killStartingOrphan(b, unfinished);
   else if (phase.awaited !== pid) b.report({ kind: "orphan_awaited", epoch, pid, timeoutMs: Math.max(0, leftMs) });
-  // Reset `sinceMs`: the join's own timeouts start when this Envoy is LIVE or has exited.
+  // Reset `sinceMs`, so that the timeouts of the `joining` phase start only when the awaited Envoy is LIVE or has
+  // exited.
   b.setPhase({ ...phase, awaited: pid, sinceMs: b.nowMs });
   b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   return "waiting";

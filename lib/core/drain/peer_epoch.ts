@@ -20,8 +20,9 @@ import {
 } from "./stand_in.ts";
 
 /**
- * Records the peer's draining epoch once our successor is LIVE. With `drain: until_empty` it also prepares a stand-in,
- * so that the peer can terminate its epoch as soon as that is empty.
+ * Records the peer's draining epoch once our successor is LIVE. With `drain: until_empty` it also prepares a stand-in
+ * process that will respond to our Envoy in place of that parent, so that the peer can terminate its epoch as soon as
+ * that is empty.
  */
 export function trackPeerEpoch(b: StepBuilder, peerEpoch: PeerEpoch | undefined, newest: Epoch): void {
   b.setEnvoys({ peerEpoch });
@@ -42,7 +43,7 @@ export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObse
   b.setEnvoys({ peerEpoch: undefined });
   if (!isGone) {
     if (isRelieved) stopStandIn(b);
-    // Only its own supervisor can kill it. A hung predecessor does not affect our readiness.
+    // Only the peer can kill its overdue epoch. A hung predecessor does not affect our readiness.
     b.report({ kind: "peer_overdue", epoch, timeoutMs });
     if (orphanPid !== undefined) {
       b.perform({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
@@ -53,10 +54,12 @@ export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObse
     drainedMs < (newest.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) - EXIT_TIME_TOLERANCE_MS;
   b.report({ kind: isEarly && !isRelieved ? "peer_lost" : "peer_ended", epoch, drainedMs });
   reportTakeoverDone(b, peerEpoch, newest.number);
-  // If it exited on time it has received Terminate, so the stand-in is needed only for a late repeat of that message.
+  // If the peer's epoch exited on time it has received Terminate, so the stand-in process that responds in its place is
+  // needed only for a late repeat of that message.
   if (isRelieved) return isEarly ? undefined : shortenStandInDeadline(b, LATE_TERMINATE_MS);
   if (isEarly) startStandIn(b, epoch, newest);
-  // It may have been killed between two polls, just before it would have received Terminate.
+  // The peer's epoch may have been killed between two polls, just before our Envoy sends it Terminate. A stand-in
+  // process receives that message in its place.
   else startStandInForOrphan(b, newest.number, seen, LATE_TERMINATE_MS);
 }
 

@@ -43,7 +43,8 @@ export function healthAfterAdminResponse(
   }
   if (health.kind === "admin_lost" || health.kind === "hung") return health;
   if (answer.kind === "silent" && answer.why === "unasked") return health;
-  // Only the main thread is blocked, on writing its log. The workers still serve, so do not kill it or mark it unready.
+  // Only Envoy's main thread is blocked, on writing its log. The workers still serve, so do not kill Envoy or mark it
+  // unready.
   if (answer.kind === "silent" && answer.why === "timeout" && answer.stalled !== undefined) return health;
   // Count from the first failed request, so that Envoy is not blamed for time in which the supervisor was paused.
   const sinceMs = health.kind === "silent" ? health.sinceMs : askedAtMs;

@@ -11,7 +11,7 @@ import type { Initialising } from "../model/state.ts";
 import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 
-/** How an event changed a starting child. */
+/** The result of applying an event to a starting Envoy: no change, still starting, LIVE or failed. */
 export type Progress =
   | { readonly kind: "nothing" }
   | { readonly kind: "going"; readonly seen: Initialising }

@@ -20,12 +20,18 @@ export function queryInventory(b: StepBuilder, { attempt, plan: { admin, control
   });
 }
 
-/** Returns the stored inventory of an epoch, or undefined before its first response. */
+/**
+ * Returns an epoch's last known listeners, clusters and xDS subscriptions, or undefined before the first query has
+ * returned.
+ */
 export function inventoryOf({ inventory }: State, { attempt }: Pick<Epoch, "attempt">): KnownInventory | undefined {
   return inventory?.attempt === attempt ? inventory : undefined;
 }
 
-/** Starts or resumes polling the serving epoch's inventory. A fully static configuration is queried only once. */
+/**
+ * Starts or resumes polling the serving epoch's listeners, clusters and xDS subscriptions. A fully static configuration
+ * is queried only once.
+ */
 export function startInventoryPolling(b: StepBuilder, epoch: Epoch): void {
   const known = inventoryOf(b.state, epoch);
   if (known === undefined) return queryInventory(b, epoch);
@@ -33,8 +39,8 @@ export function startInventoryPolling(b: StepBuilder, epoch: Epoch): void {
 }
 
 /**
- * Stores the serving epoch's inventory and reports rejected xDS updates. Returns true if all rejections have been
- * resolved.
+ * Stores the serving epoch's loaded resources and reports rejected xDS updates. Returns true if all rejections have
+ * been resolved.
  */
 export function recordInventory(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
   const before = inventoryOf(b.state, epoch);
@@ -57,8 +63,8 @@ export function recordInventory(b: StepBuilder, epoch: Epoch, inventory: Invento
 }
 
 /**
- * Schedules the next inventory query if the epoch uses xDS. `isUrgent` polls faster, because readiness depends on the
- * result.
+ * Schedules the next query of the loaded resources if the epoch uses xDS. `isUrgent` polls faster, because readiness
+ * depends on the result.
  */
 export function scheduleInventoryPoll(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
   const known = inventoryOf(b.state, epoch);
@@ -84,8 +90,9 @@ function rejectedSubscriptions(
 }
 
 /**
- * Returns the missing subscriptions that a starting successor is about to give up on, after which it would become LIVE
- * without them. "About to" is the last quarter of `initial_fetch_timeout`, which leaves time on a busy machine.
+ * Returns the xDS subscriptions without a response that a starting successor is about to give up on, after which it
+ * would become LIVE without them. "About to" is the last quarter of `initial_fetch_timeout`, which leaves time on a
+ * busy machine.
  */
 export function subscriptionsAboutToTimeOut(before: Inventory, now: Inventory): readonly string[] {
   const lacks = missingSubscriptions(before, now);

@@ -15,8 +15,8 @@ import type { StepBuilder } from "../model/step_builder.ts";
 const LDS_SUBSCRIPTION = "listener_manager.lds";
 
 /**
- * Consecutive checks without a listening socket before it counts. One is not enough: a successor that has just become
- * LIVE also closes them.
+ * How many consecutive checks must find no listening socket before the listeners count as closed. One is not enough: a
+ * successor that has just become LIVE also closes its parent's listeners.
  */
 const MISSES_UNTIL_CLOSED = 2;
 
@@ -63,7 +63,7 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listen
   if (!listens.traffic && !listenerHealth.hasListened) return;
   const isMeant = b.settings.readyWhen === "live" && inventoryOf(b.state, epoch)?.last.listeners === 0;
   const misses = listens.traffic || isMeant ? 0 : listenerHealth.misses + 1;
-  // The inventory shows whether the control plane removed the listeners or another program closed them.
+  // Envoy's listener count shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) queryInventory(b, epoch);
   setListenerHealth(b, epoch, {
     ...listenerHealth,
@@ -74,7 +74,7 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listen
 }
 
 /**
- * Records the serving epoch's inventory and listener health. Returns true if its rejected xDS updates have been
+ * Records the serving epoch's loaded resources and listener health. Returns true if its rejected xDS updates have been
  * resolved.
  */
 export function onServingInventory(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
@@ -83,8 +83,8 @@ export function onServingInventory(b: StepBuilder, epoch: Epoch, inventory: Inve
 }
 
 /**
- * Updates the listener health from an inventory. Call it before storing the inventory, since it compares with the
- * previous one.
+ * Updates the listener health from Envoy's listener count and xDS subscriptions. Call it before storing those, since it
+ * compares them with the previous poll.
  */
 function updateFromInventory(b: StepBuilder, epoch: Epoch, { listeners, subscriptions = [] }: Inventory): void {
   const hasLdsResponse = subscriptions.some(({ name, isAnswered }) => name === LDS_SUBSCRIPTION && isAnswered);
@@ -115,7 +115,7 @@ function setListenerHealth(b: StepBuilder, epoch: Epoch, listenerHealth: Listene
   if (why === before || why === "listeners_unasked") return;
   if (why === "listeners_awaited") return b.report({ kind: "listeners_awaited", epoch: epoch.number });
   if (why !== undefined) return b.report({ kind: "epoch_withdrawn", epoch: epoch.number, why });
-  // The first listener is not reported as a restoration.
+  // Do not report the listeners as restored when the epoch gets its very first one.
   const isFirst = before === "listeners_unasked" || before === "listeners_awaited";
   if (!isFirst) b.report({ kind: "epoch_restored", epoch: epoch.number });
 }

@@ -24,7 +24,7 @@ export function newestEpoch(state: State): Epoch | undefined {
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }
 
-/** Returns the Envoys that the phase itself holds, which excludes the draining ones. */
+/** Returns the starting and serving Envoys, which are stored in the phase. Draining ones are stored elsewhere. */
 function envoysInPhase(phase: Phase): readonly RunningEnvoy[] {
   switch (phase.kind) {
     case "idle":

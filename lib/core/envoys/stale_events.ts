@@ -1,5 +1,6 @@
 /**
- * Recognises events that belong to a finished attempt, such as the result of a cancelled preflight.
+ * Recognises late events from an Envoy or a request that is no longer tracked, such as the result of a cancelled
+ * preflight.
  *
  * @module
  */
@@ -41,10 +42,14 @@ function toList(attempt: number | undefined): readonly number[] {
   return attempt === undefined ? [] : [attempt];
 }
 
-/** Whether an event is still relevant. Events of a finished attempt are counted and ignored. */
+/**
+ * Whether an event is still relevant. Late events from an Envoy or a request that is no longer tracked are counted and
+ * ignored.
+ */
 export function isAwaited(state: State, event: Event): boolean {
   if (!("attempt" in event)) return true;
-  // A shutdown requests the repair when it reaps the child, so the result arrives after that attempt has finished.
+  // A shutdown requests the shared memory repair when it reaps the child, so the result arrives when the child's
+  // attempt id is no longer tracked.
   if (event.kind === "segment_repaired" && state.phase.kind === "stopping") return true;
   // A granted lock must be recorded even if it is no longer needed, so that it gets released.
   if (event.kind === "handoff_lock") return true;

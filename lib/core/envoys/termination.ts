@@ -10,7 +10,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
 import type { RepairOutcome } from "../model/event.ts";
 
-/** Builds the `epoch_exited` fact. Exactly one is reported for each spawned Envoy. */
+/** Builds the `epoch_exited` fact (the record for logs and metrics). Exactly one is reported for each spawned Envoy. */
 export function exitFact(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
   return {
     kind: "epoch_exited",

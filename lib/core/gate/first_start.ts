@@ -1,12 +1,13 @@
 /**
- * Chooses the bootstrap for a supervisor's first epoch on a node whose fleet has a gate.
+ * Chooses the bootstrap for a supervisor's first epoch on a node whose bootstrap changes need the approval of a rollout
+ * gate.
  *
  * @module
  */
 
 /** The approved bootstraps available for the first start, as file names of their snapshots. */
 export interface ApprovedBootstraps {
-  /** The last approved bootstrap that passed probation on this node. */
+  /** The last approved bootstrap that ran on this node without crashing during its probation period. */
   readonly own?: string;
   /** The last bootstrap that was rolled out to the whole fleet. */
   readonly fleet?: string;

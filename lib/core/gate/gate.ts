@@ -18,7 +18,10 @@ function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>):
   b.set({ gate: { ...gate, ...patch } });
 }
 
-/** Enables the gate before the first start, and inherits any lock that the previous supervisor held. */
+/**
+ * Enables the fleet's rollout gate before the first start, and inherits any fleet lock that the previous supervisor
+ * held.
+ */
 export function onGateRecordLoaded(b: StepBuilder, { lock, approved, isByDigest }: GateRecord): void {
   const held: FleetLockState | undefined = lock &&
     { ...lock, sinceMs: b.nowMs, isCertain: true, isInherited: true, failedReleases: 0 };
@@ -83,14 +86,15 @@ export function onGateResponse(b: StepBuilder, response: GateResponse): void {
   const { request, lock } = gate;
   switch (response.kind) {
     case "open": {
-      // A gate that approves by digest has no locks.
+      // An approval that names a bootstrap digest does not come with a fleet lock.
       const held = response.digest === undefined && lock ? { ...lock, isCertain: true, isInherited: false } : undefined;
       updateGate(b, gate, { activity: "none", lock: held, digest: response.digest, mark: response.mark });
       if (response.isAgain && response.digest !== undefined) forgetRollback(b, response.digest);
       return markApproved(b, false);
     }
     case "closed": {
-      // A refusal does not release a lock from an earlier request: it may be a 401, a 429 or a server error.
+      // A denied request does not release a fleet lock granted earlier: the denial may be a 401, a 429 or a server
+      // error.
       updateGate(b, gate, { activity: "none", lock: lock?.isCertain || lock?.mayBeHeld ? lock : undefined });
       if (request === undefined) return;
       const { why } = response;
@@ -160,7 +164,7 @@ export function releaseUnneededFleetLock(b: StepBuilder): void {
   const { gate, pending } = b.state;
   if (gate === undefined) return;
   if (gate.request !== undefined && pending?.waitReason !== "gate") updateGate(b, gate, { request: undefined });
-  // An approval is valid only in the step in which it arrives.
+  // An approval expires if no handoff used it while the event that delivered it was handled.
   else if (gate.request?.isApproved) updateGate(b, gate, { request: { ...gate.request, isApproved: false } });
   const now = b.state.gate ?? gate;
   const { lock, activity } = now;
@@ -198,7 +202,10 @@ function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: Flee
   }
 }
 
-/** Whether the serving epoch still awaits a verdict on its traffic, or its binary is on probation. */
+/**
+ * Whether the serving epoch may still be rolled back: its error rates are being checked, or its new binary is being
+ * watched for an early crash.
+ */
 function isVerdictOrTrialOpen({ trial, verdict }: State): boolean {
   return trial !== undefined || (verdict !== undefined && verdict.step.kind !== "over");
 }
@@ -244,7 +251,10 @@ export function clearFailureHold(b: StepBuilder): void {
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: undefined } });
 }
 
-/** Starts the probation of a LIVE epoch. Until it ends, other nodes wait and a restart uses the previous bootstrap. */
+/**
+ * Starts the probation period in which a newly LIVE epoch must not crash. Until it ends, other nodes wait and a restart
+ * uses the previous bootstrap.
+ */
 export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
   if (isRequested) clearFailureHold(b);
   const { gate } = b.state;
@@ -256,7 +266,8 @@ export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested:
 }
 
 /**
- * Ends the probation, and saves the serving bootstrap as the one for the next start.
+ * Ends the period in which the new epoch is watched for a crash, and saves the serving bootstrap as the one for the
+ * next start.
  *
  * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
  */
@@ -267,14 +278,17 @@ export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean
   if (isVerdictOrTrialOpen(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
   const approved = newest === undefined ? gate.approved : snapshotOf(newest.plan);
   updateGate(b, gate, { isOnProbation: false, approved });
-  // The failed change was reverted before this supervisor started, so it will never see an edit.
+  // The failed change was reverted before this supervisor started, so no file change will ever release the inherited
+  // fleet lock.
   if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
   if (approved !== undefined && approved !== gate.approved) {
     b.perform({ kind: "save_approved_bootstrap", bootstrap: approved });
   }
 }
 
-/** Extends the probation to `gate_wait` when the epoch's traffic was inconclusive. */
+/**
+ * Makes other nodes wait longer, for `gate_wait`, because the check of the new epoch's error rates was inconclusive.
+ */
 export function extendGateProbation(b: StepBuilder): void {
   if (b.state.gate?.isOnProbation) b.setTimer("proving", b.settings.gateWaitMs);
 }

@@ -18,8 +18,8 @@ import { beginSampling } from "../probation/sampling.ts";
 import { dropRequests, isContentUnchanged } from "../triggers/triggers.ts";
 
 /**
- * Starts a handoff for the queued triggers by requesting a preflight. Drops them if they need a change and there is
- * none.
+ * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
+ * files and nothing has changed.
  */
 export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): void {
   const source = pending.sources[0] ?? "signal";
@@ -51,8 +51,8 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
 }
 
 /**
- * Starts a handoff without a preflight, to a plan that has already served: the current plan if a failed successor took
- * the admin endpoint, or the previous plan after a bad verdict.
+ * Starts a handoff without a preflight, to a plan (binary and bootstrap) that has already served: the current plan if a
+ * failed successor took the admin endpoint, or the previous plan if the current one raised the error rate.
  */
 export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
   const back = pendingRollback(b.state);

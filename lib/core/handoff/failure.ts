@@ -122,7 +122,8 @@ export function onPredecessorSockets(b: StepBuilder, phase: Replacing, step: Che
 function wasAccepting(state: State, { from, health }: Replacing): boolean {
   const intake = state.listenerHealth?.attempt === from.attempt ? state.listenerHealth : undefined;
   if (lostAdminState(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
-  // The sockets are first read one marker refresh after LIVE. Until then only Envoy's listener count is known.
+  // Envoy's sockets are first checked at the first refresh of the ready marker file after LIVE. Until then only Envoy's
+  // listener count is known.
   return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
 }
 
@@ -167,7 +168,8 @@ export function onAdminChecked(
 function onAdminLost(b: StepBuilder, phase: Replacing, plan: Plan, reason: Refusal): void {
   const { from, health, handoff } = phase;
   const before = lostAdminState(health);
-  // An unresponsive control plane is not the plan's fault, so it never uses up the last recovery attempt.
+  // An unresponsive control plane is not the fault of the binary or bootstrap, so it never uses up the last recovery
+  // attempt.
   const isLastLeft = reason.name === "control_plane_silent" && (before?.recoveries ?? 0) + 1 >= RECOVERY_TRIES;
   const more = isRecoveryHandoff(handoff) && !isLastLeft ? 1 : 0;
   const lost: AdminLost = before === undefined
@@ -241,8 +243,9 @@ function applyRefusalPolicy(
     // each handoff closes the long-lived streams.
     if (health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff") return;
   }
-  // These sources are never retried. A failed push or rollback switches the binary back and reports to its caller. A
-  // rollback after a bad verdict has its own backoff, and a retry would start the refused plan.
+  // Handoffs with these trigger sources are never retried. A failed push or rollback switches the binary back and
+  // reports to its caller. A rollback for a raised error rate has its own backoff, and a retry would start the bad
+  // configuration again.
   const { source, when, tries, isGated } = handoff;
   const isSingleAttempt = source === "push" || source === "rollback" || source === "verdict";
   if (retry === "on_xds_update") {
@@ -252,8 +255,8 @@ function applyRefusalPolicy(
 }
 
 function recordRefusal(b: StepBuilder, handoff: Handoff, reason: Refusal, checked: CheckedDigests | undefined): void {
-  // If a file that the bootstrap references changed during the handoff, that may have fixed it. Do not blame the
-  // digests.
+  // If a file that the bootstrap references changed during the handoff, that may have fixed the failure. Do not record
+  // the bootstrap and binary as refused.
   const blamed = b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined;
   const { bootstrapDigest, binaryDigest } = blamed ?? {};
   const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: handoff.tries };

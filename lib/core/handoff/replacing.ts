@@ -315,8 +315,8 @@ function handleSuccessorKill(b: StepBuilder, phase: Replacing, step: StepOf<"end
 }
 
 /**
- * Makes the LIVE successor the serving epoch and starts draining its predecessor. `before` is the predecessor's
- * inventory.
+ * Makes the LIVE successor the serving epoch and starts draining its predecessor. The predecessor's loaded resources
+ * are kept for comparison.
  */
 export function onSuccessorLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
   const { handoff, from } = phase;

@@ -20,7 +20,8 @@ export function startQueuedHandoff(b: StepBuilder): void {
   if (pending === undefined) return;
   const isHandoffRunning = phase.kind === "replacing" || (phase.kind === "stopping" && phase.after !== undefined);
   if (isHandoffRunning) return deferTriggers(b, pending, "handoff");
-  // Wait until the binary store's links are written, or the preflight could read one that is about to be rolled back.
+  // Wait until the binary store's `current` and `previous` symlinks are written, or the preflight could pick a binary
+  // that is about to be rolled back.
   if (phase.kind !== "serving" || b.state.switched?.kind === "settling") return;
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
@@ -30,7 +31,7 @@ export function startQueuedHandoff(b: StepBuilder): void {
   beginHandoff(b, phase, dequeueTriggers(b, pending));
 }
 
-/** Starts the rollback after a bad verdict as soon as possible. Queued triggers wait behind it. */
+/** Starts the rollback of an epoch with too many errors as soon as possible. Queued triggers wait behind it. */
 function startVerdictRollback(b: StepBuilder, phase: Serving, notBeforeMs: number): void {
   const { pending, envoys: { predecessor } } = b.state;
   const isToWait = predecessor !== undefined && b.settings.verdict?.interruptDrain !== true;

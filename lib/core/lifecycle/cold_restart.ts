@@ -62,7 +62,10 @@ export function startAfterDrain(b: StepBuilder, drained: ColdRestart): void {
   b.requestPhase({ kind: "start_afresh", goal });
 }
 
-/** Reports a cold restart as both LIVE and done, since no predecessor is left to drain, and starts its probation. */
+/**
+ * Reports a cold restart as both LIVE and done, since no predecessor is left to drain, and starts the checks that may
+ * still roll it back.
+ */
 export function reportColdRestartLive(
   b: StepBuilder,
   { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart,

@@ -11,12 +11,12 @@ import type { State } from "../model/state.ts";
 import { verdictRollbackPlan } from "../probation/judgement.ts";
 import { trialRollback } from "../probation/trial.ts";
 
-/** The action after the serving epoch has died. `back` is the plan to run instead of the one that died. */
+/** The action after the serving epoch has died. `back` is the binary and bootstrap to roll back to, if any. */
 export type RecoveryDecision =
   /** Start the same epoch number again, as the successor of the predecessor that is still draining. */
   | { readonly kind: "revive"; readonly back: Plan | undefined; readonly tries: number }
   | { readonly kind: "roll_back"; readonly back: Plan }
-  /** Apply `on_crash`; see {@link CrashDecision}. */
+  /** Do what the `on_crash` setting says; see {@link CrashDecision}. */
   | { readonly kind: "crash" };
 
 /** The result of applying `on_crash`, when no Envoy is serving and there are no sockets to inherit. */

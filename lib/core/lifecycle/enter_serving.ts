@@ -43,7 +43,8 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
 }
 
 /**
- * Enters the `serving` phase with an epoch that just became LIVE, records its plan as good and prunes old snapshots.
+ * Enters the `serving` phase with an epoch that just became LIVE, records its binary and bootstrap as known good and
+ * prunes old bootstrap snapshots.
  */
 export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   const { plan } = entry.epoch;

@@ -120,15 +120,15 @@ function keepLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): voi
 }
 
 /**
- * Starts `goal` once a failed successor has been cleaned up. Two children that start together would terminate or refuse
- * each other, and the repair for one could clear the other's INITIALIZING flag.
+ * Starts the epoch that `goal` describes once a failed successor has been cleaned up. Two children that start together
+ * would terminate or refuse each other, and the repair for one could clear the other's INITIALIZING flag.
  */
 function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingCleanup | undefined): void {
   if (cleanup === undefined) return resumeStart(b, goal);
   b.setPhase({ kind: "starting", goal, step: { kind: "clearing", ...cleanup } });
 }
 
-/** Starts `goal` now that no failed successor is left. */
+/** Starts the epoch that `goal` describes, now that the failed successor has been cleaned up. */
 export function resumeStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.cause !== "revival") return restartAtEpochZero(b, goal);
   if (b.state.envoys.predecessor !== undefined) return beginStart(b, goal);
@@ -175,7 +175,7 @@ export function continueWithoutParent(
     const { version, hotRestartVersion } = phase.from;
     return enterServingAtLive(b, {
       epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion },
-      // Disable recovery handoffs: a new epoch of the same plan would be just as unreachable.
+      // Disable recovery handoffs: a new epoch with the same bootstrap would be just as unreachable.
       health: { kind: "admin_lost", sinceMs: b.nowMs, recoveries: RECOVERY_TRIES, unwellSinceMs: undefined },
     });
   }
@@ -217,7 +217,10 @@ function refuseCrashedPlan(
   refuseServedPlan(b, plan, reason, `epoch ${number} died`, back);
 }
 
-/** Starts the epoch that `goal` describes. A cross-pod revival acquires handoff.lock first. */
+/**
+ * Starts the epoch that `goal` describes. In cross-pod mode, a start next to a draining predecessor acquires
+ * handoff.lock first.
+ */
 export function beginStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.plan === undefined) return;
   const attempt = b.nextAttempt();
@@ -264,7 +267,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   if (goal.cause === "first" || goal.cause === "join") {
     return endService(b, reason.name === "live_timeout" ? 4 : 1, `${reason.name}: ${reason.detail}`);
   }
-  // Restart with a plan that has been LIVE before, if there is one.
+  // Restart with a binary and bootstrap that have been LIVE before, if there are any.
   const { proven } = b.state;
   const plan = proven.find(({ key }) => key === goal.plan?.key) ?? proven[0] ?? goal.plan;
   handleCrash(b, { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined }, goal.number, exit);

@@ -138,8 +138,8 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { predecessor } = b.state.envoys;
   if (newest === undefined) {
     if (predecessor === undefined) return finishShutdown(b, phase);
-    // The dead successor took the predecessor's admin endpoint, so its connections cannot be counted. Give it the full
-    // drain time.
+    // The dead successor took the predecessor's admin endpoint, so the predecessor's connections cannot be counted.
+    // Give it the full drain time.
     b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
     b.setTimer("drain", b.settings.drainTimeMs);
     const epoch = predecessor.epoch.number;
@@ -185,7 +185,10 @@ function finishShutdown(b: StepBuilder, phase: Stopping): void {
   killThirdGenerations(b);
 }
 
-/** Completes a shutdown that was only waiting for third generations to be reaped. */
+/**
+ * Completes a shutdown that was only waiting for third generations (draining epochs older than the predecessor) to be
+ * reaped.
+ */
 export function onThirdGenerationExited(b: StepBuilder): void {
   const { phase } = b.state;
   const isAlone = phase.kind === "stopping" && phase.child === undefined && nextToTerminate(b, phase) === undefined;

@@ -99,8 +99,8 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
 }
 
 /**
- * Waits for handoff.lock before a cross-pod revival, because only the holder may start a successor of the draining
- * predecessor. The lock is unnecessary once the predecessor has exited.
+ * Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because only the holder may start a
+ * successor of the draining predecessor. The lock is unnecessary once the predecessor has exited.
  */
 function handleLocking(
   b: StepBuilder,
@@ -171,7 +171,10 @@ function handleInitialising(
   }
 }
 
-/** Starts a stand-in for the dead parent of a child that may have attached to it and would abort without a response. */
+/**
+ * Starts a stand-in process that responds on a dead parent's hot restart socket. The child may have attached to that
+ * parent and would abort without a response.
+ */
 function ensureStandInForDeadParent(b: StepBuilder, { cause, number }: StartGoal, child: Child | Epoch): void {
   const { predecessor, standIn: now } = b.state.envoys;
   if (cause === "revival" && predecessor === undefined && now === undefined) startStandIn(b, number - 1, child);
@@ -227,7 +230,10 @@ function handleDiagnosis(b: StepBuilder, step: Extract<Starting["step"], { kind:
   }
 }
 
-/** Skips the backoff of a first restart that was only waiting for a stand-in to release its socket name. */
+/**
+ * Skips the backoff of the first restart after a crash, if it only waited for the hot restart socket that epoch 0
+ * needs. The stand-in process for a dead Envoy was holding that socket.
+ */
 function skipBackoff(b: StepBuilder, goal: StartGoal): void {
   const isAfresh = goal.cause === "crash" || goal.cause === "drained";
   if (!isAfresh || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;

@@ -25,13 +25,16 @@ export type Effect =
     readonly depth: "first" | "full";
     /** The serving epoch's `hot_restart_version`. The new binary must report the same. */
     readonly hotRestartVersion?: string;
-    /** Keys of plans that have been LIVE before and need no validation. */
+    /** Hashes of the plans (bootstrap, binary and arguments) that have been LIVE before and need no validation. */
     readonly provenKeys: readonly string[];
     /** Set when joining a peer's Envoy. The shared memory is then expected to exist, and only its owner is checked. */
     readonly joining?: boolean;
-    /** Pass even if the new epoch could not fetch all resources that the serving epoch has. */
+    /** Pass the preflight even if the new epoch could not fetch all resources that the serving epoch has. */
     readonly force?: true;
-    /** The `proof` of the plan that the peer is serving. An identical plan needs no validation. */
+    /**
+     * The fingerprint of the bootstrap and binary that the peer is serving. The preflight skips validation if ours
+     * match it.
+     */
     readonly proven?: string;
     /** The serving epoch's admin address, which its successor takes over. */
     readonly admin?: AdminAddress;
@@ -48,7 +51,10 @@ export type Effect =
     /** A running Envoy with the same binary. Its /proc/PID/exe still works if the file has been replaced. */
     readonly sameBinaryAsPid?: number;
   }
-  /** Signal an Envoy. It is identified by attempt rather than pid, so that a reused pid is never signalled. */
+  /**
+   * Signal an Envoy. It is identified by the unique id of its spawn (`attempt`) rather than by pid, so that a reused
+   * pid is never signalled.
+   */
   | { readonly kind: "signal"; readonly attempt: number; readonly signal: ChildSignal }
   | { readonly kind: "query_identity"; readonly attempt: number; readonly admin: AdminAddress }
   | {
@@ -92,17 +98,24 @@ export type Effect =
    * starting.
    */
   | { readonly kind: "repair_segment"; readonly attempt: number }
-  /** Start a stand-in that responds to the successor of the dead `epoch` until that successor sends Terminate. */
+  /**
+   * Start a stand-in process that responds on the hot restart socket of the dead `epoch` to its successor, until that
+   * successor sends Terminate.
+   */
   | {
     readonly kind: "stand_in";
     readonly attempt: number;
     readonly epoch: number;
     readonly timeoutMs: number;
     /**
-     * Set if the stand-in may not be needed. It need not outlive this supervisor, since the next one starts its own.
+     * Set if the stand-in process for a dead parent Envoy is started just in case. It need not outlive this supervisor,
+     * since the next one starts its own.
      */
     readonly isPrecaution?: true;
-    /** Set if `epoch` is still running. The stand-in reports when it is ready and takes over when the epoch exits. */
+    /**
+     * Set if `epoch` is still running. The stand-in process reports when it is ready, and takes over the epoch's hot
+     * restart socket when the epoch exits.
+     */
     readonly awaits?: true;
   }
   | { readonly kind: "end_stand_in"; readonly attempt: number }
@@ -127,8 +140,7 @@ export type Effect =
   /** Delete all bootstrap snapshots except those with these digests. */
   | { readonly kind: "prune_snapshots"; readonly keepDigests: readonly string[] }
   /**
-   * Keep this attempt's binary available for a rollback even if its file is replaced. Release those not in
-   * `keepDigests`.
+   * Keep this Envoy's binary available for a rollback even if its file is replaced. Release those not in `keepDigests`.
    */
   | {
     readonly kind: "keep_binary";
@@ -143,8 +155,8 @@ export type Effect =
    */
   | { readonly kind: "keep_links"; readonly running: readonly string[] }
   /**
-   * Revert the binary store's links after a failed push or rollback, unless another tool has changed them since.
-   * `current` then points to `path`. Without a push, revert only if it points to `died`.
+   * Revert the binary store's `current` and `previous` symlinks after a failed push or rollback, unless another tool
+   * has changed them since. `current` then points to `path`. Without a push, revert only if it points to `died`.
    */
   | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
   /** Save the rolled-back bootstraps. The next supervisor starts the snapshot `good` instead of any of them. */

@@ -21,7 +21,10 @@ export interface Handoff {
   readonly isGated?: boolean;
   /** The number of earlier attempts, if this is a retry. */
   readonly tries: number;
-  /** True if a new binary started by this handoff is put on probation. */
+  /**
+   * True if a new binary started by this handoff is put on probation, that is, rolled back if it crashes soon after
+   * LIVE.
+   */
   readonly onTrial: boolean;
   readonly beganAtMs: number;
 }
@@ -36,28 +39,37 @@ export interface Predecessor {
   readonly epoch: Epoch;
   readonly handoff: Handoff;
   readonly drainsSinceMs: number;
-  /** How many times its successor has been restarted. */
+  /** How many times this draining epoch's successor has been restarted. */
   readonly revivals: number;
-  /** The time from its successor's LIVE until it is overdue: the parent shutdown time plus a margin. */
+  /**
+   * How long this epoch may drain after its successor is LIVE before epochd kills it: the parent shutdown time plus a
+   * margin.
+   */
   readonly overdueAfterMs: number;
-  /** The last check of its connections, if it is to be terminated as soon as it is empty. */
+  /** The last check of the draining epoch's connections, if it is to be terminated as soon as it has none. */
   readonly emptying?: Emptying;
 }
 
 /** What keeps a predecessor from being terminated early under `drain: until_empty`. */
 export interface Emptying {
-  /** `unseen`: its sockets cannot be read. `listener`: it is still listening, as it does for QUIC and UDP. */
+  /**
+   * Why the predecessor is not terminated yet. `unseen`: its sockets cannot be read. `listener`: it is still listening,
+   * as it does for QUIC and UDP.
+   */
   readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
   readonly connections: number;
   /** The successor's stats flush count when the predecessor's listeners were first seen closed. */
   readonly closedAtFlush?: number;
-  /** When it was first seen without connections. */
+  /** When the predecessor was first seen without connections. */
   readonly quietSinceMs?: number;
-  /** Why no stand-in could be started, without which it cannot be terminated early. */
+  /**
+   * The error from starting the stand-in process, which must respond in the predecessor's place before the predecessor
+   * can be terminated early.
+   */
   readonly problem?: string;
-  /** Set by `epochd drain --finish`: terminate it even if it has connections. */
+  /** Set by `epochd drain --finish`: terminate the predecessor even if it has connections. */
   readonly isFinishRequested?: true;
-  /** Set once epochd has sent it SIGTERM. */
+  /** Set once epochd has sent SIGTERM to the predecessor. */
   readonly isEnding?: true;
 }
 
@@ -84,7 +96,7 @@ export type Health =
 export interface AdminLost {
   readonly kind: "admin_lost";
   readonly sinceMs: number;
-  /** The number of recovery handoffs that have failed since then. */
+  /** The number of recovery handoffs that have failed since the admin endpoint was lost. */
   readonly recoveries: number;
   /** When the process or socket check started to fail. */
   readonly unwellSinceMs: number | undefined;
@@ -96,17 +108,20 @@ export interface PeerEpoch {
   readonly sinceMs: number;
   readonly overdueAfterMs: number;
   /**
-   * Its pid, if its supervisor has died. This supervisor then reports Ready immediately and kills the epoch if it
-   * hangs.
+   * The pid of the peer's epoch, if its supervisor has died. This supervisor then reports Ready immediately and kills
+   * the epoch if it hangs.
    */
   readonly orphanPid?: number;
-  /** Set by `epochd drain --finish`: the peer should terminate it as soon as our stand-in is ready. */
+  /**
+   * Set by `epochd drain --finish`: the peer should terminate its draining epoch as soon as our stand-in process is
+   * ready to respond in that epoch's place.
+   */
   readonly isFinishRequested?: true;
   /** The slot takeover that replaced this epoch. The takeover is done when the epoch exits. */
   readonly takeover?: Takeover;
 }
 
-/** The processes that are tracked independently of the phase. */
+/** The draining Envoys and the stand-in process, which are tracked across the phases of the service. */
 export interface Envoys {
   /** The draining epoch, which the serving epoch will terminate. */
   readonly predecessor: Predecessor | undefined;
@@ -131,7 +146,7 @@ export interface ColdRestart {
 export interface StartGoal {
   readonly cause: StartCause;
   readonly number: number;
-  /** Undefined at the first start, until the preflight has produced the plan. */
+  /** Undefined at the first start, until the preflight has fixed the binary, bootstrap and arguments to run. */
   readonly plan: Plan | undefined;
   readonly peerEpoch: PeerEpoch | undefined;
   /** When the service stopped accepting connections, if it had been accepting them. */
@@ -151,31 +166,35 @@ export interface Takeover {
   readonly from: number;
   /** True if the other slot is stopping, so that there is nothing to fall back to. */
   readonly isPeerStopping: boolean;
-  /** The recent traffic of the other slot's epoch, as the baseline for the verdict. */
+  /** The recent traffic of the other slot's epoch, as the baseline for checking the new epoch's error rates. */
   readonly traffic?: Traffic;
 }
 
 /** The process that responds to an Envoy in place of a predecessor that died or was terminated early. */
 export interface StandIn {
   readonly attempt: number;
-  /** The number of the epoch that it replaces. */
+  /** The number of the exited parent epoch that this stand-in process responds for. */
   readonly epoch: number;
   readonly sinceMs: number;
-  /** The time after which the successor no longer needs it. */
+  /** The time after which the successor no longer needs this stand-in process for its exited parent. */
   readonly untilMs: number;
   readonly tries: number;
-  /** Set if it was started for an orphan that may not need it. It is reported only if it was used. */
+  /**
+   * Set if this stand-in process for a dead parent was started just in case, for an Envoy whose supervisor died. It is
+   * reported only if that Envoy contacts it.
+   */
   readonly isPrecaution?: true;
   /**
-   * Set if it replaces a predecessor that is terminated early. `preparing`: the predecessor has not been signalled yet.
+   * Set if this stand-in process responds in place of a predecessor that is terminated early. `preparing`: the
+   * predecessor has not been signalled yet.
    */
   readonly early?: "preparing" | "needed";
   readonly step:
     | { readonly kind: "starting" }
     | { readonly kind: "standing"; readonly pid: number; readonly sinceMs: number }
-    /** Waiting for the backoff before the next attempt. */
+    /** Waiting for the backoff before the next attempt to start the stand-in process. */
     | { readonly kind: "pausing" }
     | { readonly kind: "ending" }
-    /** All attempts have failed, so the successor will abort. */
+    /** All attempts to start a stand-in process for the dead parent have failed, so the successor Envoy will abort. */
     | { readonly kind: "given_up" };
 }

@@ -1,5 +1,5 @@
 /**
- * Types for one Envoy process: its plan, its identity and its exit status.
+ * Types for one Envoy process: its plan (binary, bootstrap and arguments), its identity and its exit status.
  *
  * @module
  */
@@ -26,11 +26,14 @@ export interface Plan {
   /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
   /**
-   * A fingerprint for comparing plans across supervisors. Absent if the plan depends on more than the bootstrap and
-   * binary.
+   * A fingerprint with which two supervisors can tell that they run the same Envoy configuration. Absent if that
+   * depends on more than the bootstrap and binary.
    */
   readonly proof?: string;
-  /** The timing flags that this plan passes to Envoy. Changed settings apply only to later plans. */
+  /**
+   * The drain and parent shutdown times that are passed to this Envoy as flags. Changed settings apply only to later
+   * epochs.
+   */
   readonly drainTimeMs?: number;
   readonly parentShutdownTimeMs?: number;
 }

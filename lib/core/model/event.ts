@@ -48,7 +48,7 @@ export interface Trigger {
    * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
    */
   readonly drained?: boolean;
-  /** Make this slot of the pod serve instead of the other one. */
+  /** Make this container (slot) of the pod serve instead of the other one. */
   readonly takeover?: boolean;
   /** Wait for the approval of the fleet's gate, if there is one. */
   readonly isGated?: boolean;
@@ -124,15 +124,15 @@ export interface Connections {
 
 /** The listeners and connections that a draining Envoy still has. */
 export interface RemainingConnections {
-  /** True if it still has a listening TCP socket or a UDP listener. */
+  /** True if the draining Envoy still has a listening TCP socket or a UDP listener. */
   readonly listens: boolean;
   /** The number of accepted sockets that are still open, according to the kernel. */
   readonly sockets: number;
-  /** The number of active connections that it reported at its successor's last stats flush. */
+  /** The number of active connections that the draining Envoy reported at its successor's last stats flush. */
   readonly connections: number;
   /** A counter that increases with each stats flush of the successor. */
   readonly flush: number;
-  /** Set if it has had no clients since before its successor started. */
+  /** Set if the draining Envoy has had no clients since before its successor started. */
   readonly isIdle?: true;
 }
 
@@ -189,7 +189,7 @@ export type EventData =
   | { readonly kind: "watch"; readonly subject: WatchedFile; readonly mode: WatchMode; readonly why: string }
   /** The file is no longer watched, or its path has changed. */
   | { readonly kind: "unwatched"; readonly subject: WatchedFile }
-  /** The slot file names the slot that should serve, or none. */
+  /** The slot file names which of the pod's two Envoy containers should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
   /**
    * Bootstraps that the previous supervisor or the other slot rolled back. `first` is the snapshot to start instead.
@@ -199,7 +199,10 @@ export type EventData =
     readonly refused: readonly RefusedBootstrap[];
     readonly first?: string;
   }
-  /** The saved gate state. Sent before `start` if the fleet has a gate. */
+  /**
+   * The fleet lock and the approved bootstrap, as the previous supervisor saved them. Sent before `start` if the fleet
+   * has a gate.
+   */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
   | { readonly kind: "gate_response"; readonly answer: GateResponse }
   | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
@@ -235,7 +238,10 @@ export type EventData =
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }
   | { readonly kind: "child_exited"; readonly attempt: number; readonly exit: Exit }
   | { readonly kind: "identity"; readonly attempt: number; readonly askedAtMs: number; readonly answer: IdentityResult }
-  /** `inventory` is undefined if the admin request failed. */
+  /**
+   * The result of querying an Envoy's listeners, clusters and xDS subscriptions. `inventory` is undefined if the admin
+   * request failed.
+   */
   | {
     readonly kind: "inventory";
     readonly attempt: number;
@@ -243,7 +249,9 @@ export type EventData =
     readonly inventory: Inventory | undefined;
   }
   | { readonly kind: "connections"; readonly attempt: number; readonly connections: Connections | undefined }
-  /** `traffic` is undefined if the admin request failed. */
+  /**
+   * The result of querying an Envoy's request and error counters. `traffic` is undefined if the admin request failed.
+   */
   | {
     readonly kind: "traffic";
     readonly attempt: number;
@@ -255,7 +263,7 @@ export type EventData =
   | ({ readonly kind: "vitals"; readonly attempt: number } & Vitals)
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
-  /** The stand-in is ready and waits for the exit of the epoch that it replaces. */
+  /** The stand-in process is ready to take over a draining Envoy's hot restart socket as soon as that Envoy exits. */
   | { readonly kind: "stand_in_ready"; readonly attempt: number }
   | { readonly kind: "stand_in_began"; readonly attempt: number; readonly pid: number }
   | { readonly kind: "stand_in_ended"; readonly attempt: number; readonly end: StandInEnd }
@@ -272,11 +280,17 @@ export interface Vitals {
   /** True if the process is running and holds its hot restart socket. */
   readonly alive: boolean;
   readonly detail: string;
-  /** Whether it holds listening sockets for the admin endpoint and for traffic. Absent if /proc does not show that. */
+  /**
+   * Whether the Envoy holds listening sockets for the admin endpoint and for traffic. Absent if /proc does not show
+   * that.
+   */
   readonly listens?: { readonly admin: boolean; readonly traffic: boolean };
 }
 
-/** Why a stand-in exited. `terminated`: the successor sent Terminate. `failed`: it could not start, or it crashed. */
+/**
+ * Why the stand-in process, which responds in place of an exited parent Envoy, has exited. `terminated`: the successor
+ * sent Terminate. `failed`: it could not start, or it crashed.
+ */
 export type StandInEnd =
   | { readonly kind: "terminated" }
   | { readonly kind: "bound_over" }
@@ -293,7 +307,7 @@ export type RepairOutcome =
 export type Event = EventData & { readonly atMs: number };
 
 /**
- * Why a preflight could skip validation: the plan was LIVE before, a peer runs it, or the same content has been
- * checked.
+ * Why a preflight could skip validation: the same binary and bootstrap were LIVE before, a peer runs them, or the same
+ * content has been checked.
  */
 export type ValidationShortcut = "live_before" | "runs_elsewhere" | "checked_before";

@@ -123,7 +123,10 @@ export type Fact =
     readonly requests: readonly string[];
     readonly tookMs: number;
     readonly drainedFirst?: true;
-    /** The earliest time until the verdict, if verdicts are enabled. An `epoch_judged` fact always follows. */
+    /**
+     * The shortest time until the new epoch's error rates are judged, if that check is enabled. An `epoch_judged` fact
+     * always follows.
+     */
     readonly verdictInMs?: number;
   }
   /** The predecessor has exited. */
@@ -152,7 +155,10 @@ export type Fact =
     /** The xDS subscriptions for which the predecessor had resources and this epoch has none. */
     readonly lacks: readonly string[];
   }
-  /** The verdict on a new epoch's traffic. `backInMs` is the longest wait until the rollback starts. */
+  /**
+   * The result of comparing a new epoch's error rates with its predecessor's. `backInMs` is the longest wait until the
+   * rollback starts.
+   */
   | {
     readonly kind: "epoch_judged";
     readonly epoch: number;
@@ -188,13 +194,22 @@ export type Fact =
     readonly detail: string;
   }
   | { readonly kind: "predecessor_overdue"; readonly epoch: number; readonly timeoutMs: number }
-  /** The predecessor has no connections and its stand-in is ready, so it is terminated early. */
+  /**
+   * The predecessor is terminated early, because it has no connections and a stand-in process is ready to respond in
+   * its place.
+   */
   | { readonly kind: "predecessor_empty"; readonly epoch: number; readonly drainedMs: number }
   /** The predecessor is terminated on request, which closes its remaining connections. */
   | { readonly kind: "drain_finished"; readonly epoch: number; readonly drainedMs: number }
-  /** The predecessor is empty but no stand-in could be started, so it drains for the full time. */
+  /**
+   * The predecessor has no connections but drains for the full time, because the stand-in process that would respond in
+   * its place could not be started.
+   */
   | { readonly kind: "predecessor_kept"; readonly epoch: number; readonly problem: string }
-  /** A stand-in replaces an epoch that died while draining, which keeps that epoch's successor from aborting. */
+  /**
+   * A stand-in process responds on the hot restart socket of an epoch that died while draining, which keeps that
+   * epoch's successor from aborting.
+   */
   | { readonly kind: "stand_in_began"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
   | {
     readonly kind: "stand_in_ended";
@@ -202,7 +217,10 @@ export type Fact =
     readonly why: "terminated" | "bound_over" | "not_needed";
     readonly stoodMs: number;
   }
-  /** `waitMs` is the backoff until the next attempt. It is absent after the last attempt. */
+  /**
+   * The stand-in process for a dead parent Envoy failed. `waitMs` is the backoff until the next attempt. It is absent
+   * after the last attempt.
+   */
   | { readonly kind: "stand_in_failed"; readonly epoch: number; readonly problem: string; readonly waitMs?: number }
   | { readonly kind: "third_generation"; readonly ends: number; readonly successor: number }
   | {

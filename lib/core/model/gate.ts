@@ -1,5 +1,6 @@
 /**
- * Types for the fleet's gate as one node sees it: approval requests, the fleet lock and the approved bootstrap.
+ * Types for the fleet's gate, which decides when each node may apply a change, as one node sees it: approval requests,
+ * the fleet lock and the approved bootstrap.
  *
  * @module
  */
@@ -7,8 +8,8 @@
 /** The gate's response to a node that wants to start a handoff. */
 export type GateResponse =
   /**
-   * Approved. `digest` limits the approval to one bootstrap, and `mark` identifies the approval. `isAgain` approves a
-   * bootstrap that this node has rolled back before.
+   * The gate approved the change. `digest` limits the approval to one bootstrap, and `mark` identifies the approval.
+   * `isAgain` approves a bootstrap that this node has rolled back before.
    */
   | { readonly kind: "open"; readonly digest?: string; readonly mark?: string; readonly isAgain?: true }
   /** Not approved: another node holds the lock, or the rollout has not reached this node. */
@@ -19,7 +20,7 @@ export type GateResponse =
 export interface GateRecord {
   /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
   readonly lock?: { readonly keptFor?: string } | undefined;
-  /** The snapshot file name of the last approved bootstrap that passed probation. */
+  /** The snapshot file name of the last approved bootstrap that ran without crashing during its probation period. */
   readonly approved?: string;
   /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
@@ -57,18 +58,20 @@ export interface FleetLockState {
   readonly failedReleases: number;
 }
 
-/** A service's state regarding its fleet's gate. */
+/** A service's state regarding the gate that approves its changes during a fleet-wide rollout. */
 export interface GateState {
   readonly request: ApprovalRequest | undefined;
   readonly lock: FleetLockState | undefined;
-  /** The request in progress; there is at most one. `backoff` lasts until the `gate` timer fires. */
+  /**
+   * The request to the gate that is in progress; there is at most one. `backoff` lasts until the `gate` timer fires.
+   */
   readonly activity: "none" | "asking" | "leaving" | "backoff";
   /** The bootstrap digest of the last approval, and (`mark`) that approval's id. */
   readonly digest: string | undefined;
   readonly mark?: string;
   readonly isByDigest?: true;
-  /** True while the serving epoch is on probation, during which other nodes must wait. */
+  /** True while the serving epoch is new and being watched for an early crash, during which other nodes must wait. */
   readonly isOnProbation: boolean;
-  /** The snapshot file name of the last bootstrap that passed probation. */
+  /** The snapshot file name of the last bootstrap that ran without crashing during its probation period. */
   readonly approved: string | undefined;
 }

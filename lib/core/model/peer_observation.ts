@@ -10,16 +10,22 @@ import type { Traffic } from "./traffic.ts";
 /** One of the two containers of a pod that can run Envoy. */
 export type PodSlot = "a" | "b";
 
-/** The serving slot's entry in owner.json. */
+/** The part of owner.json that describes which of the pod's two containers (slots) is serving. */
 export interface OwnerSlot {
   readonly name: PodSlot;
-  /** The value of the slot file that has already been acted on, so that it causes no further takeover. */
+  /**
+   * The last value of the slot file (which names the container that should serve) that has been acted on. It causes no
+   * further takeover.
+   */
   readonly settled?: PodSlot;
   /** The file name of the bootstrap snapshot that the slot runs. */
   readonly bootstrap: string;
   /** True if the slot is stopping, so that the other slot may take over. */
   readonly leaves?: boolean;
-  /** Its Envoy's traffic in the last `verdict_window`, as the baseline for the other slot's verdict. */
+  /**
+   * This slot's traffic in the last `verdict_window`. After a takeover, the other slot compares its error rates with
+   * it.
+   */
   readonly traffic?: Traffic;
 }
 
@@ -43,7 +49,10 @@ export interface Owner {
   /** A random id of the supervisor process. Pids are not unique across PID namespaces. */
   readonly instance: string;
   readonly pod: string;
-  /** The draining epoch for which a stand-in is ready. The supervisor that started it may terminate it early. */
+  /**
+   * The peer's draining epoch in whose place our stand-in process is ready to respond. The peer may terminate that
+   * epoch early.
+   */
   readonly standsInFor?: number;
   /** True if the epoch in `standsInFor` should be terminated now, even if it has connections. */
   readonly endsNow?: boolean;
@@ -56,9 +65,9 @@ export interface Owner {
   readonly succeeds?: readonly string[];
   readonly version: string;
   readonly envoyVersion: string;
-  /** The `proof` fingerprint of the serving plan. */
+  /** A fingerprint of the serving bootstrap and binary. A peer with the same fingerprint can skip validation. */
   readonly proof?: string;
-  /** Absent where the pod has no slots. */
+  /** The serving container's details. Absent unless the pod has two Envoy containers (slots). */
   readonly slot?: OwnerSlot;
 }
 
@@ -91,7 +100,7 @@ export interface PeerObservation {
   readonly owner?: Owner;
   /** True if this supervisor wrote owner.json. */
   readonly isOwnRecord: boolean;
-  /** Set if the owner has taken over from an earlier container of this pod. */
+  /** Set if the supervisor that wrote owner.json has taken over from an earlier container of this pod. */
   readonly hasSucceededUs?: true;
   /** True if owner.json was written since the machine booted. Absent without owner.json. */
   readonly sameBoot?: boolean;
@@ -103,7 +112,7 @@ export interface PeerObservation {
   readonly handoffUnderWay?: boolean;
   /** True if the other slot asks this one to stop its Envoy, for a takeover by cold restart. */
   readonly isStopRequested?: boolean;
-  /** Absent if Envoys exit with their supervisor. */
+  /** The starting and orphaned Envoys on this base id. Absent if Envoys exit with their supervisor. */
   readonly launches?: Launches;
   /** Set if the state directory is in use by a running Envoy with a different base id. */
   readonly otherBase?: { readonly baseId: number; readonly pod: string };
@@ -127,7 +136,10 @@ export interface Orphan {
   readonly pid: number;
 }
 
-/** The Envoys found in the launch records, which exist if Envoys may outlive their supervisors. */
+/**
+ * The starting and orphaned Envoys, as found in the files that record each spawn. Those files exist only if Envoys may
+ * outlive their supervisors.
+ */
 export interface Launches {
   readonly unfinished?: StartingEnvoy;
   /**

@@ -20,13 +20,13 @@ export interface Joining {
   readonly newestSocketIndex: number | undefined;
   /** The epoch to start if no Envoy is running, or only the peer's epoch that this supervisor joined before. */
   readonly restartGoal: StartGoal | undefined;
-  /** The peer's concurrency, as adopted before the preflight. */
+  /** The worker count (--concurrency) that was copied from the peer's Envoy before the preflight. */
   readonly adopted: number | undefined;
   /** The takeover in progress, if this slot was asked to serve. */
   readonly takeover: Takeover | undefined;
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
-  /** The pid of a starting orphan that is being waited for and has been reported. */
+  /** The pid of a dead supervisor's Envoy that is still starting. The wait for it has been reported. */
   readonly awaited?: number;
   readonly step:
     | { readonly kind: "locking" }
@@ -73,7 +73,7 @@ export interface HandingOver {
   readonly vanishedSinceMs: number | undefined;
   /** True if our epoch still responded at the admin address in the last poll. */
   readonly stillHasAdmin: boolean;
-  /** The last check of our epoch's connections, if it is to be terminated as soon as it is empty. */
+  /** The last check of our epoch's connections, if it is to be terminated as soon as it has none. */
   readonly emptying: Emptying | undefined;
   /** When to send SIGKILL, if the epoch has been told to terminate and is still running. */
   readonly killAtMs: number | undefined;
@@ -97,11 +97,11 @@ export interface Superseded {
 
 /** The requests for which slot of the pod should serve. */
 export interface DesiredSlot {
-  /** The slot that the slot file names. */
+  /** The container that should serve, according to the watched slot file. */
   readonly named: PodSlot | undefined;
   /**
-   * True if the slot file's value has not been acted on. Undefined if it predates this standby, in which case
-   * owner.json decides.
+   * True if the slot file's value has not been acted on. Undefined if the value is older than this standby period;
+   * owner.json then shows whether it has been.
    */
   readonly isPending: boolean | undefined;
   /** The slot file's value that has been acted on. It is published in owner.json while this slot serves. */
@@ -149,7 +149,10 @@ export interface StandingBy {
 /** A takeover by cold restart: the other slot's Envoy exits before this slot's Envoy starts. */
 export interface DrainedTakeover {
   readonly takeover: Takeover;
-  /** The plan, once it has passed preflight. From then on the other slot is asked to stop its Envoy. */
+  /**
+   * The binary and bootstrap to start, once they have passed preflight. From then on the other slot is asked to stop
+   * its Envoy.
+   */
   readonly plan: Plan | undefined;
   readonly sinceMs: number;
 }
@@ -158,7 +161,7 @@ export interface DrainedTakeover {
 export interface StandbyEntry {
   readonly mayStartAtMs: number;
   readonly gapSinceMs?: number;
-  /** Why its takeover failed, if that is the reason. */
+  /** Why this slot's takeover failed, if it returns to standby for that reason. */
   readonly refusal?: Refusal;
   readonly misses?: number;
 }
@@ -174,7 +177,7 @@ export type StandbyCheck =
 export interface Recheck {
   readonly pauseMs: number;
   readonly atMs: number;
-  /** The attempt id while the preflight runs. */
+  /** The id of the repeated preflight, while it is running. */
   readonly attempt?: number;
 }
 

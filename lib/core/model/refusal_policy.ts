@@ -21,7 +21,7 @@ export interface RefusalPolicy {
   /** Whether the node keeps the fleet lock, which stops the rollout. */
   readonly stopsRollout: boolean;
   /**
-   * Which check is conclusive.
+   * Which check can conclusively detect this kind of failure.
    *
    * - `content`: it depends on the files alone, so a check made while the change is still queued is final.
    * - `start`: only starting Envoy reveals it, so a later successful preflight does not clear it.

@@ -25,9 +25,14 @@ interface ComputedSettings {
   /** Maximum number of restarts in place within `crashWindowMs`. */
   readonly crashBudget: number;
   readonly crashWindowMs: number;
-  /** A new plan is rolled back if its epoch crashes within this time after LIVE. 0 disables the rollback. */
+  /**
+   * A new binary or bootstrap is rolled back if its epoch crashes within this time after LIVE. 0 disables the rollback.
+   */
   readonly rollbackWithinMs: number;
-  /** Like `rollbackWithinMs`, for a new binary from the binary store. 0 if there is no store. */
+  /**
+   * A new binary from the binary store is rolled back if its epoch crashes within this time after LIVE. 0 if there is
+   * no store.
+   */
   readonly binaryTrialMs: number;
   /** Thresholds of the error rate check on a new epoch. Undefined if the check is disabled. */
   readonly verdict?: VerdictSettings;

@@ -37,7 +37,7 @@ export interface Pending {
   readonly notBeforeMs: number;
   /** The wait reason that was last reported, so that each is reported once. */
   readonly waitReason: WaitReason | undefined;
-  /** When that wait ends, if it is known. */
+  /** When the queued triggers' wait ends, if it is known. */
   readonly untilMs?: number;
 }
 
@@ -169,7 +169,7 @@ export interface Serving {
   readonly health: Health;
   /** How many times this epoch has been restarted as the successor of a peer's epoch. */
   readonly rejoins?: number;
-  /** The predecessor's inventory, kept until it has been compared with this epoch's. */
+  /** The predecessor's loaded resources, kept until they have been compared with this epoch's. */
   readonly compare: Inventory | undefined;
 }
 
@@ -212,18 +212,19 @@ export interface Refused {
   readonly mark?: string;
 }
 
-/** A new binary that is LIVE and still on probation. */
+/** A new Envoy binary that is LIVE and still on probation: it is rolled back if it crashes. */
 export interface BinaryTrial {
   readonly binaryDigest: string;
-  /** The plan to roll back to. */
+  /** The binary and bootstrap to roll back to. */
   readonly before: Plan;
-  /** True if it was started by a cold restart, so that a rollback needs one too. */
+  /** True if the new binary was started by a cold restart, so that a rollback needs one too. */
   readonly drained: boolean;
 }
 
 /**
- * A push or rollback that has changed the binary store's links. `asked`: its epoch is not LIVE yet. `settling`: link
- * writes are in progress, and no preflight may read the links until they finish.
+ * A push or rollback of the Envoy binary that has changed the binary store's `current` and `previous` symlinks.
+ * `asked`: its epoch is not LIVE yet. `settling`: link writes are in progress, and no preflight may read the links
+ * until they finish.
  */
 export type BinarySwitch =
   | { readonly kind: "asked"; readonly request: string }
@@ -260,13 +261,17 @@ export interface State {
   readonly retry:
     | { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean }
     | undefined;
-  /** The last two plans that were LIVE, newest first: the running plan and the rollback target. */
+  /**
+   * The last two plans (binary and bootstrap) that were LIVE, newest first: the running plan and the rollback target.
+   */
   readonly proven: readonly Plan[];
   readonly trial: BinaryTrial | undefined;
   readonly switched: BinarySwitch | undefined;
-  /** Traffic samples of the serving epoch over the last verdict window. */
+  /**
+   * Traffic samples of the serving epoch over the last `verdict_window`, for comparing error rates across a handoff.
+   */
   readonly traffic: Samples | undefined;
-  /** The verdict on the epoch of the last handoff. */
+  /** The error rate check of the epoch that the last handoff started. */
   readonly verdict: Judgement | undefined;
   /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
@@ -281,7 +286,7 @@ export interface State {
   readonly publishProblem: string | undefined;
   readonly reopenWanted: boolean;
   readonly markerProblem: string | undefined;
-  /** The last known inventory of the serving epoch. */
+  /** The serving epoch's listeners, clusters and xDS subscriptions at the last poll. */
   readonly inventory: KnownInventory | undefined;
   /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
   readonly listenerHealth: ListenerHealth | undefined;
@@ -289,19 +294,19 @@ export interface State {
   readonly desiredSlot: DesiredSlot;
   /** The file name of a snapshot that the first start uses instead of the configured bootstrap. */
   readonly firstSnapshot: string | undefined;
-  /** Undefined if the fleet has no gate. */
+  /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
   readonly gate: GateState | undefined;
 }
 
-/** The last inventory of the epoch identified by `attempt`. */
+/** The last polled listeners, clusters and xDS subscriptions of the epoch identified by `attempt`. */
 export interface KnownInventory {
   readonly attempt: number;
   readonly last: Inventory;
-  /** When its control plane connection last changed state. */
+  /** When the epoch's control plane connection last changed state. */
   readonly controlPlaneSinceMs: number;
   /**
-   * The subscriptions whose last update it rejected. It still serves the previous version, which a successor could not
-   * fetch.
+   * The subscriptions whose last xDS update the epoch rejected. It still serves the previous version, which a successor
+   * could not fetch.
    */
   readonly rejected: readonly string[];
 }
@@ -313,7 +318,9 @@ export interface ListenerHealth {
    * With xDS listeners: `unasked` until the first query after LIVE, and `awaited` until the control plane sends one.
    */
   readonly listeners: "there" | "unasked" | "awaited";
-  /** True once it has had a listening socket. An epoch that never had one is not reported as having closed it. */
+  /**
+   * True once the epoch has had a listening socket. An epoch that never had one is not reported as having closed it.
+   */
   readonly hasListened: boolean;
   /** The number of consecutive checks that found no listening socket. */
   readonly misses: number;

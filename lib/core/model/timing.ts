@@ -42,15 +42,19 @@ export const CONNECTIONS_POLL_MS = 250;
 /** Consecutive polls without connections that end a drain early. Four polls take one second. */
 export const QUIET_POLLS = 4;
 
-/** Initial interval of checking whether a predecessor is empty. Most are empty soon after their successor is LIVE. */
+/**
+ * Initial interval of checking whether a predecessor still has connections. Most have none soon after their successor
+ * is LIVE.
+ */
 export const EMPTY_POLL_FIRST_MS = 250;
 /**
- * Longest interval of checking whether a predecessor is empty. Each check costs its successor's main thread some time.
+ * Longest interval of checking whether a predecessor still has connections. Each check costs its successor's main
+ * thread some time.
  */
 export const EMPTY_POLL_MAX_MS = 800;
 /**
- * How long a predecessor must be empty before it is terminated. Envoy buffers gRPC access logs for this long and drops
- * them at exit.
+ * How long a predecessor must be without connections before it is terminated. Envoy buffers gRPC access logs for this
+ * long and drops them at exit.
  */
 export const EMPTY_FOR_MS = 1_000;
 
@@ -62,7 +66,7 @@ export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
 /** Attempts to restart a dead successor while its predecessor is draining. */
 export const REVIVAL_TRIES = 3;
-/** Consecutive attempts to replace an epoch that has lost its admin endpoint. */
+/** The maximum number of consecutive handoffs to replace an epoch that has lost its admin endpoint. */
 export const RECOVERY_TRIES = 5;
 
 /** Initial backoff between requests to the fleet's gate. It doubles after each attempt. */
@@ -108,7 +112,10 @@ export const SLOT_TAKEOVER_WAIT_MS = 500;
  * 20 ms.
  */
 export const LOCK_YIELD_MS = 500;
-/** How long a revival waits for handoff.lock before it checks whether a peer has started a successor instead. */
+/**
+ * How long the restart of a dead epoch waits for handoff.lock before it checks whether a peer has started a successor
+ * instead.
+ */
 export const REVIVAL_LOCK_MS = 1_000;
 /** How long a peer observation may be reused. An Envoy takes longer than this to start or exit. */
 export const OBSERVATION_MAX_AGE_MS = 50;
@@ -120,8 +127,8 @@ export const VANISHED_SUCCESSOR_WAIT_MS = 5_000;
  */
 export const VANISHED_LIVE_SUCCESSOR_WAIT_MS = 500;
 /**
- * Attempts to start a stand-in. With `backoffMs` they fit into the ten seconds for which an Envoy retries a missing
- * parent (1.38.3 to 1.40.0).
+ * Attempts to start the stand-in process that responds in place of a dead parent Envoy. With `backoffMs` they fit into
+ * the ten seconds for which an Envoy retries a missing parent (1.38.3 to 1.40.0).
  */
 export const STAND_IN_TRIES = 5;
 /**

@@ -1,5 +1,6 @@
 /**
- * Types for an Envoy's traffic counters, and for the verdict that is based on them.
+ * Types for an Envoy's traffic counters, and for the verdict on whether a new epoch has more errors than its
+ * predecessor.
  *
  * @module
  */
@@ -31,7 +32,7 @@ export interface Traffic extends Readonly<Record<Signal, Share>> {
   readonly failedListeners: number;
 }
 
-/** The traffic of an epoch during its verdict window. */
+/** The traffic of a new epoch during the window after LIVE in which its error rates are checked. */
 export interface JudgedTraffic extends Traffic {
   /** The same traffic, split into the two halves of the window. */
   readonly halves: readonly Traffic[];
@@ -70,9 +71,11 @@ export interface Verdict {
   readonly why: string;
 }
 
-/** The settings for verdicts. */
+/** The settings for comparing a new epoch's error rates with its predecessor's. */
 export interface VerdictSettings {
-  /** The length of the window from LIVE. The baseline is an equally long period before the handoff. */
+  /**
+   * How long after LIVE the new epoch's traffic is observed. The baseline is an equally long period before the handoff.
+   */
   readonly windowMs: number;
   readonly minRequests: number;
   /** How much the error ratio may exceed the predecessor's. 0.02 means two percentage points. */
@@ -83,7 +86,7 @@ export interface VerdictSettings {
   readonly interruptDrain: boolean;
 }
 
-/** The progress of the verdict on one epoch. */
+/** The progress of the error rate check of one new epoch, including any rollback. */
 export interface Judgement {
   readonly epoch: number;
   readonly plan: Plan;
@@ -91,11 +94,11 @@ export interface Judgement {
   readonly requests: readonly string[];
   /** The predecessor's traffic, if it is known. */
   readonly before: Traffic | undefined;
-  /** The plan to roll back to. Undefined if it is the same plan or cannot be reached by a handoff. */
+  /** The binary and bootstrap to roll back to. Undefined if they are unchanged or cannot be reached by a handoff. */
   readonly back: Plan | undefined;
   readonly step:
     | { readonly kind: "window"; readonly untilMs: number }
-    /** The verdict was bad, and a handoff to `back` follows. */
+    /** The epoch had too many errors, and a rollback to the earlier binary and bootstrap follows. */
     | {
       readonly kind: "going_back";
       readonly verdict: Verdict;
@@ -104,8 +107,8 @@ export interface Judgement {
       readonly notBeforeMs: number;
     }
     /**
-     * `back` is the epoch number after the rollback. At `reviewAtMs` its traffic shows whether the verdict was
-     * justified.
+     * The error rate check is finished. If it caused a rollback, `back` is the number of the rollback's epoch, whose
+     * traffic at `reviewAtMs` shows whether the rollback was justified.
      */
     | {
       readonly kind: "over";

@@ -1,6 +1,6 @@
 /**
  * The `handing_over` and `superseded` phases, in which a peer's Envoy succeeds ours. The successor terminates our
- * epoch; epochd does so only if the epoch is empty or overdue.
+ * epoch; epochd does so only if the epoch has no connections left or is overdue.
  *
  * @module
  */
@@ -158,7 +158,7 @@ function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void 
     return scheduleAdminRecovery(b);
   }
   const handoff = createRecoveryHandoff(b);
-  // Our epoch becomes the predecessor, so any older one becomes a third generation.
+  // Our epoch becomes the predecessor, so move any older draining epoch to the list of those that are about to exit.
   becomeThirdGeneration(b);
   beginDraining(b, { epoch, handoff, drainsSinceMs: phase.sinceMs, revivals: 0 }, epoch.plan);
   beginStart(b, {
@@ -205,7 +205,7 @@ export function enterSuperseded(
   observePeers(b, epoch);
 }
 
-/** Exits the supervisor, after killing any third generation that is still running. */
+/** Exits the supervisor, after killing any older draining epoch that is still running. */
 function exitAfterThirdGenerations(b: StepBuilder, { reason, times }: NonNullable<HandingOver["stop"]>): void {
   if (b.state.envoys.thirdGenerations.length === 0) return endService(b, 0, reason);
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times, ...NO_ENVOYS, step: { kind: "ending_child" } });
@@ -259,7 +259,7 @@ function restartAfterPeerVanished(b: StepBuilder, epoch: Epoch, peerServedLast: 
   else beginJoining(b, 0);
 }
 
-/** Returns the change to standby. Without failover the slot never starts Envoy by itself. */
+/** Returns the phase change that puts this slot on standby. Without failover the slot never starts Envoy by itself. */
 function standbyChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
   return { kind: "stand_by", mayStartAtMs: slot?.failover ? nowMs : Infinity };
 }

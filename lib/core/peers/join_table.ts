@@ -13,8 +13,8 @@ export const HEARTBEAT_STALE_MS = 10_000;
 export const HEARTBEAT_MAX_SKEW_MS = 2_000;
 
 /**
- * `fresh`: its supervisor is alive. `unfit`: stale, from the future or from an earlier boot, so its epoch is only a
- * hint.
+ * The state of a peer's heartbeat file. `fresh`: its supervisor is alive. `unfit`: stale, from the future or from an
+ * earlier boot, so its epoch is only a hint.
  */
 export type HeartbeatState = "none" | "fresh" | "unfit";
 /** The number of hot restart parent sockets. Each proves a running Envoy, whatever the files say. */

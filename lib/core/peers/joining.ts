@@ -93,7 +93,8 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     if (orphan === "waiting") return;
     if (orphan !== "none") return failJoin(b, phase, 4, orphan);
     const { awaited: _, ...now } = phase;
-    // Clearing `awaited` stops any stand-in that was started for the orphan.
+    // The wait for a dead supervisor's starting Envoy is over. Clearing `awaited` also stops any stand-in process that
+    // was started to respond in place of a dead parent.
     if (phase.awaited !== undefined) b.setPhase(now);
     return step.kind === "looking"
       ? onFirstObservation(b, now, event.observation)
@@ -169,7 +170,7 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
       `the state directory belongs to base id ${baseId}, on which an Envoy of ${pod} is running: ${todo}`,
     );
   }
-  // Slots are exempt, because they take over from each other repeatedly on request.
+  // Skip this check for a pod's two containers (slots), because they take over from each other repeatedly on request.
   if (b.settings.slot === undefined && isReplacedByLivePod(seen)) {
     b.report({ kind: "successor_left_alone", epoch: seen.owner?.epoch ?? 0, pod: seen.owner?.pod ?? "unknown" });
     b.setPhase({ ...phase, step: { kind: "standing_back" } });
@@ -236,7 +237,7 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   const { attempt } = phase;
   b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};
-  // Trust the plan in owner.json only if the admin endpoint confirms that this epoch is serving.
+  // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = decideJoin(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
   // A requested takeover uses the current bootstrap, as a restart does. A takeover from a stopping slot keeps that

@@ -49,7 +49,7 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
   b.setPhase({
     kind: "standing_by",
     sinceMs: b.nowMs,
-    // After a failed start, give the other slot a head start: its plan is known to work.
+    // After a failed start, give the other slot a head start: its binary and bootstrap are known to work.
     mayStartAtMs: failedAtStart && mayStartAtMs !== undefined ? mayStartAtMs + SLOT_PRECEDENCE_MS : mayStartAtMs,
     epoch: undefined,
     hotRestartVersion: undefined,
@@ -142,7 +142,7 @@ function onNoEnvoyRunning(
     return beginTakeover(b, phase, { source: "slot", requests: [], force: false, isPeerStopping: false });
   }
   const isFirst = preferredSlot(b.state.desiredSlot, owner) === slot.name;
-  // This applies even without failover, because kubelet may never start the other container.
+  // Start Envoy after the delay even if failover is disabled, because kubelet may never start the other container.
   const mayStartAtMs = phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.setPhase({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });

@@ -28,12 +28,12 @@ const SIGNAL_DESCRIPTIONS: Readonly<Record<Signal, string>> = {
   upstreamConnections: "connections to upstreams failed",
 };
 
-/** The result for one signal. `unsure` means worse, but not significantly. */
+/** The result of comparing one error rate with the predecessor's. `unsure` means worse, but not significantly. */
 type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why: string };
 
 /**
- * Compares error ratios, so that the load may change freely. The worst signal decides. Without `before` the verdict is
- * never bad.
+ * Compares error ratios, so that the load may change freely. The worst of the ratios decides. Without the predecessor's
+ * traffic as a baseline, the verdict is never bad.
  */
 export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictSettings): Verdict {
   const findings = [
@@ -92,7 +92,7 @@ function isEnough({ all }: Share, { minRequests }: VerdictSettings): boolean {
   return all > 0 && all >= minRequests;
 }
 
-/** Whether at least one signal has enough samples for a verdict. */
+/** Whether enough requests, handshakes or connections were counted to compare at least one error rate. */
 export function hasEnoughTraffic(traffic: Traffic, terms: VerdictSettings): boolean {
   return SIGNALS.some((signal) => isEnough(traffic[signal], terms));
 }
@@ -115,8 +115,9 @@ function errorRatio({ all, bad }: Share): number {
 }
 
 /**
- * Returns the baseline for a verdict: the whole previous window, or its end for signals that were significantly worse
- * there. An upstream that started failing just before the handoff is not the new epoch's fault.
+ * Returns the predecessor's traffic to compare a new epoch with: the whole previous window, or its end for error rates
+ * that were significantly worse there. An upstream that started failing just before the handoff is not the new epoch's
+ * fault.
  */
 export function chooseBaseline(whole: Traffic, end: Traffic): Traffic {
   const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>

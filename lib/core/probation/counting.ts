@@ -6,7 +6,7 @@
 
 import { type Sample, type Share, type Signal, SIGNALS, type SlowRequests, type Traffic } from "../model/traffic.ts";
 
-/** No requests and no failures. */
+/** A count of zero operations and zero failures. */
 export const NOTHING: Share = { all: 0, bad: 0 };
 
 /**

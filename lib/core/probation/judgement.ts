@@ -1,6 +1,6 @@
 /**
- * Runs the verdict on a new epoch: observes its traffic for one window after LIVE, and prepares a rollback if it is
- * bad.
+ * Checks a new epoch's error rates against its predecessor's (the "verdict"): observes its traffic for one window after
+ * LIVE, and prepares a rollback if they are worse.
  *
  * @module
  */
@@ -19,17 +19,20 @@ import { compareTraffic } from "./comparison.ts";
 import { isHiddenByParent, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
 import type { Judgement, Traffic, Verdict } from "../model/traffic.ts";
 
-/** The fields of an epoch that a verdict refers to. */
+/** The fields that identify the epoch whose error rates are being checked. */
 export type Judged = Pick<Epoch, "number" | "plan">;
 
-/** Returns the `verdictInMs` field for a `handoff_live` fact, if a verdict will follow. */
+/**
+ * Returns the time until the new epoch's error rates are judged, as a field for the `handoff_live` fact. Empty if they
+ * will not be.
+ */
 export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
   return verdict === undefined || isRecoveryHandoff(handoff) ? {} : { verdictInMs: verdict.windowMs };
 }
 
 /**
- * Opens the verdict window for `to`. `from` is its predecessor, or undefined if that was a peer's epoch, whose
- * `traffic` may be given instead.
+ * Starts observing the error rates of the new epoch `to`. `from` is its predecessor, or undefined if that was a peer's
+ * epoch, whose `traffic` may be given instead.
  */
 export function beginVerdict(
   b: StepBuilder,
@@ -44,7 +47,7 @@ export function beginVerdict(
     reportVerdict(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
   }
   if (terms === undefined) return b.set({ verdict: undefined });
-  // An epoch without a passing verdict is neither a baseline nor a rollback target.
+  // An epoch that has not passed its own error rate check is neither a baseline nor a rollback target.
   const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasPassed(last);
   const good = handoff.drained ? undefined : isOpen ? last.back ?? from?.plan : from?.plan;
   b.set({
@@ -60,7 +63,7 @@ export function beginVerdict(
   });
 }
 
-/** Updates the verdict when a recovery or rollback epoch becomes LIVE. */
+/** Updates the error rate check when a recovery or rollback epoch becomes LIVE. */
 function onRecoveryLive(b: StepBuilder, last: Judgement, { number }: Judged): void {
   const { step } = last;
   if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
@@ -76,8 +79,8 @@ function hasPassed({ step }: Judgement): boolean {
 }
 
 /**
- * Issues the verdict once its window is over. The window is extended while a parent's counters hide the epoch's own
- * traffic.
+ * Judges the new epoch's error rates once the observation window is over. The window is extended while a parent's
+ * counters hide the epoch's own traffic.
  */
 export function issueVerdictIfDue(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
@@ -118,7 +121,10 @@ export function reviewRollback(b: StepBuilder): boolean {
   return true;
 }
 
-/** Issues a bad verdict for an epoch that died during its window. The crash policy decides what follows. */
+/**
+ * Issues a bad verdict for a new epoch that died while its error rates were being observed. The crash policy decides
+ * what follows.
+ */
 export function onJudgedEpochDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
   const { verdict } = b.state;
   if (verdict?.plan.key !== plan.key) return;
@@ -127,7 +133,7 @@ export function onJudgedEpochDied(b: StepBuilder, { plan, number }: Judged, exit
   } else if (verdict.step.kind === "going_back") closeVerdict(b, verdict, verdict.step.verdict, verdict.step.atMs);
 }
 
-/** Closes an open verdict as inconclusive if its epoch stopped serving or verdicts were disabled. */
+/** Ends a running error rate check as inconclusive if its epoch stopped serving or the check was disabled. */
 export function closeObsoleteVerdict(b: StepBuilder): void {
   const { settings, state: { phase, verdict } } = b;
   if (verdict === undefined || verdict.step.kind === "over") return;
@@ -138,7 +144,9 @@ export function closeObsoleteVerdict(b: StepBuilder): void {
   reportVerdict(b, verdict, { outcome: "none", why });
 }
 
-/** Reports a verdict. `waitMs` is the delay until the rollback, if the verdict is bad. */
+/**
+ * Reports the verdict on a new epoch's error rates. `waitMs` is the delay until the rollback, if the verdict is bad.
+ */
 function reportVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
   const { epoch, handoff, requests, back } = verdict;
   const goesBack = spoken.outcome === "bad" && back !== undefined;
@@ -168,19 +176,22 @@ function closeVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs:
   b.set({ verdict: { ...verdict, step: { kind: "over", verdict: spoken, atMs } } });
 }
 
-/** Returns the rollback that a bad verdict requires, or undefined if there is none or its attempts are used up. */
+/**
+ * Returns the rollback that is due because the new epoch had too many errors, or undefined if there is none or its
+ * attempts are used up.
+ */
 export function pendingRollback({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
   if (verdict?.step.kind !== "going_back" || verdict.back === undefined) return undefined;
   const { tries, notBeforeMs } = verdict.step;
   return tries < RECOVERY_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
 }
 
-/** Returns the plan that the open verdict may still roll back to. */
+/** Returns the binary and bootstrap that the unfinished error rate check may still roll back to. */
 export function rollbackCandidate({ verdict }: State): Plan | undefined {
   return verdict?.step.kind === "over" ? undefined : verdict?.back;
 }
 
-/** Returns the plan to roll back to if this epoch dies before it has a passing verdict. */
+/** Returns the binary and bootstrap to roll back to if this epoch dies before passing its error rate check. */
 export function verdictRollbackPlan(state: State, { plan }: Judged): Plan | undefined {
   return state.verdict?.plan.key === plan.key ? rollbackCandidate(state) : undefined;
 }

@@ -1,5 +1,6 @@
 /**
- * Remembers plans that served and were rolled back, so that neither this supervisor nor the next starts them again.
+ * Remembers plans (binary and bootstrap) that served and were rolled back, so that neither this supervisor nor the next
+ * starts them again.
  *
  * @module
  */
@@ -12,8 +13,8 @@ import { rolledBackBootstraps } from "../gate/gate.ts";
 import { onRolledBack } from "./trial.ts";
 
 /**
- * Records a plan that served badly as refused, and makes `back` the last good plan. `why` is reported if a pushed
- * binary is rolled back with it.
+ * Records a plan (binary and bootstrap) that failed while serving as refused, and makes `rollbackPlan` the last good
+ * one. `reason` is reported if a pushed binary is rolled back with it.
  */
 export function refuseServedPlan(b: StepBuilder, bad: Plan, refusal: Refusal, why: string, back: Plan): void {
   const { bootstrapDigest, binaryDigest } = bad;
@@ -24,7 +25,7 @@ export function refuseServedPlan(b: StepBuilder, bad: Plan, refusal: Refusal, wh
   const served: Pick<Refused, "hasServed" | "mark"> = isBootstrapAtFault ? { hasServed: true, ...mark } : {};
   // Allow no retries: this plan has already harmed clients.
   const entry = { refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit, ...served };
-  // A binary on probation is bad with any bootstrap.
+  // If the binary is new and still on probation, discard every plan that uses it, whatever the bootstrap.
   const isBad = ({ key, binaryDigest }: Plan) => key === bad.key || binaryDigest === b.state.trial?.binaryDigest;
   const proven = [back, ...b.state.proven.filter((p) => !isBad(p) && p.key !== back.key)].slice(0, 2);
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED), proven });

@@ -1,5 +1,5 @@
 /**
- * Samples the serving epoch's traffic counters for verdicts.
+ * Samples the serving epoch's traffic counters, so that error rates can be compared across a handoff.
  *
  * @module
  */
@@ -20,12 +20,12 @@ const LEAST_SAMPLES = 4;
 
 /**
  * The shortest sampling interval. The interval that spans a stats flush (every 5 s by default) is skipped, which loses
- * a tenth.
+ * a tenth of the traffic.
  */
 const BETWEEN_FLUSHES_MS = 500;
 const LONGEST_PACE_MS = 10_000;
 
-/** Schedules an immediate traffic sample, if verdicts are enabled. */
+/** Schedules an immediate traffic sample, if the error rate check is enabled. */
 export function beginSampling(b: StepBuilder): void {
   if (b.settings.verdict !== undefined) b.setTimer("traffic", 0);
 }
@@ -87,7 +87,10 @@ export function trafficSince(state: State, sinceMs: number): JudgedTraffic {
   return { ...countedBetween(samples), halves };
 }
 
-/** Whether there is too little traffic for a verdict only because samples were skipped while a parent was draining. */
+/**
+ * Whether there is too little traffic to compare error rates only because samples were skipped while a parent was
+ * draining.
+ */
 export function isHiddenByParent({ state, nowMs }: StepBuilder, sinceMs: number, terms: VerdictSettings): boolean {
   const samples = samplesSince(state, sinceMs);
   const last = samples.at(-1);
@@ -102,7 +105,7 @@ function samplesSince({ traffic }: State, sinceMs: number): readonly Sample[] {
   return traffic?.all.filter(({ atMs }) => atMs >= sinceMs) ?? [];
 }
 
-/** Returns the serving epoch, if verdicts are enabled. */
+/** Returns the epoch to sample: the serving one, if the error rate check is enabled. */
 function sampledEpoch({ state: { phase }, settings }: StepBuilder): Epoch | undefined {
   if (settings.verdict === undefined) return undefined;
   return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
@@ -125,7 +128,7 @@ function sampleIntervalMs(state: State, windowMs: number): number {
   return Math.min(LONGEST_PACE_MS, Math.max(BETWEEN_FLUSHES_MS, windowMs / 6));
 }
 
-/** Returns the time until the verdict window ends, so that a sample is taken exactly then. */
+/** Returns the time until the window of the error rate check ends, so that a sample is taken exactly then. */
 function dueInMs({ state: { verdict }, nowMs }: StepBuilder): number {
   return verdict?.step.kind === "window" && verdict.step.untilMs >= nowMs ? verdict.step.untilMs - nowMs : Infinity;
 }

@@ -76,7 +76,8 @@ function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void 
   if ((peerEpoch !== undefined || isOrphan) && rejoins < REVIVAL_TRIES) {
     return rejoinAfterCrash(b, epoch, exit, peerEpoch, rejoins + 1);
   }
-  // A peer's successor may have terminated it between two polls. The next poll shows whether there is one.
+  // A peer's successor may have terminated the serving epoch between two polls. The next poll shows whether there is
+  // one.
   if (mayBeCleanExit(exit) && peerEpoch === undefined) return b.requestPhase({ kind: "supersede", epoch, exit });
   onServingEpochDied(b, epoch, exit);
 }

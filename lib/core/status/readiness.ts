@@ -46,7 +46,10 @@ function isPeerStillReady({ peerEpoch }: Envoys): boolean {
   return peerEpoch !== undefined && peerEpoch.orphanPid === undefined;
 }
 
-/** Whether the service is Ready. kubelet sees only the marker, so a marker that cannot be written means not Ready. */
+/**
+ * Whether the service is Ready. kubelet sees only the ready marker file, so a marker that cannot be written means not
+ * Ready.
+ */
 export function isReady(state: State): boolean {
   return readyEpoch(state) !== undefined && state.markerProblem === undefined;
 }

@@ -47,12 +47,18 @@ export interface VerdictStatus {
   readonly epoch: number;
   readonly handoff: number;
   readonly outcome: "awaited" | "good" | "bad" | "none";
-  /** The time left in the verdict window. Absent once the window is extended to collect more requests. */
+  /**
+   * The time left until the new epoch's error rates are judged. Absent once the window is extended to collect more
+   * requests.
+   */
   readonly inMs?: number;
   /** A one-line explanation with the measured numbers. Present once there is a verdict. */
   readonly why?: string;
   readonly agoMs?: number;
-  /** The state of the rollback after a bad verdict. Absent if there is no earlier plan or the rollback failed. */
+  /**
+   * The state of the rollback of an epoch with too many errors. Absent if there is no earlier configuration or the
+   * rollback failed.
+   */
   readonly back?: { readonly kind: "follows" } | { readonly kind: "serves"; readonly epoch: number };
 }
 
@@ -87,10 +93,16 @@ export interface ServiceStatus {
     readonly epoch: number;
     readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
     readonly connections: number;
-    /** Why no stand-in could be started. Without one the predecessor is not terminated early. */
+    /**
+     * The error from starting the stand-in process, which must respond in the predecessor's place before the
+     * predecessor can be terminated early.
+     */
     readonly problem?: string;
   };
-  /** The verdict on the last handoff. Absent if `verdict_window` is 0s or there has been no handoff. */
+  /**
+   * The result of the error rate check after the last handoff. Absent if `verdict_window` is 0s or there has been no
+   * handoff.
+   */
   readonly verdict?: VerdictStatus;
   /** This node's fleet lock. Absent without a gate. */
   readonly gate?: {

@@ -15,7 +15,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): void {
   const { desiredSlot, phase } = b.state;
   if (named === desiredSlot.named) return;
-  // The value found at startup may already have been acted on. owner.json decides that later.
+  // The slot file's value at startup may already have caused a takeover. That is determined later from owner.json.
   const isPending = phase.kind === "idle" ? undefined : true;
   b.set({ desiredSlot: { ...desiredSlot, named, isPending, settled: undefined } });
 }

@@ -21,7 +21,10 @@ import { refusalPolicy } from "../model/refusal_policy.ts";
 const FILE_SOURCES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
 const SUBJECTS: readonly WatchedFile[] = ["bootstrap", "binary"];
 
-/** Returns the plan to compare watched files with: the one that is running or, after preflight, about to run. */
+/**
+ * Returns the plan (binary and bootstrap) to compare watched files with: the one that is running or, after preflight,
+ * about to run.
+ */
 export function targetPlan(state: State): Plan | undefined {
   const phase = state.phase;
   switch (phase.kind) {
