@@ -9,8 +9,8 @@ import type { Event, TimerName } from "./model/event.ts";
 import type { Settings } from "./model/settings.ts";
 import type { State } from "./model/state.ts";
 import { type PhaseChange, type Step, StepBuilder } from "./model/step_builder.ts";
-import { isAwaited } from "./envoys/stale_events.ts";
-import { onPredecessorOverdue, onThirdGenerationOverdue, reapDraining } from "./drain/draining.ts";
+import { isEventStillRelevant } from "./envoys/stale_events.ts";
+import { onPredecessorOverdue, onThirdGenerationOverdue, reapDrainingEnvoy } from "./drain/draining.ts";
 import {
   finishDrain,
   onRemainingConnections,
@@ -19,23 +19,27 @@ import {
   queryRemainingConnections,
 } from "./drain/emptying.ts";
 import { successorOfPredecessor } from "./envoys/running.ts";
-import { checkPeerEpoch, dropObsoletePeerEpoch } from "./drain/peer_epoch.ts";
-import { publishEpoch, updatePeers } from "./coordination/coordination.ts";
+import { checkDrainingPeerEpoch, dropObsoletePeerEpoch } from "./drain/peer_epoch.ts";
+import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
-import { closeObsoleteVerdict, issueVerdictIfDue, reviewRollback } from "./probation/judgement.ts";
+import {
+  closeObsoleteErrorRateCheck,
+  issueVerdictIfDue,
+  withdrawVerdictIfRollbackDidNotHelp,
+} from "./probation/judgement.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropFulfilledTakeover, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import { enterHandingOver, enterSuperseded, handleHandingOver, handleSuperseded } from "./peers/handing_over.ts";
-import { refreshMarker, updateReadiness } from "./status/readiness.ts";
-import { beginFirstStart, handlePausing, handleStarting } from "./lifecycle/starting.ts";
+import { refreshReadyMarker, updateReadiness } from "./status/readiness.ts";
+import { beginFirstStart, handleRestartBackoff, handleStarting } from "./lifecycle/starting.ts";
 import { handleReplacing, inferLiveFromParentExit } from "./handoff/replacing.ts";
 import { handleServing, reopenLogs } from "./serving/serving.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
 import { finishBinarySwitch, onLinksWritten } from "./probation/trial.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
-import { onDelayElapsed, startQueuedHandoff } from "./handoff/scheduling.ts";
+import { onHandoffDelayElapsed, startQueuedHandoff } from "./handoff/scheduling.ts";
 import {
   forceReleaseFleetLock,
   onFleetLockReleased,
@@ -79,7 +83,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   finishBinarySwitch,
   // An error rate check that was just disabled must not start a rollback, or keep holding the fleet lock.
-  closeObsoleteVerdict,
+  closeObsoleteErrorRateCheck,
 
   // The only step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoff,
@@ -92,19 +96,19 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // The last two steps publish the difference between `before` and the final state. The ready marker is written first,
   // because a peer removes its own marker when it reads that this supervisor is Ready.
   updateReadiness,
-  updatePeers,
+  publishChangesToPeers,
 ];
 
 /** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
   const b = new StepBuilder(state, event.atMs, settings);
   if (state.phase.kind === "ended") return b.step();
-  if (isAwaited(state, event)) dispatch(b, event);
+  if (isEventStillRelevant(state, event)) dispatch(b, event);
   else {
     b.set({ staleEvents: state.staleEvents + 1 });
     b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   }
-  for (let change = b.takeChange(); change !== undefined; change = b.takeChange()) enterPhase(b, change);
+  for (let change = b.takePhaseChange(); change !== undefined; change = b.takePhaseChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
   return b.step();
 }
@@ -152,15 +156,15 @@ function dispatch(b: StepBuilder, event: Event): void {
       if (event.taken) b.set({ handoffLock: true });
       return dispatchToPhase(b, event);
     case "marker":
-      return onMarkerResult(b, event.problem);
+      return onReadyMarkerWriteResult(b, event.problem);
     case "binary_not_kept":
       return b.report({ kind: "binary_not_kept", problem: event.problem });
     case "links_written":
       return onLinksWritten(b);
     case "published":
-      return onPublishResult(b, event.problem);
+      return onPeerFilesWriteResult(b, event.problem);
     case "peers_observed":
-      checkPeerEpoch(b, event.askedAtMs, event.observation);
+      checkDrainingPeerEpoch(b, event.askedAtMs, event.observation);
       return dispatchToPhase(b, event);
     case "timer":
       return onTimer(b, event, event.name);
@@ -170,7 +174,7 @@ function dispatch(b: StepBuilder, event: Event): void {
       return onRemainingConnections(b, event);
     case "traffic":
       onTrafficSample(b, event);
-      if (reviewRollback(b)) recheckWatchedFiles(b);
+      if (withdrawVerdictIfRollbackDidNotHelp(b)) recheckWatchedFiles(b);
       return issueVerdictIfDue(b);
     case "stand_in_ready":
       return onStandInReady(b);
@@ -191,7 +195,7 @@ function onChildExited(b: StepBuilder, event: Extract<Event, { kind: "child_exit
   const { attempt, exit } = event;
   inferLiveFromParentExit(b, attempt, exit);
   const { predecessor } = b.state.envoys;
-  const role = reapDraining(b, attempt, exit);
+  const role = reapDrainingEnvoy(b, attempt, exit);
   if (role === undefined) return dispatchToPhase(b, event);
   const { phase } = b.state;
   if (role === "third_generation") return onThirdGenerationExited(b);
@@ -209,15 +213,15 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
       return onDebounceElapsed(b);
     case "jitter":
     case "min_gap":
-      return onDelayElapsed(b);
+      return onHandoffDelayElapsed(b);
     case "gate":
       return onGateBackoffElapsed(b);
     case "proving":
       return onGateProbationElapsed(b, isContentUnchanged(b.state));
     case "marker":
-      return refreshMarker(b);
+      return refreshReadyMarker(b);
     case "heartbeat":
-      return publishEpoch(b);
+      return publishEpochToPeers(b);
     case "retry":
       return queueRetry(b);
     case "trial":
@@ -246,7 +250,7 @@ function dispatchToPhase(b: StepBuilder, event: Event): void {
     case "starting":
       return handleStarting(b, phase, event);
     case "pausing":
-      return handlePausing(b, phase, event);
+      return handleRestartBackoff(b, phase, event);
     case "serving":
       return handleServing(b, phase, event);
     case "replacing":
@@ -289,14 +293,14 @@ function queueRetry(b: StepBuilder): void {
   queueTrigger(b, { source: "retry", requests: [], when, force: false, isGated, jitter: 0 });
 }
 
-function onPublishResult(b: StepBuilder, problem: string | undefined): void {
+function onPeerFilesWriteResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.publishProblem) return;
   b.set({ publishProblem: problem });
   if (problem === undefined) b.report({ kind: "publish_restored" });
   else b.report({ kind: "publish_failed", problem });
 }
 
-function onMarkerResult(b: StepBuilder, problem: string | undefined): void {
+function onReadyMarkerWriteResult(b: StepBuilder, problem: string | undefined): void {
   if (problem === b.state.markerProblem) return;
   b.set({ markerProblem: problem });
   if (problem === undefined) b.report({ kind: "marker_restored" });

@@ -19,20 +19,20 @@ import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../b
  * LIVE without its configuration.
  */
 export async function checkBootstrap({ config, serving }: CheckedService): Promise<readonly Finding[]> {
-  const trees = readBootstrapTrees(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
-  if (trees === undefined) {
+  const bootstraps = readParsedBootstraps(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
+  if (bootstraps === undefined) {
     const unreadable = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
     return [{ check: "udp", ...unreadable }, { check: "control_plane", ...unreadable }];
   }
-  const raw = findRawUdpListeners(trees);
+  const raw = findRawUdpListeners(bootstraps);
   // UDP packet loss depends on the Envoy version of the next handoff's parent: the serving Envoy, or else the binary
   // that would be started.
   const version = raw.length === 0
     ? undefined
     : serving?.identity?.version ?? await readEnvoyVersion(await resolveEnvoyBinary(config));
   return [
-    { check: "udp", ...checkUdpListeners(trees, raw, version, config.parentShutdownTimeMs) },
-    { check: "control_plane", ...checkFetchTimeouts(trees, config.liveTimeoutMs) },
+    { check: "udp", ...checkUdpListeners(bootstraps, raw, version, config.parentShutdownTimeMs) },
+    { check: "control_plane", ...checkFetchTimeouts(bootstraps, config.liveTimeoutMs) },
   ];
 }
 
@@ -49,7 +49,7 @@ async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> 
   return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
 }
 
-function readBootstrapTrees(path: string, configYaml: string | undefined): readonly JsonObject[] | undefined {
+function readParsedBootstraps(path: string, configYaml: string | undefined): readonly JsonObject[] | undefined {
   try {
     const texts = [readTextSync(path), ...(configYaml === undefined ? [] : [configYaml])];
     return texts.map((text) => {
@@ -62,12 +62,12 @@ function readBootstrapTrees(path: string, configYaml: string | undefined): reado
 }
 
 /** Returns the static UDP listeners that do not use QUIC. */
-function findRawUdpListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
-  return listStaticListeners(trees).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
+function findRawUdpListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
+  return listStaticListeners(bootstraps).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
 }
 
-function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
-  return trees.flatMap((tree) =>
+function listStaticListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
+  return bootstraps.flatMap((tree) =>
     asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
   );
 }
@@ -81,24 +81,24 @@ function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[
 const FIRST_LOSSLESS_UDP_VERSION = [1, 40] as const;
 
 function checkUdpListeners(
-  trees: readonly JsonObject[],
-  raw: readonly JsonObject[],
+  bootstraps: readonly JsonObject[],
+  nonQuicListeners: readonly JsonObject[],
   version: string | undefined,
   parentShutdownTimeMs: number,
 ): CheckResult {
-  const dynamic = trees.some((tree) =>
+  const dynamic = bootstraps.some((tree) =>
     getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
   );
   const caveat = dynamic ? "; listeners from a control plane were not checked" : "";
-  if (raw.length === 0) {
-    const quic = listStaticListeners(trees).filter(isUdpListener).length;
+  if (nonQuicListeners.length === 0) {
+    const quic = listStaticListeners(bootstraps).filter(isUdpListener).length;
     return ok(
       quic === 0
         ? `no UDP listener${caveat}`
         : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${caveat}`,
     );
   }
-  const summary = `UDP without QUIC: ${raw.map(describeListener).join(", ")}`;
+  const summary = `UDP without QUIC: ${nonQuicListeners.map(describeListener).join(", ")}`;
   if (version === undefined) {
     return unknown(
       `${summary}; whether a handoff interrupts it depends on the Envoy version, which could not be determined${caveat}`,
@@ -144,8 +144,8 @@ const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
  * Checks `initial_fetch_timeout`. If it expires, a successor becomes LIVE without clusters or routes and responds with
  * 404 and 503.
  */
-function checkFetchTimeouts(trees: readonly JsonObject[], liveTimeoutMs: number): CheckResult {
-  const sources = trees.flatMap((
+function checkFetchTimeouts(bootstraps: readonly JsonObject[], liveTimeoutMs: number): CheckResult {
+  const sources = bootstraps.flatMap((
     tree,
   ) => [...collectConfigSources(getProtoField(tree, "dynamic_resources"), "dynamic_resources")]);
   if (sources.length === 0) return ok("the bootstrap uses no control plane");

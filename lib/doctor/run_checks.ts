@@ -12,7 +12,7 @@ import { type CheckedService, type CheckResult, type Finding, unknown } from "./
 import { checkMemory } from "./memory.ts";
 import { checkReferencedFiles } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
-import { checkSegment, checkShmDir } from "./shared_memory.ts";
+import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
 import { checkStandIn } from "./stand_in.ts";
 import { checkSupervisorDeath, checkTiming } from "./lifecycle.ts";
 import { checkThreads, checkWorkers } from "./workers.ts";
@@ -24,7 +24,7 @@ type Check = (
 
 const checks: Readonly<Record<string, Check>> = {
   shared_memory: checkShmDir,
-  segment: checkSegment,
+  segment: checkSharedMemorySegment,
   base_id: checkBaseId,
   hot_restart_sockets: checkHotRestartSockets,
   network_namespace: checkNetworkNamespace,

@@ -57,7 +57,7 @@ function readShmFileSystemType(root: string): string | undefined {
 }
 
 /** Checks that the next epoch can use the shared memory segment: its owner, its layout and its INITIALIZING flag. */
-export async function checkSegment(service: CheckedService): Promise<CheckResult> {
+export async function checkSharedMemorySegment(service: CheckedService): Promise<CheckResult> {
   const { root, config: { baseId }, supervisor, serving } = service;
   const memory = new SharedMemory(baseId, { shmDir: `${root}/dev/shm`, procDir: `${root}/proc` });
   const { path } = memory;

@@ -56,7 +56,8 @@ function nextIdleStep(fleet: Fleet): Step {
 function approveProvenBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
   const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
-  return pod && changeStep(pod, { kind: "approve", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
+  return pod &&
+    buildPodChangeStep(pod, { kind: "approve", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
 }
 
 function isApproved(approvals: Pod["approvals"], bootstrap: string): boolean {
@@ -101,11 +102,11 @@ function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: Flee
     if (kind !== "in_progress") continue;
     // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
     if (isUnreachable(pod) && !pod.ready && (pod.changeMarkers[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
-      return changeStep(pod, { kind: "forget", aspect });
+      return buildPodChangeStep(pod, { kind: "forget", aspect });
     }
-    if (progress.kind === "act") return changeStep(pod, progress.action);
+    if (progress.kind === "act") return buildPodChangeStep(pod, progress.action);
     if (progress.kind === "there") {
-      return changeStep(pod, { kind: "arrive" }, { aspect, target, sinceMs, arrived: true });
+      return buildPodChangeStep(pod, { kind: "arrive" }, { aspect, target, sinceMs, arrived: true });
     }
   }
   return undefined;
@@ -126,12 +127,12 @@ function nextRollbackStep(
     if (aspect === "images") {
       const before = { images: getRollbackImages(pod, goal.images!, proven.images) };
       const progress = computeProgress(pod, "images", before, undefined, []);
-      if (progress.kind === "act") return changeStep(pod, progress.action);
+      if (progress.kind === "act") return buildPodChangeStep(pod, progress.action);
       isBack = progress.kind === "there";
     }
     if (aspect === "bootstrap" && !isServingBootstrap(pod, goal.bootstrap!)) {
       if (isApproved(pod.approvals, goal.bootstrap!)) {
-        return changeStep(pod, {
+        return buildPodChangeStep(pod, {
           kind: "approve",
           digests: pod.approvals!.filter((approval) => !isApprovalFor(approval, goal.bootstrap!)),
         });
@@ -139,7 +140,9 @@ function nextRollbackStep(
       isBack = !isUnreachable(pod);
     }
     const marker = pod.changeMarkers[aspect];
-    if (isBack && marker?.target === target && !marker.arrived) return changeStep(pod, { kind: "forget", aspect });
+    if (isBack && marker?.target === target && !marker.arrived) {
+      return buildPodChangeStep(pod, { kind: "forget", aspect });
+    }
   }
   return undefined;
 }
@@ -158,12 +161,12 @@ function isServingBootstrap({ slotStatuses }: Pod, digest: string): boolean {
 
 function startNextPod(rollout: Rollout, fleet: Fleet): Step | undefined {
   const { podStates, aspect, target, isRollback } = rollout;
-  const pods = listCandidates(rollout, fleet.spec);
+  const pods = listPodsToUpdateNext(rollout, fleet.spec);
   const inProgress = podStates.filter(isInProgress).length + (aspect === "template" ? fleet.nodesWithoutPod : 0);
   const next = pods.find((podState) => isExemptFromWaves(podState, fleet)) ??
     (isRollback || inProgress < getConcurrencyLimit(rollout, fleet.spec) ? pods[0] : undefined);
   if (next === undefined || next.progress.kind !== "act") return undefined;
-  return changeStep(next.pod, next.progress.action, { aspect, target, sinceMs: fleet.nowMs, arrived: false });
+  return buildPodChangeStep(next.pod, next.progress.action, { aspect, target, sinceMs: fleet.nowMs, arrived: false });
 }
 
 /** Whether the pod may change regardless of the wave size: on a first installation it serves no traffic yet. */
@@ -172,7 +175,7 @@ function isExemptFromWaves({ pod }: PodRolloutState, { persisted: { proven } }: 
 }
 
 /** Returns the pods that may start the change next. Pods that serve no traffic come first, then by node name. */
-function listCandidates(
+function listPodsToUpdateNext(
   { podStates, isRollback }: Rollout,
   { canary }: FleetSpec,
 ): readonly PodRolloutState[] {
@@ -197,8 +200,8 @@ export function getConcurrencyLimit({ podStates }: Rollout, { canary, wave }: Fl
 }
 
 /** Converts a count or percentage into a number of nodes, rounded down but at least 1. */
-export function resolveNodeCount({ kind, value }: NodeCount, all: number): number {
-  return Math.max(1, kind === "nodes" ? value : Math.floor(all * value / 100));
+export function resolveNodeCount({ kind, value }: NodeCount, totalNodes: number): number {
+  return Math.max(1, kind === "nodes" ? value : Math.floor(totalNodes * value / 100));
 }
 
 export const isInProgress = ({ kind }: PodRolloutState): boolean => kind === "in_progress";
@@ -213,7 +216,7 @@ function describeWait({ podStates }: Rollout, { paused }: FleetSpec): string {
 
 const waitStep = (what: string): Step => ({ kind: "wait", for: what });
 
-function changeStep(
+function buildPodChangeStep(
   pod: Pod,
   action: Extract<Step, { kind: "change" }>["action"],
   mark?: Extract<Step, { kind: "change" }>["mark"],

@@ -96,7 +96,9 @@ export function buildFleetStatus(
   const { template: _template, ...proven } = fleet.persisted.proven;
   const rollout = findActiveRollout(fleet);
   const members = pods.filter(({ terminating }) => !terminating)
-    .map((pod) => buildMember(pod, rollout, fleet.nowMs, previous?.members?.find((one) => one.pod === pod.name)))
+    .map((pod) =>
+      buildNodeStatusEntry(pod, rollout, fleet.nowMs, previous?.members?.find((one) => one.pod === pod.name))
+    )
     .sort((one, other) => one.node < other.node ? -1 : one.node > other.node ? 1 : 0);
   const phase = computePhase(fleet, rollout);
   const current = failures.filter((one) => rollout?.failures.includes(one));
@@ -186,7 +188,12 @@ const STATES = {
   silent: "silent",
 } as const;
 
-function buildMember(pod: Pod, rollout: Rollout | undefined, nowMs: number, previous: Member | undefined): Member {
+function buildNodeStatusEntry(
+  pod: Pod,
+  rollout: Rollout | undefined,
+  nowMs: number,
+  previous: Member | undefined,
+): Member {
   const slot = findServingSlot(pod);
   const slotStatus = slot === undefined ? pod.slotStatuses.a ?? pod.slotStatuses.b : pod.slotStatuses[slot];
   const podState = rollout?.podStates.find((one) => one.pod === pod);

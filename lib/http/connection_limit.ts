@@ -51,7 +51,9 @@ export class ConnectionLimiter {
     const { connections } = this.limits;
     const own = [...this.#open].filter((entry) => entry.isReceiving && entry.from === from).length;
     const isOverClientLimit = from !== "" && own >= connections / 2;
-    if (isOverClientLimit || this.#open.size >= connections) this.#evict(isOverClientLimit ? from : undefined);
+    if (isOverClientLimit || this.#open.size >= connections) {
+      this.#evictIdleConnection(isOverClientLimit ? from : undefined);
+    }
     if (this.isFull || this.isClosing) return closeQuietly(connection);
     const isOver = this.#open.size >= connections;
     const limits = isOver
@@ -86,7 +88,7 @@ export class ConnectionLimiter {
     for (const { connection } of this.#open) closeQuietly(connection);
   }
 
-  #evict(from?: string): void {
+  #evictIdleConnection(from?: string): void {
     const entry = this.#findIdleConnection(from);
     if (entry === undefined) return;
     this.#open.delete(entry);

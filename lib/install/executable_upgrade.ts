@@ -129,15 +129,15 @@ async function moveSignature(from: string, to: string): Promise<void> {
   else if (await exists(after)) await Deno.remove(after);
 }
 
-async function saveAsPrevious(installed: string, kept: string): Promise<void> {
+async function saveAsPrevious(installed: string, backupPath: string): Promise<void> {
   try {
-    await Deno.link(installed, kept);
+    await Deno.link(installed, backupPath);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return;
     // The file system does not support hard links, so copy the file.
-    await copyToNewFile(installed, kept, 0o755);
+    await copyToNewFile(installed, backupPath, 0o755);
   }
-  await Deno.rename(kept, previousPath(installed));
+  await Deno.rename(backupPath, previousPath(installed));
 }
 
 /**

@@ -36,11 +36,11 @@ export class OperatorMetrics {
   /**
    * Replaces the gauges of all fleets. Only the leader calls this, so a sum over all replicas counts each node once.
    */
-  setFleets(setFleets: readonly NamedStatus[]): void {
+  setFleets(fleets: readonly NamedStatus[]): void {
     this.#nodes.reset();
     this.#phase.reset();
     this.#polledAt.set(Date.now() / 1_000);
-    for (const { name: fleet, status } of setFleets) {
+    for (const { name: fleet, status } of fleets) {
       for (const phase of PHASES) this.#phase.set({ fleet, phase }, status.phase === phase ? 1 : 0);
       for (const { bootstrap = "", envoy = "", state, verdict = "" } of status.members ?? []) {
         this.#nodes.inc({ fleet, digest: bootstrap, version: envoy, phase: state, verdict });

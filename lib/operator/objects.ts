@@ -157,9 +157,9 @@ export function isReady({ status }: V1Pod): boolean {
 function ignoreReplacedContainer(
   slotStatuses: Pod["slotStatuses"],
   status: V1PodStatus | undefined,
-  replaced: string | undefined,
+  replacedContainerId: string | undefined,
 ): Pod["slotStatuses"] {
-  const slot = replaced && SLOTS.find((one) => getContainerId(status, one) === replaced);
+  const slot = replacedContainerId && SLOTS.find((one) => getContainerId(status, one) === replacedContainerId);
   return slot
     ? { ...slotStatuses, [slot]: { kind: "silent", problem: "its container is being replaced" } }
     : slotStatuses;

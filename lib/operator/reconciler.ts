@@ -82,11 +82,14 @@ export class FleetReconciler {
     const slotStatuses = await this.poller.read(objects, isChanging);
     let fleet: Fleet = {
       spec: read.spec,
-      goal: buildGoal(workload, bootstrap.text, read.spec.recreate),
+      goal: buildDesiredFleetState(workload, bootstrap.text, read.spec.recreate),
       forNewPods: published && { bootstrap: published.text && sha256(published.text) },
       persisted: readPersistedState(object.status),
       pods: objects.map((pod) =>
-        withoutDifferences(toFleetPod(pod, workload.template, slotStatuses(pod)), workload.isRolledByKubernetes)
+        ignoreTemplateDriftIfRolledByKubernetes(
+          toFleetPod(pod, workload.template, slotStatuses(pod)),
+          workload.isRolledByKubernetes,
+        )
       ),
       nodesWithoutPod: Math.max(0, workload.podCount - objects.length),
       nowMs: Date.now(),
@@ -225,7 +228,7 @@ export class FleetReconciler {
   }
 }
 
-function buildGoal(
+function buildDesiredFleetState(
   { template, isRolledByKubernetes }: WorkloadObject,
   bootstrap: string | undefined,
   recreate: boolean,
@@ -249,7 +252,7 @@ function withPersistedState(fleet: Fleet, persisted: PersistedFleetState): Fleet
   return { ...fleet, persisted };
 }
 
-function withoutDifferences(pod: Pod, isRolledByKubernetes: boolean): Pod {
+function ignoreTemplateDriftIfRolledByKubernetes(pod: Pod, isRolledByKubernetes: boolean): Pod {
   return isRolledByKubernetes ? { ...pod, differences: [] } : pod;
 }
 

@@ -86,7 +86,7 @@ function describeField(key: string, schema: z.ZodMiniType): FieldDescription {
     ...meta,
     key,
     flag: meta.flag ?? key.replaceAll("_", "-"),
-    form: detectForm(unwrapped.inner),
+    form: detectValueKind(unwrapped.inner),
     required: unwrapped.required,
     default: unwrapped.default,
     choices,
@@ -109,9 +109,9 @@ function unwrapSchema(schema: unknown): Unwrapped {
   return { inner: schema, required: true };
 }
 
-function detectForm(inner: unknown): FieldForm {
-  if (inner instanceof z.ZodMiniBoolean) return "switch";
-  if (inner instanceof z.ZodMiniArray) return "list";
-  if (inner instanceof z.ZodMiniNumber) return "integer";
+function detectValueKind(schema: unknown): FieldForm {
+  if (schema instanceof z.ZodMiniBoolean) return "switch";
+  if (schema instanceof z.ZodMiniArray) return "list";
+  if (schema instanceof z.ZodMiniNumber) return "integer";
   return "text";
 }

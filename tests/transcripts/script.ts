@@ -9,9 +9,9 @@ import type {
   Content,
   EventData,
   Inventory,
+  ProcessCheckResult,
   StandInEnd,
   Subscription,
-  Vitals,
   WatchedFile,
 } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
@@ -250,7 +250,7 @@ function parseExit(word: string): Exit {
 }
 
 /** Parses which addresses the Envoy listens on. `admin` means both the admin address and the traffic listeners. */
-function parseListeningAddresses(word: string | undefined): Pick<Vitals, "listens"> {
+function parseListeningAddresses(word: string | undefined): Pick<ProcessCheckResult, "listens"> {
   return word === undefined ? {} : { listens: { admin: word === "admin", traffic: word !== "nowhere" } };
 }
 

@@ -9,7 +9,7 @@ import { dirname } from "node:path";
 import { readBytes } from "../../base/content.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
-import type { RepairOutcome, Vitals } from "../../core/model/event.ts";
+import type { ProcessCheckResult, RepairOutcome } from "../../core/model/event.ts";
 import type { Segment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
@@ -73,7 +73,9 @@ export class SharedMemory implements Segment {
    * The last successful health check of the Envoy process, with the file descriptors of its sockets. While those are
    * unchanged, the next check need not read the socket tables in /proc/net.
    */
-  #lastHealthy: { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: Vitals } | undefined;
+  #lastHealthy:
+    | { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: ProcessCheckResult }
+    | undefined;
 
   constructor(private readonly baseId: number, private readonly options: SharedMemoryOptions = {}) {
     this.path = `${options.shmDir ?? "/dev/shm"}/envoy_shared_memory_${baseId * 10}`;
@@ -153,7 +155,7 @@ export class SharedMemory implements Segment {
     return readHotRestartSockets(this.baseId, { procDir: this.#procDir, path });
   }
 
-  async checkProcessHealth(pid: number, epoch: number, admin?: AdminAddress): Promise<Vitals> {
+  async checkProcessHealth(pid: number, epoch: number, admin?: AdminAddress): Promise<ProcessCheckResult> {
     const process = readProcStatSync(pid, this.#procDir);
     if (process === undefined) return { alive: false, detail: `process ${pid} is gone` };
     const dead = describeHaltedState(process.state);
@@ -171,7 +173,7 @@ export class SharedMemory implements Segment {
       const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
       const listens = by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
       const hasNoListener = listens !== undefined && !listens.admin && !listens.traffic;
-      const vitals: Vitals = {
+      const vitals: ProcessCheckResult = {
         alive: hasParentSocket,
         detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
           hasNoListener ? ", it has no listening socket" : ""

@@ -5,7 +5,7 @@
  */
 
 import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
-import type { Share, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
+import type { FailureCount, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 
 const HTTP = ["downstream_rq_completed", "downstream_rq_5xx", "no_route"];
 const CLUSTER = [
@@ -85,7 +85,7 @@ export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCou
   };
 }
 
-function toFailureCounts(all: number, bad: number): Share {
+function toFailureCounts(all: number, bad: number): FailureCount {
   return { all, bad };
 }
 

@@ -12,10 +12,10 @@ import type { Phase, State } from "../model/state.ts";
 import { HEARTBEAT_MS, KILL_AFTER_MS, overdueAfterMs, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { peerEpochWithStandIn } from "../drain/stand_in.ts";
-import { trafficBefore } from "../probation/sampling.ts";
+import { baselineTraffic } from "../probation/sampling.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
-export function publishedEpoch(phase: Phase): Epoch | undefined {
+export function epochToPublish(phase: Phase): Epoch | undefined {
   switch (phase.kind) {
     case "serving":
       return phase.epoch;
@@ -34,19 +34,19 @@ export function publishedEpoch(phase: Phase): Epoch | undefined {
  * In cross-pod mode, updates the files that peers read if the state differs from `before`, and releases handoff.lock if
  * the phase no longer needs it.
  */
-export function updatePeers(b: StepBuilder, before: State): void {
+export function publishChangesToPeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
   const isAsked = needsOtherSlotStopped(phase);
-  if (isAsked !== needsOtherSlotStopped(before.phase)) b.perform({ kind: "request_slot_stop", isAsked });
-  const was = publishedEpoch(before.phase);
-  const is = publishedEpoch(phase);
+  if (isAsked !== needsOtherSlotStopped(before.phase)) b.addEffects({ kind: "request_slot_stop", isAsked });
+  const was = epochToPublish(before.phase);
+  const is = epochToPublish(phase);
   const wasReady = readyEpoch(before) !== undefined;
   const hasChanged = is?.attempt !== was?.attempt || (readyEpoch(b.state) !== undefined) !== wasReady ||
     peerEpochWithStandIn(before) !== peerEpochWithStandIn(b.state) ||
     before.envoys.peerEpoch?.isFinishRequested !== b.state.envoys.peerEpoch?.isFinishRequested ||
-    (b.settings.slot !== undefined && hasSlotRecordChanged(before, b.state));
-  if (is !== undefined && hasChanged) publishEpoch(b);
+    (b.settings.slot !== undefined && hasOwnerFileSlotEntryChanged(before, b.state));
+  if (is !== undefined && hasChanged) publishEpochToPeers(b);
   // Poll for peers in the `replacing` phase too: a queued trigger can start a handoff in the same step in which the
   // epoch became LIVE.
   const pollsPeers = phase.kind === "serving" || phase.kind === "replacing";
@@ -55,21 +55,21 @@ export function updatePeers(b: StepBuilder, before: State): void {
   // Also release a lock that was only requested, so that it is not granted later.
   if (!needsHandoffLock(phase) && (b.state.handoffLock || needsHandoffLock(before.phase))) {
     b.set({ handoffLock: false });
-    b.perform({ kind: "release_handoff_lock" });
+    b.addEffects({ kind: "release_handoff_lock" });
   }
 }
 
 /** Writes the heartbeat and owner.json for the serving epoch, and schedules the next heartbeat. */
-export function publishEpoch(b: StepBuilder): void {
-  const epoch = publishedEpoch(b.state.phase);
+export function publishEpochToPeers(b: StepBuilder): void {
+  const epoch = epochToPublish(b.state.phase);
   if (epoch === undefined) return;
   const ready = readyEpoch(b.state) !== undefined;
   const { number, version, plan: { admin, proof } } = epoch;
   const standsInFor = peerEpochWithStandIn(b.state);
   const endsNow = standsInFor === undefined ? undefined : b.state.envoys.peerEpoch?.isFinishRequested;
   const isPredecessorOverdue = number > 0 && b.nowMs - epoch.liveAtMs >= overdueAfterMs(b.settings, epoch.plan);
-  const slot = ownerSlotRecord(b, epoch);
-  b.perform({
+  const slot = buildSlotEntryForOwnerFile(b, epoch);
+  b.addEffects({
     kind: "publish",
     epoch: number,
     ready,
@@ -84,13 +84,13 @@ export function publishEpoch(b: StepBuilder): void {
   b.setTimer("heartbeat", HEARTBEAT_MS);
 }
 
-function ownerSlotRecord(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
+function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
   const { settings: { slot }, state } = b;
   const { plan } = epoch;
   if (slot === undefined) return undefined;
   const bootstrap = plan.bootstrapPath.slice(plan.bootstrapPath.lastIndexOf("/") + 1);
   const { settled } = state.desiredSlot;
-  const traffic = trafficBefore(b, epoch);
+  const traffic = baselineTraffic(b, epoch);
   return {
     name: slot.name,
     bootstrap,
@@ -100,9 +100,9 @@ function ownerSlotRecord(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {
   };
 }
 
-function hasSlotRecordChanged(before: State, now: State): boolean {
-  return before.desiredSlot.settled !== now.desiredSlot.settled ||
-    isAwaitingTakeover(before) !== isAwaitingTakeover(now);
+function hasOwnerFileSlotEntryChanged(before: State, after: State): boolean {
+  return before.desiredSlot.settled !== after.desiredSlot.settled ||
+    isAwaitingTakeover(before) !== isAwaitingTakeover(after);
 }
 
 /** Whether the service is shutting down and waiting for a peer to take over. False during a cold restart. */
@@ -128,10 +128,10 @@ function needsOtherSlotStopped(phase: Phase): boolean {
  * Polls for a peer's successor and schedules the next poll. If `mode` is "ask", it also queries the admin endpoint,
  * which costs Envoy more.
  */
-export function observePeers(b: StepBuilder, newest: Epoch, ask: "ask" | "sockets" = "sockets"): void {
+export function observePeers(b: StepBuilder, newest: Epoch, mode: "ask" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
-  b.perform({ kind: "observe_peers", admin: ask === "ask" ? newest.plan.admin : undefined, ...question });
+  b.addEffects({ kind: "observe_peers", admin: mode === "ask" ? newest.plan.admin : undefined, ...question });
   b.setTimer("observe_peers", PEER_POLL_MS);
 }
 

@@ -11,9 +11,9 @@ import { type Refusal, refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";
 import { MAX_REFUSED, type Stopping } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { exitFact } from "../envoys/termination.ts";
-import { dropPending } from "../triggers/triggers.ts";
-import { beginVerdict, verdictDue } from "../probation/judgement.ts";
+import { buildEpochExitedFact } from "../envoys/termination.ts";
+import { dropQueuedTriggers } from "../triggers/triggers.ts";
+import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
 
 /**
  * If this epoch was started to take over from the pod's other container, reports that takeover as LIVE. Returns the
@@ -35,9 +35,9 @@ export function reportTakeoverLive(
     ...of,
     tookMs: b.nowMs - beganAtMs,
     ...(waitsFor === undefined && { drainedFirst: true }),
-    ...verdictDue(b.settings, handoff),
+    ...timeUntilVerdictField(b.settings, handoff),
   });
-  beginVerdict(b, handoff, undefined, epoch, traffic);
+  beginErrorRateCheck(b, handoff, undefined, epoch, traffic);
   if (waitsFor !== undefined) return { ...waitsFor, takeover };
   b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
   return undefined;
@@ -73,7 +73,7 @@ export function failTakeover(
 
 /** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */
 export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
-  dropPending(b, refusal("superseded", "the other slot of this pod is taking over"));
+  dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report({ kind: "stopping_for_takeover", slot, epoch: epoch.number });
   const stopping: Stopping = {
     kind: "stopping",
@@ -93,7 +93,7 @@ export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): vo
  * binary and bootstrap.
  */
 export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
-  b.report(exitFact(b, epoch, exit, "newest"), {
+  b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: epoch.number,
     exit,

@@ -10,7 +10,7 @@ import type { Exit, Plan } from "../model/epoch.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { scheduleEmptyCheck } from "./emptying.ts";
-import { exitFact, terminateEnvoy } from "../envoys/termination.ts";
+import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
 
 /** Records an epoch as the draining predecessor, with a deadline based on its successor's parent shutdown time. */
 export function beginDraining(
@@ -28,15 +28,15 @@ export function beginDraining(
  * Moves the draining predecessor to the list of older epochs that are about to exit (`thirdGenerations`), because its
  * successor has been replaced or has exited.
  */
-export function becomeThirdGeneration(b: StepBuilder): void {
+export function demotePredecessorToThirdGeneration(b: StepBuilder): void {
   const { predecessor, thirdGenerations } = b.state.envoys;
   if (predecessor === undefined) return;
   b.setEnvoys({ predecessor: undefined, thirdGenerations: [...thirdGenerations, predecessor] });
-  b.setTimer("third_generation", Math.max(0, overdueAtMs(predecessor) - b.nowMs));
+  b.setTimer("third_generation", Math.max(0, drainDeadlineMs(predecessor) - b.nowMs));
 }
 
 /** Removes the predecessor from the state and returns it, for when a peer's Envoy has become its successor. */
-export function releasePredecessor(b: StepBuilder): Predecessor | undefined {
+export function untrackPredecessor(b: StepBuilder): Predecessor | undefined {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return undefined;
   b.setEnvoys({ predecessor: undefined });
@@ -47,7 +47,7 @@ export function releasePredecessor(b: StepBuilder): Predecessor | undefined {
  * Removes a draining Envoy that has exited and reports its handoff as done. Returns undefined if the Envoy with this
  * attempt id was not draining.
  */
-export function reapDraining(
+export function reapDrainingEnvoy(
   b: StepBuilder,
   attempt: number,
   exit: Exit,
@@ -68,7 +68,7 @@ export function reapDraining(
 
 /** Reports a predecessor's exit and the completion of the handoff that replaced it. */
 export function reportHandoffDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Predecessor, exit: Exit): void {
-  b.report(exitFact(b, epoch, exit, "predecessor"), {
+  b.report(buildEpochExitedFact(b, epoch, exit, "predecessor"), {
     kind: "handoff_done",
     handoff: handoff.id,
     from: epoch.number,
@@ -87,23 +87,26 @@ export function reportHandoffDone(b: StepBuilder, { epoch, handoff, drainsSinceM
 export function onPredecessorOverdue(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return;
-  killOverdue(b, predecessor);
+  killOverduePredecessor(b, predecessor);
   b.setTimer("predecessor", PREDECESSOR_MARGIN_MS);
 }
 
 /** Kills the third generations (draining epochs older than the predecessor) that have passed their deadline. */
 export function onThirdGenerationOverdue(b: StepBuilder): void {
   const { thirdGenerations } = b.state.envoys;
-  for (const one of thirdGenerations) if (overdueAtMs(one) <= b.nowMs) killOverdue(b, one);
+  for (const one of thirdGenerations) if (drainDeadlineMs(one) <= b.nowMs) killOverduePredecessor(b, one);
   if (thirdGenerations.length > 0) b.setTimer("third_generation", PREDECESSOR_MARGIN_MS);
 }
 
-function killOverdue(b: StepBuilder, { epoch: { number, attempt }, overdueAfterMs: timeoutMs }: Predecessor): void {
+function killOverduePredecessor(
+  b: StepBuilder,
+  { epoch: { number, attempt }, overdueAfterMs: timeoutMs }: Predecessor,
+): void {
   b.report({ kind: "predecessor_overdue", epoch: number, timeoutMs });
-  b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
+  b.addEffects({ kind: "signal", attempt, signal: "SIGKILL" });
 }
 
-function overdueAtMs({ drainsSinceMs, overdueAfterMs: timeoutMs }: Predecessor): number {
+function drainDeadlineMs({ drainsSinceMs, overdueAfterMs: timeoutMs }: Predecessor): number {
   return drainsSinceMs + timeoutMs;
 }
 
@@ -121,7 +124,9 @@ export function killThirdGenerations(b: StepBuilder): void {
  * Sends SIGCONT to the predecessor. A stopped predecessor blocks its successor, which waits for the parent's
  * statistics; otherwise the signal is harmless.
  */
-export function wakePredecessor(b: StepBuilder): void {
+export function sendSigcontToPredecessor(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) b.perform({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });
+  if (predecessor !== undefined) {
+    b.addEffects({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });
+  }
 }

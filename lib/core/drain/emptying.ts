@@ -35,7 +35,7 @@ export function queryRemainingConnections(b: StepBuilder): void {
   if (b.settings.drain !== "until_empty" || successor === undefined) return;
   const { epoch: { attempt, plan: { admin } }, emptying } = predecessor;
   const by = { successor: successor.attempt, successorAdmin: successor.plan.admin };
-  b.perform({
+  b.addEffects({
     kind: "query_remaining_connections",
     attempt,
     admin,
@@ -66,7 +66,7 @@ export function queryRemainingDuringHandover(
   const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
   if (b.settings.drain !== "until_empty" || b.nowMs < mayEndAtMs) return emptying;
   const isDeaf = emptying?.closedAtFlush !== undefined;
-  b.perform({ kind: "query_remaining_connections", attempt, admin, successorAdmin: owner.admin, isDeaf });
+  b.addEffects({ kind: "query_remaining_connections", attempt, admin, successorAdmin: owner.admin, isDeaf });
   return emptying;
 }
 
@@ -107,7 +107,7 @@ function terminateForPeer(
   kind: "predecessor_empty" | "drain_finished",
 ): Emptying {
   b.report({ kind, epoch: number, drainedMs: b.nowMs - sinceMs });
-  b.perform({ kind: "signal", attempt, signal: "SIGTERM" });
+  b.addEffects({ kind: "signal", attempt, signal: "SIGTERM" });
   return { ...emptying, isEnding: true };
 }
 
@@ -210,7 +210,7 @@ export function onStandInReady(b: StepBuilder): void {
     epoch: epoch.number,
     drainedMs,
   });
-  b.perform({ kind: "signal", attempt: epoch.attempt, signal: "SIGTERM" });
+  b.addEffects({ kind: "signal", attempt: epoch.attempt, signal: "SIGTERM" });
   b.setTimer("predecessor", KILL_AFTER_MS);
 }
 

@@ -73,16 +73,19 @@ function killStartingOrphan(
   why: "not_live" | "stop" = "not_live",
 ): void {
   b.report({ kind: "orphan_ending", epoch, pid, signal: "SIGKILL", why });
-  b.perform({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
+  b.addEffects({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
 }
 
 /** Whether a requested shutdown has to look for orphans after terminating its own Envoys. */
-export function mayLeaveOrphans({ onSupervisorDeath }: Settings, { times, exitCode, step }: Stopping): boolean {
+export function mustCheckForOrphansAtShutdown(
+  { onSupervisorDeath }: Settings,
+  { times, exitCode, step }: Stopping,
+): boolean {
   return onSupervisorDeath === "serve" && times > 0 && exitCode === 0 && step.kind !== "ending_orphans";
 }
 
 /** Starts looking for orphans, after all of this supervisor's own Envoys have exited. */
-export function beginEndingOrphans(b: StepBuilder, phase: Stopping): void {
+export function beginTerminatingOrphans(b: StepBuilder, phase: Stopping): void {
   b.setPhase({
     ...phase,
     step: { kind: "ending_orphans", sinceMs: b.nowMs, attempt: undefined, newest: undefined, stage: "looking" },
@@ -91,14 +94,14 @@ export function beginEndingOrphans(b: StepBuilder, phase: Stopping): void {
 }
 
 function pollForOrphans(b: StepBuilder): void {
-  b.perform({ kind: "observe_peers", askOwner: true, probeLock: true });
+  b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: true });
   b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
 /**
  * Handles an event while orphans are drained and terminated. Returns true when none is left or a peer has taken charge.
  */
-export function handleEndingOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
+export function handleOrphanTermination(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
   if (event.kind === "timer" && event.name === "observe_peers") pollForOrphans(b);
   if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) escalateOrphanStop(b, phase, step);
   if (event.kind !== "peers_observed" || event.askedAtMs < step.sinceMs) return false;
@@ -125,10 +128,10 @@ function drainOrphan(
   if (launches?.unfinished !== undefined) return killStartingOrphan(b, launches.unfinished, "stop");
   const isDrained = phase.times > 1;
   if (isDrained || owner === undefined || sameBoot !== true) return signalOrphan(b, phase, step, newest, "SIGTERM");
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   const timeoutMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
   b.setPhase({ ...phase, step: { ...step, attempt, newest, stage: "draining" } });
-  b.perform({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
+  b.addEffects({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
   b.setTimer("drain", timeoutMs);
   b.report({ kind: "drain_began", epoch: newest.epoch, timeoutMs, form: "listeners" });
 }
@@ -150,6 +153,6 @@ function signalOrphan(
   const { epoch, pid } = newest;
   b.setPhase({ ...phase, step: { ...step, newest, stage: signal === "SIGTERM" ? "ending" : "looking" } });
   b.report({ kind: "orphan_ending", epoch, pid, signal, why: "stop" });
-  b.perform({ kind: "signal_orphan", pid, signal, unlessLive: false });
+  b.addEffects({ kind: "signal_orphan", pid, signal, unlessLive: false });
   b.setTimer("kill", KILL_AFTER_MS);
 }

@@ -31,7 +31,7 @@ export function trackPeerEpoch(b: StepBuilder, peerEpoch: PeerEpoch | undefined,
 }
 
 /** Reports, once, that the peer's draining epoch has exited or is overdue. */
-export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
+export function checkDrainingPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
   const { peerEpoch } = b.state.envoys;
   const newest = newestEpoch(b.state);
   if (peerEpoch === undefined || newest === undefined || askedAtMs < peerEpoch.sinceMs) return;
@@ -46,7 +46,7 @@ export function checkPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObse
     // Only the peer can kill its overdue epoch. A hung predecessor does not affect our readiness.
     b.report({ kind: "peer_overdue", epoch, timeoutMs });
     if (orphanPid !== undefined) {
-      b.perform({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
+      b.addEffects({ kind: "signal_orphan", pid: orphanPid, signal: "SIGKILL", unlessLive: false });
     }
     return reportTakeoverDone(b, peerEpoch, newest.number);
   }
@@ -74,9 +74,9 @@ export function dropObsoletePeerEpoch(b: StepBuilder): void {
 }
 
 /** Sends SIGCONT to the peer's draining epoch if it is an orphan, since it has no supervisor to do that. */
-export function wakePeerEpoch(b: StepBuilder): void {
+export function sendSigcontToOrphanedPeerEpoch(b: StepBuilder): void {
   const pid = b.state.envoys.peerEpoch?.orphanPid;
-  if (pid !== undefined) b.perform({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
+  if (pid !== undefined) b.addEffects({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
 }
 
 /** Reports a slot takeover as done, because the other slot's epoch has exited. */

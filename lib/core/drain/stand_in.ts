@@ -49,7 +49,7 @@ export function standInIfExitedEarly(
 export function startStandIn(b: StepBuilder, epoch: number, successor: Child | Epoch, early?: "preparing"): void {
   const before = b.state.envoys.standIn;
   // An existing stand-in is for an older epoch and is no longer needed.
-  if (before !== undefined) b.perform({ kind: "end_stand_in", attempt: before.attempt });
+  if (before !== undefined) b.addEffects({ kind: "end_stand_in", attempt: before.attempt });
   const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
   spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, early });
 }
@@ -75,11 +75,11 @@ export function startStandInForOrphan(
 }
 
 function spawnStandIn(b: StepBuilder, from: Omit<StandIn, "attempt" | "step">): void {
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   b.setEnvoys({ standIn: { ...from, attempt, step: { kind: "starting" } } });
   const { epoch, early, isPrecaution, untilMs } = from;
   const timeoutMs = Math.max(1, untilMs - b.nowMs);
-  b.perform({ kind: "stand_in", attempt, epoch, timeoutMs, isPrecaution, awaits: early && true });
+  b.addEffects({ kind: "stand_in", attempt, epoch, timeoutMs, isPrecaution, awaits: early && true });
 }
 
 /** Handles the start or exit of the stand-in process. */
@@ -140,7 +140,7 @@ export function stopStandIn(b: StepBuilder): void {
   if (now === undefined || now.step.kind === "ending") return;
   if (now.step.kind === "pausing" || now.step.kind === "given_up") return b.setEnvoys({ standIn: undefined });
   b.setEnvoys({ standIn: { ...now, step: { kind: "ending" } } });
-  b.perform({ kind: "end_stand_in", attempt: now.attempt });
+  b.addEffects({ kind: "end_stand_in", attempt: now.attempt });
 }
 
 /** Sets the stand-in's deadline now that the successor's LIVE time is known. */

@@ -5,7 +5,7 @@
  */
 
 import type { Epoch } from "../model/epoch.ts";
-import type { IdentityResult, Vitals } from "../model/event.ts";
+import type { IdentityResult, ProcessCheckResult } from "../model/event.ts";
 import type { Health } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
@@ -18,7 +18,12 @@ export function watchdogTickMs(watchdogMs: number): number {
  * Distinguishes a lost admin endpoint from a hang. A hung Envoy still holds its admin socket, so an unresponsive one
  * without that socket has handed it to a successor.
  */
-export function healthAfterVitals(b: StepBuilder, epoch: Epoch, health: Health, { alive, listens }: Vitals): Health {
+export function healthAfterProcessCheck(
+  b: StepBuilder,
+  epoch: Epoch,
+  health: Health,
+  { alive, listens }: ProcessCheckResult,
+): Health {
   const isUnresponsive = health.kind === "silent" || (health.kind === "hung" && health.by === "admin");
   if (!isUnresponsive || !alive || listens === undefined || listens.admin || health.lost !== undefined) return health;
   b.report({ kind: "admin_lost", epoch: epoch.number, policy: b.settings.onLostAdmin });
@@ -69,6 +74,6 @@ export function markHung(
   const policy = b.settings.onHang;
   b.report({ kind: "epoch_hung", epoch: epoch.number, unresponsiveMs: b.nowMs - sinceMs, policy, detail });
   // The serving epoch has no successor, so killing it harms no other Envoy. A stopped process would ignore SIGTERM.
-  if (policy === "kill") b.perform({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
+  if (policy === "kill") b.addEffects({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
   return { kind: "hung", sinceMs, by: "admin", lost: undefined };
 }

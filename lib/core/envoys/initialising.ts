@@ -7,20 +7,20 @@
 import type { Child, Epoch } from "../model/epoch.ts";
 import type { Event, IdentityResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Initialising } from "../model/state.ts";
+import type { InitialisingChild } from "../model/state.ts";
 import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 
 /** The result of applying an event to a starting Envoy: no change, still starting, LIVE or failed. */
-export type Progress =
+export type StartupProgress =
   | { readonly kind: "nothing" }
-  | { readonly kind: "going"; readonly seen: Initialising }
+  | { readonly kind: "going"; readonly seen: InitialisingChild }
   | { readonly kind: "live"; readonly epoch: Epoch }
   | { readonly kind: "not_spawned"; readonly refusal: Refusal }
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
 /** Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout. */
-export function trackChildProgress(b: StepBuilder, seen: Initialising, event: Event): Progress {
+export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, event: Event): StartupProgress {
   const { child } = seen;
   switch (event.kind) {
     case "spawned":
@@ -44,7 +44,12 @@ export function trackChildProgress(b: StepBuilder, seen: Initialising, event: Ev
   }
 }
 
-function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, result: IdentityResult): Progress {
+function onAdminResponse(
+  b: StepBuilder,
+  seen: InitialisingChild,
+  askedAtMs: number,
+  result: IdentityResult,
+): StartupProgress {
   const { child, lastResponse, deadlineAtMs } = seen;
   const lastState = lastResponse?.identity.state;
   const tookMs = b.nowMs - child.spawnedAtMs;
@@ -58,7 +63,7 @@ function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, 
     return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
   }
   if (deadlineAtMs !== undefined) {
-    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : liveTimeoutResult(b, child, lastState, result);
+    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : buildLiveTimeoutFailure(b, child, lastState, result);
   }
   b.setTimer("poll", livePollIntervalMs(tookMs));
   if (childIdentity === undefined) return { kind: "nothing" };
@@ -68,12 +73,12 @@ function onAdminResponse(b: StepBuilder, seen: Initialising, askedAtMs: number, 
   return { kind: "going", seen: { ...seen, lastResponse: { identity: childIdentity, askedAtMs } } };
 }
 
-function liveTimeoutResult(
+function buildLiveTimeoutFailure(
   b: StepBuilder,
   child: Child,
   lastState: string | undefined,
   result: IdentityResult,
-): Progress {
+): StartupProgress {
   const tookMs = Math.min(b.settings.liveTimeoutMs, b.nowMs - child.spawnedAtMs);
   const seconds = Math.round(tookMs / 100) / 10;
   const unknown = result.kind === "silent" && result.why === "garbage"
@@ -88,7 +93,7 @@ function liveTimeoutResult(
 }
 
 function queryChildState(b: StepBuilder, { attempt, plan }: Child): void {
-  b.perform({ kind: "query_identity", attempt, admin: plan.admin });
+  b.addEffects({ kind: "query_identity", attempt, admin: plan.admin });
 }
 
 /** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */
@@ -97,7 +102,7 @@ export function livePollIntervalMs(tookMs: number): number {
 }
 
 /** Starts the poll and deadline timers for a child that is spawned in this step, and returns its initial state. */
-export function startPollingChild(b: StepBuilder, child: Child): Initialising {
+export function startPollingChild(b: StepBuilder, child: Child): InitialisingChild {
   b.setTimer("deadline", b.settings.liveTimeoutMs);
   b.setTimer("poll", livePollIntervalMs(0));
   return { kind: "initialising", child, lastResponse: undefined, deadlineAtMs: undefined };

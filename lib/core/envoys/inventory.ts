@@ -11,8 +11,8 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { CONTROL_PLANE_POLL_MS, INVENTORY_POLL_MS } from "../model/timing.ts";
 
 /** Queries an epoch's loaded resources and its control plane connection. */
-export function queryInventory(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
-  b.perform({
+export function queryLoadedResources(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
+  b.addEffects({
     kind: "query_inventory",
     attempt,
     admin,
@@ -24,7 +24,10 @@ export function queryInventory(b: StepBuilder, { attempt, plan: { admin, control
  * Returns an epoch's last known listeners, clusters and xDS subscriptions, or undefined before the first query has
  * returned.
  */
-export function inventoryOf({ inventory }: State, { attempt }: Pick<Epoch, "attempt">): KnownInventory | undefined {
+export function lastKnownResources(
+  { inventory }: State,
+  { attempt }: Pick<Epoch, "attempt">,
+): KnownInventory | undefined {
   return inventory?.attempt === attempt ? inventory : undefined;
 }
 
@@ -32,9 +35,9 @@ export function inventoryOf({ inventory }: State, { attempt }: Pick<Epoch, "atte
  * Starts or resumes polling the serving epoch's listeners, clusters and xDS subscriptions. A fully static configuration
  * is queried only once.
  */
-export function startInventoryPolling(b: StepBuilder, epoch: Epoch): void {
-  const known = inventoryOf(b.state, epoch);
-  if (known === undefined) return queryInventory(b, epoch);
+export function startPollingLoadedResources(b: StepBuilder, epoch: Epoch): void {
+  const known = lastKnownResources(b.state, epoch);
+  if (known === undefined) return queryLoadedResources(b, epoch);
   if (known.last.subscriptions !== undefined) b.setTimer("inventory", INVENTORY_POLL_MS);
 }
 
@@ -42,8 +45,8 @@ export function startInventoryPolling(b: StepBuilder, epoch: Epoch): void {
  * Stores the serving epoch's loaded resources and reports rejected xDS updates. Returns true if all rejections have
  * been resolved.
  */
-export function recordInventory(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
-  const before = inventoryOf(b.state, epoch);
+export function recordLoadedResources(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
+  const before = lastKnownResources(b.state, epoch);
   const isSame = before?.last.controlPlaneConnected === inventory.controlPlaneConnected;
   const rejected = rejectedSubscriptions(inventory, before);
   b.set({
@@ -66,8 +69,8 @@ export function recordInventory(b: StepBuilder, epoch: Epoch, inventory: Invento
  * Schedules the next query of the loaded resources if the epoch uses xDS. `isUrgent` polls faster, because readiness
  * depends on the result.
  */
-export function scheduleInventoryPoll(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
-  const known = inventoryOf(b.state, epoch);
+export function scheduleLoadedResourcesPoll(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
+  const known = lastKnownResources(b.state, epoch);
   if (known !== undefined && known.last.subscriptions === undefined) return;
   b.setTimer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_POLL_MS);
 }
@@ -94,17 +97,17 @@ function rejectedSubscriptions(
  * would become LIVE without them. "About to" is the last quarter of `initial_fetch_timeout`, which leaves time on a
  * busy machine.
  */
-export function subscriptionsAboutToTimeOut(before: Inventory, now: Inventory): readonly string[] {
-  const lacks = missingSubscriptions(before, now);
-  return (now.subscriptions ?? []).filter(({ name, givesUp }) =>
+export function subscriptionsAboutToTimeOut(predecessor: Inventory, successor: Inventory): readonly string[] {
+  const lacks = missingSubscriptions(predecessor, successor);
+  return (successor.subscriptions ?? []).filter(({ name, givesUp }) =>
     lacks.includes(name) && givesUp !== undefined && givesUp.inMs <= givesUp.ofMs / 4
   ).map(({ name }) => name);
 }
 
-/** Returns the subscriptions that had an xDS response in `before` (the predecessor) but have none in `now`. */
-export function missingSubscriptions(before: Inventory, now: Inventory): readonly string[] {
-  const had = new Set(before.subscriptions?.filter(({ isAnswered }) => isAnswered).map(({ name }) => name));
-  return (now.subscriptions ?? []).filter(({ name, isAnswered }) => !isAnswered && had.has(name)).map(({ name }) =>
-    name
-  );
+/** Returns the xDS subscriptions for which the predecessor has received a response but the successor has not. */
+export function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
+  const had = new Set(predecessor.subscriptions?.filter(({ isAnswered }) => isAnswered).map(({ name }) => name));
+  return (successor.subscriptions ?? []).filter(({ name, isAnswered }) => !isAnswered && had.has(name)).map((
+    { name },
+  ) => name);
 }

@@ -7,8 +7,8 @@
  */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
-import type { Inventory, Vitals } from "../model/event.ts";
-import { inventoryOf, queryInventory, recordInventory } from "./inventory.ts";
+import type { Inventory, ProcessCheckResult } from "../model/event.ts";
+import { lastKnownResources, queryLoadedResources, recordLoadedResources } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
@@ -35,36 +35,36 @@ export function listenerProblem(state: State, epoch: Epoch): ListenerProblem | u
   if (listenerHealth.listeners !== "there") return `listeners_${listenerHealth.listeners}`;
   if (listenerHealth.misses >= MISSES_UNTIL_CLOSED) {
     // Envoy still counts listeners closed by /drain_listeners as active (1.38 to 1.40).
-    return inventoryOf(state, epoch)?.last.listeners === 0 ? "listeners_removed" : "listeners_closed";
+    return lastKnownResources(state, epoch)?.last.listeners === 0 ? "listeners_removed" : "listeners_closed";
   }
   return listenerHealth.hasFailedHealth ? "health_failed" : undefined;
 }
 
 /** Holds back readiness of a newly LIVE epoch that gets its listeners by xDS, until it is known to have one. */
-export function awaitListeners(b: StepBuilder, epoch: Epoch): void {
-  if (mayLackListeners(b, epoch)) {
+export function delayReadinessUntilListeners(b: StepBuilder, epoch: Epoch): void {
+  if (mustAwaitXdsListeners(b, epoch)) {
     b.set({ listenerHealth: { ...currentListenerHealth(b.state, epoch), listeners: "unasked" } });
   }
 }
 
-function mayLackListeners(b: StepBuilder, { plan }: Epoch): boolean {
+function mustAwaitXdsListeners(b: StepBuilder, { plan }: Epoch): boolean {
   return plan.hasDynamicListeners === true && b.settings.readyWhen === "listeners";
 }
 
 /** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
 export function queryListeningSockets(b: StepBuilder, { attempt, number, plan: { admin } }: Epoch): void {
-  b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
+  b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
 }
 
 /** Updates the listener health from the epoch's listening sockets. */
-export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listens }: Vitals): void {
+export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listens }: ProcessCheckResult): void {
   if (!alive || listens === undefined) return;
   const listenerHealth = currentListenerHealth(b.state, epoch);
   if (!listens.traffic && !listenerHealth.hasListened) return;
-  const isMeant = b.settings.readyWhen === "live" && inventoryOf(b.state, epoch)?.last.listeners === 0;
+  const isMeant = b.settings.readyWhen === "live" && lastKnownResources(b.state, epoch)?.last.listeners === 0;
   const misses = listens.traffic || isMeant ? 0 : listenerHealth.misses + 1;
   // Envoy's listener count shows whether the control plane removed the listeners or another program closed them.
-  if (misses === 1) queryInventory(b, epoch);
+  if (misses === 1) queryLoadedResources(b, epoch);
   setListenerHealth(b, epoch, {
     ...listenerHealth,
     hasListened: true,
@@ -77,20 +77,24 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listen
  * Records the serving epoch's loaded resources and listener health. Returns true if its rejected xDS updates have been
  * resolved.
  */
-export function onServingInventory(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
-  updateFromInventory(b, epoch, inventory);
-  return recordInventory(b, epoch, inventory);
+export function onServingEpochResources(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
+  updateListenerHealthFromStats(b, epoch, inventory);
+  return recordLoadedResources(b, epoch, inventory);
 }
 
 /**
  * Updates the listener health from Envoy's listener count and xDS subscriptions. Call it before storing those, since it
  * compares them with the previous poll.
  */
-function updateFromInventory(b: StepBuilder, epoch: Epoch, { listeners, subscriptions = [] }: Inventory): void {
+function updateListenerHealthFromStats(
+  b: StepBuilder,
+  epoch: Epoch,
+  { listeners, subscriptions = [] }: Inventory,
+): void {
   const hasLdsResponse = subscriptions.some(({ name, isAnswered }) => name === LDS_SUBSCRIPTION && isAnswered);
-  const isAwaited = listeners === 0 && !hasLdsResponse && mayLackListeners(b, epoch);
+  const isAwaited = listeners === 0 && !hasLdsResponse && mustAwaitXdsListeners(b, epoch);
   const listenerHealth = currentListenerHealth(b.state, epoch);
-  const areBack = listeners > 0 && inventoryOf(b.state, epoch)?.last.listeners === 0;
+  const areBack = listeners > 0 && lastKnownResources(b.state, epoch)?.last.listeners === 0;
   setListenerHealth(b, epoch, {
     ...listenerHealth,
     listeners: isAwaited ? "awaited" : "there",

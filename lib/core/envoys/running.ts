@@ -39,16 +39,16 @@ function envoysInPhase(phase: Phase): readonly RunningEnvoy[] {
     case "serving":
       return [[phase.epoch, "newest"]];
     case "replacing":
-      return [...withRole(startingChild(phase), "child"), [phase.from, "newest"]];
+      return [...listWithRoleIfPresent(startingChild(phase), "child"), [phase.from, "newest"]];
     case "starting":
-      return withRole(startingChild(phase), "child");
+      return listWithRoleIfPresent(startingChild(phase), "child");
     case "stopping":
-      return [...withRole(phase.child, "child"), ...withRole(phase.newest, "newest")];
+      return [...listWithRoleIfPresent(phase.child, "child"), ...listWithRoleIfPresent(phase.newest, "newest")];
   }
 }
 
-function withRole(of: Child | Epoch | undefined, role: Role): readonly RunningEnvoy[] {
-  return of === undefined ? [] : [[of, role]];
+function listWithRoleIfPresent(envoy: Child | Epoch | undefined, role: Role): readonly RunningEnvoy[] {
+  return envoy === undefined ? [] : [[envoy, role]];
 }
 
 /** Returns the child that is starting or being killed, if any. */

@@ -11,13 +11,13 @@ import type { Phase, State } from "../model/state.ts";
 import { runningEnvoys } from "./running.ts";
 
 /** Returns the attempt ids that are still in use, by running Envoys or by pending requests. */
-export function awaitedAttempts(state: State): readonly number[] {
+export function activeAttemptIds(state: State): readonly number[] {
   const living = runningEnvoys(state).map(([{ attempt }]) => attempt);
-  return [...living, ...pendingAttempts(state.phase), ...toList(state.envoys.standIn?.attempt)];
+  return [...living, ...pendingRequestAttemptIds(state.phase), ...toList(state.envoys.standIn?.attempt)];
 }
 
 /** Returns the attempt ids of pending preflights, lock requests and repairs, which have no Envoy process. */
-function pendingAttempts(phase: Phase): readonly number[] {
+function pendingRequestAttemptIds(phase: Phase): readonly number[] {
   switch (phase.kind) {
     case "joining":
       return [phase.attempt];
@@ -46,12 +46,12 @@ function toList(attempt: number | undefined): readonly number[] {
  * Whether an event is still relevant. Late events from an Envoy or a request that is no longer tracked are counted and
  * ignored.
  */
-export function isAwaited(state: State, event: Event): boolean {
+export function isEventStillRelevant(state: State, event: Event): boolean {
   if (!("attempt" in event)) return true;
   // A shutdown requests the shared memory repair when it reaps the child, so the result arrives when the child's
   // attempt id is no longer tracked.
   if (event.kind === "segment_repaired" && state.phase.kind === "stopping") return true;
   // A granted lock must be recorded even if it is no longer needed, so that it gets released.
   if (event.kind === "handoff_lock") return true;
-  return awaitedAttempts(state).includes(event.attempt);
+  return activeAttemptIds(state).includes(event.attempt);
 }

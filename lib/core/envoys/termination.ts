@@ -11,7 +11,7 @@ import { KILL_AFTER_MS } from "../model/timing.ts";
 import type { RepairOutcome } from "../model/event.ts";
 
 /** Builds the `epoch_exited` fact (the record for logs and metrics). Exactly one is reported for each spawned Envoy. */
-export function exitFact(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
+export function buildEpochExitedFact(b: StepBuilder, child: Child, exit: Exit, role: Role): Fact {
   return {
     kind: "epoch_exited",
     epoch: child.number,
@@ -38,7 +38,7 @@ export function terminateEnvoy(
     signal,
     role,
   });
-  b.perform({ kind: "signal", attempt: child.attempt, signal });
+  b.addEffects({ kind: "signal", attempt: child.attempt, signal });
   b.setTimer("kill", killAfterMs);
 }
 

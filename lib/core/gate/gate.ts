@@ -8,7 +8,7 @@ import type { Epoch, Plan } from "../model/epoch.ts";
 import type { ApprovalRequest, FleetLockState, GateRecord, GateResponse, GateState } from "../model/gate.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
-import type { Pending, Refused, State } from "../model/state.ts";
+import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS, GATE_PROBATION_MS } from "../model/timing.ts";
 import { newestEpoch } from "../envoys/running.ts";
@@ -40,7 +40,7 @@ export function onGateRecordLoaded(b: StepBuilder, { lock, approved, isByDigest 
 }
 
 /** Returns whether the queued triggers may start as far as the gate is concerned. If not, requests approval. */
-export function requestApproval(b: StepBuilder, pending: Pending): boolean {
+export function requestApproval(b: StepBuilder, pending: QueuedTriggers): boolean {
   const { gate } = b.state;
   if (gate === undefined || !pending.isGated) return true;
   if (gate.request?.isApproved) {
@@ -57,7 +57,7 @@ export function requestApproval(b: StepBuilder, pending: Pending): boolean {
   updateGate(b, gate, { request, lock, activity: "asking" });
   const serving = newestEpoch(b.state)?.plan.bootstrapDigest;
   const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
-  b.perform({
+  b.addEffects({
     kind: "request_approval",
     serving,
     ...(refused.length === 0 ? {} : { refused }),
@@ -66,7 +66,7 @@ export function requestApproval(b: StepBuilder, pending: Pending): boolean {
 }
 
 /** Whether these triggers must acquire the fleet lock before their handoff. */
-export function needsFleetLock({ gate }: State, { isGated }: Pending): boolean {
+export function needsFleetLock({ gate }: State, { isGated }: QueuedTriggers): boolean {
   return isGated === true && gate !== undefined && !gate.isByDigest;
 }
 
@@ -174,7 +174,7 @@ export function releaseUnneededFleetLock(b: StepBuilder): void {
   // Cancel the retry, or it would reacquire the lock that was just released.
   if (lock.isReleased && b.state.retry?.isGated) b.set({ retry: undefined });
   updateGate(b, now, { activity: "leaving" });
-  b.perform({ kind: "release_fleet_lock" });
+  b.addEffects({ kind: "release_fleet_lock" });
 }
 
 function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: FleetLockState): boolean {
@@ -185,7 +185,7 @@ function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: Flee
   if (isInherited && (phase.kind === "stopping" || phase.kind === "ended")) return false;
   switch (phase.kind) {
     case "serving":
-      return !gate?.request && !gate?.isOnProbation && !isVerdictOrTrialOpen(state) && !retry?.isGated;
+      return !gate?.request && !gate?.isOnProbation && !mayStillBeRolledBack(state) && !retry?.isGated;
     case "stopping":
       return phase.after === undefined;
     case "handing_over":
@@ -206,7 +206,7 @@ function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: Flee
  * Whether the serving epoch may still be rolled back: its error rates are being checked, or its new binary is being
  * watched for an early crash.
  */
-function isVerdictOrTrialOpen({ trial, verdict }: State): boolean {
+function mayStillBeRolledBack({ trial, verdict }: State): boolean {
   return trial !== undefined || (verdict !== undefined && verdict.step.kind !== "over");
 }
 
@@ -240,7 +240,7 @@ export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
   if (!gate?.lock?.isCertain || gate.lock.isReleased || !refusalPolicy(failure).stopsRollout) return;
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: detail, isInherited: false } });
   if (gate.lock.keptFor === detail) return;
-  b.perform({ kind: "save_fleet_lock", why: detail });
+  b.addEffects({ kind: "save_fleet_lock", why: detail });
   b.report({ kind: "fleet_lock_kept", why: detail });
 }
 
@@ -262,7 +262,9 @@ export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested:
   updateGate(b, gate, { isOnProbation: true });
   b.setTimer("proving", Math.max(GATE_PROBATION_MS, b.settings.rollbackWithinMs));
   // The approved bootstrap has started successfully, so reset its count of failed starts.
-  if (snapshotOf(plan) === gate.approved) b.perform({ kind: "save_approved_bootstrap", bootstrap: gate.approved });
+  if (bootstrapSnapshotFileName(plan) === gate.approved) {
+    b.addEffects({ kind: "save_approved_bootstrap", bootstrap: gate.approved });
+  }
 }
 
 /**
@@ -275,14 +277,14 @@ export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean
   const { gate } = b.state;
   const newest = newestEpoch(b.state);
   if (gate === undefined) return;
-  if (isVerdictOrTrialOpen(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
-  const approved = newest === undefined ? gate.approved : snapshotOf(newest.plan);
+  if (mayStillBeRolledBack(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
+  const approved = newest === undefined ? gate.approved : bootstrapSnapshotFileName(newest.plan);
   updateGate(b, gate, { isOnProbation: false, approved });
   // The failed change was reverted before this supervisor started, so no file change will ever release the inherited
   // fleet lock.
   if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
   if (approved !== undefined && approved !== gate.approved) {
-    b.perform({ kind: "save_approved_bootstrap", bootstrap: approved });
+    b.addEffects({ kind: "save_approved_bootstrap", bootstrap: approved });
   }
 }
 
@@ -293,7 +295,7 @@ export function extendGateProbation(b: StepBuilder): void {
   if (b.state.gate?.isOnProbation) b.setTimer("proving", b.settings.gateWaitMs);
 }
 
-function snapshotOf({ bootstrapPath }: Plan): string {
+function bootstrapSnapshotFileName({ bootstrapPath }: Plan): string {
   return bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
 }
 
@@ -315,6 +317,6 @@ export function forgetRollback(b: StepBuilder, digest: string): void {
 }
 
 /** Whether the gate may approve this rolled-back bootstrap again, in which case the change stays queued. */
-export function canBeApprovedAgain({ gate }: State, { hasServed }: Refused): boolean {
+export function canBeApprovedAgain({ gate }: State, { hasServed }: RefusedContent): boolean {
   return hasServed === true && gate?.isByDigest === true;
 }

@@ -8,8 +8,8 @@ import type { Child, Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Handoff } from "../model/envoys.ts";
-import type { Pending, Replacing, Serving } from "../model/state.ts";
-import { inventoryOf } from "../envoys/inventory.ts";
+import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
+import { lastKnownResources } from "../envoys/inventory.ts";
 import { startPollingChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { needsBinaryTrial } from "../probation/trial.ts";
@@ -21,7 +21,7 @@ import { dropRequests, isContentUnchanged } from "../triggers/triggers.ts";
  * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
  * files and nothing has changed.
  */
-export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): void {
+export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTriggers): void {
   const source = pending.sources[0] ?? "signal";
   if (pending.when === "changed" && isContentUnchanged(b.state)) {
     b.set({ retry: undefined });
@@ -36,9 +36,9 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: Pending): 
   const { requests, when, force, drained, isGated } = pending;
   const onTrial = needsBinaryTrial(b.settings, pending);
   const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, drained, isGated });
-  const attempt = b.nextAttempt();
-  enterReplacing(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
-  b.perform({
+  const attempt = b.allocateAttemptId();
+  enterReplacingPhase(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
+  b.addEffects({
     kind: "preflight",
     attempt,
     depth: "full",
@@ -58,18 +58,18 @@ export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
   const back = pendingRollback(b.state);
   countRollbackAttempt(b);
   const handoff = createRecoveryHandoff(b, back === undefined ? "recovery" : "verdict");
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   const { plan } = back ?? phase.epoch;
   const isRepairing = b.state.needsSegmentRepair;
-  enterReplacing(b, phase, handoff, {
+  enterReplacingPhase(b, phase, handoff, {
     kind: "awaiting_control_plane",
     attempt,
     plan,
     hasReportedWait: false,
     isRepairing,
   });
-  if (isRepairing) b.perform({ kind: "repair_segment", attempt });
-  else lockAndSpawnSuccessor(b, plan, inventoryOf(b.state, phase.epoch)?.last);
+  if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
+  else lockAndSpawnSuccessor(b, plan, lastKnownResources(b.state, phase.epoch)?.last);
 }
 
 /** Creates the record of a handoff that epochd starts by itself. */
@@ -82,7 +82,7 @@ function createHandoff(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs"
   return { ...handoff, id: b.state.handoffs, beganAtMs: b.nowMs };
 }
 
-function enterReplacing(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
+function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
   const { epoch: from, health } = phase;
   b.report({
     kind: "handoff_began",
@@ -97,14 +97,21 @@ function enterReplacing(b: StepBuilder, phase: Serving, handoff: Handoff, step: 
 }
 
 /** Spawns the successor for a plan that passed preflight. In cross-pod mode it acquires handoff.lock first. */
-export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, before: Inventory | undefined): void {
+export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, predecessorResources: Inventory | undefined): void {
   const { phase } = b.state;
   if (phase.kind !== "replacing" || phase.step.kind !== "awaiting_control_plane") return;
   const { attempt } = phase.step;
-  const step = { kind: "locking", attempt, plan, before, lockedAtMs: undefined, isRepairing: false } as const;
+  const step = {
+    kind: "locking",
+    attempt,
+    plan,
+    before: predecessorResources,
+    lockedAtMs: undefined,
+    isRepairing: false,
+  } as const;
   if (!b.settings.crossPod) return spawnSuccessor(b, phase, step);
   b.setPhase({ ...phase, step });
-  b.perform({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
+  b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
 }
 
 /** Spawns the successor of the serving epoch and starts polling it for LIVE. */
@@ -120,7 +127,7 @@ export function spawnSuccessor(
     b.report({ kind: "third_generation", ends: predecessor.epoch.number, successor: child.number });
   }
   b.setPhase({ ...phase, step: { ...startPollingChild(b, child), before } });
-  b.perform({
+  b.addEffects({
     kind: "spawn",
     attempt,
     epoch: child.number,

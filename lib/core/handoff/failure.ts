@@ -6,7 +6,7 @@
  */
 
 import { type Child, type Exit, formatExit, type Plan } from "../model/epoch.ts";
-import type { IdentityResult, RepairOutcome, Vitals } from "../model/event.ts";
+import type { IdentityResult, ProcessCheckResult, RepairOutcome } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type AdminLost, type Handoff, type Health, isRecoveryHandoff } from "../model/envoys.ts";
 import { MAX_REFUSED, type Replacing, type State } from "../model/state.ts";
@@ -14,10 +14,10 @@ import { ADMIN_CHECK_MS, ADMIN_CHECK_POLL_MS, backoffMs, DISK_RETRY_MS, RECOVERY
 import { killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { onUnseenSuccessorDied } from "../lifecycle/recovery.ts";
+import { onSuccessorDiedBeforeSeenLive } from "../lifecycle/recovery.ts";
 import { beginRecoveryHandoff } from "./begin.ts";
 import { markHung } from "../envoys/health.ts";
-import { inventoryOf } from "../envoys/inventory.ts";
+import { lastKnownResources } from "../envoys/inventory.ts";
 import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
 import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
@@ -78,11 +78,11 @@ export function onSuccessorReaped(
     ...phase,
     step: { kind: "repairing", attempt, plan, refusal: reason, tookAdmin, sinceMs: b.nowMs, exit },
   });
-  b.perform({ kind: "repair_segment", attempt });
+  b.addEffects({ kind: "repair_segment", attempt });
 }
 
 /** Continues after the shared memory repair, successful or not, by checking the serving epoch's admin endpoint. */
-export function onSegmentRepaired(
+export function onSharedMemoryRepaired(
   b: StepBuilder,
   phase: Replacing,
   step: Extract<Replacing["step"], { kind: "repairing" }>,
@@ -91,18 +91,20 @@ export function onSegmentRepaired(
   reportSegmentRepair(b, outcome);
   const { plan, refusal, tookAdmin, sinceMs, exit } = step;
   const isClean = outcome.kind === "clean";
-  if (tookAdmin && isClean) return onUnseenSuccessorDied(b, phase, step);
-  if (tookAdmin && !wasAccepting(b.state, phase)) return onAdminLost(b, phase, plan, refusal);
+  if (tookAdmin && isClean) return onSuccessorDiedBeforeSeenLive(b, phase, step);
+  if (tookAdmin && !wasAcceptingConnections(b.state, phase)) return onAdminLost(b, phase, plan, refusal);
   const checking: CheckingAdmin = { kind: "checking_admin", plan, refusal, sinceMs, exit, isClean, tookAdmin };
   b.setPhase({ ...phase, step: checking });
-  queryServingEpoch(b, phase, checking);
+  checkServingEpochAdmin(b, phase, checking);
 }
 
 /** Queries whether the serving epoch still has its admin endpoint and, if in doubt, its listeners. */
-export function queryServingEpoch(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
+export function checkServingEpochAdmin(b: StepBuilder, phase: Replacing, step: CheckingAdmin): void {
   const { attempt, number, plan: { admin } } = phase.from;
-  if (!step.isClean && wasAccepting(b.state, phase)) b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
-  if (!step.tookAdmin) b.perform({ kind: "query_identity", attempt, admin });
+  if (!step.isClean && wasAcceptingConnections(b.state, phase)) {
+    b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
+  }
+  if (!step.tookAdmin) b.addEffects({ kind: "query_identity", attempt, admin });
 }
 
 /**
@@ -111,20 +113,27 @@ export function queryServingEpoch(b: StepBuilder, phase: Replacing, step: Checki
  * Envoy tells its parent to close its listeners first, and clears the flag afterwards (1.38.3 to 1.40.0). If it is
  * killed in between, only the parent's closed sockets show that nothing accepts connections.
  */
-export function onPredecessorSockets(b: StepBuilder, phase: Replacing, step: CheckingAdmin, vitals: Vitals): void {
+export function onPredecessorSockets(
+  b: StepBuilder,
+  phase: Replacing,
+  step: CheckingAdmin,
+  vitals: ProcessCheckResult,
+): void {
   const { alive, listens } = vitals;
   const hasClosedListeners = alive && listens !== undefined && !listens.admin && !listens.traffic;
-  if (hasClosedListeners && wasAccepting(b.state, phase)) return onUnseenSuccessorDied(b, phase, step);
+  if (hasClosedListeners && wasAcceptingConnections(b.state, phase)) {
+    return onSuccessorDiedBeforeSeenLive(b, phase, step);
+  }
   if (step.tookAdmin) onAdminLost(b, phase, step.plan, step.refusal);
 }
 
 /** Whether the serving epoch had its admin and a listener before the handoff. If not, closed sockets prove nothing. */
-function wasAccepting(state: State, { from, health }: Replacing): boolean {
+function wasAcceptingConnections(state: State, { from, health }: Replacing): boolean {
   const intake = state.listenerHealth?.attempt === from.attempt ? state.listenerHealth : undefined;
   if (lostAdminState(health) !== undefined || (intake?.misses ?? 0) > 0) return false;
   // Envoy's sockets are first checked at the first refresh of the ready marker file after LIVE. Until then only Envoy's
   // listener count is known.
-  return intake?.hasListened === true || (inventoryOf(state, from)?.last.listeners ?? 0) > 0;
+  return intake?.hasListened === true || (lastKnownResources(state, from)?.last.listeners ?? 0) > 0;
 }
 
 /**
@@ -160,7 +169,7 @@ export function onAdminChecked(
     );
   }
   const isRefused = answer.kind === "silent";
-  if (isRefused && step.isClean && lost === undefined) return onUnseenSuccessorDied(b, phase, step);
+  if (isRefused && step.isClean && lost === undefined) return onSuccessorDiedBeforeSeenLive(b, phase, step);
   if (b.nowMs - step.sinceMs < ADMIN_CHECK_MS) return b.setTimer("admin_poll", ADMIN_CHECK_POLL_MS);
   onAdminLost(b, phase, step.plan, step.refusal);
 }

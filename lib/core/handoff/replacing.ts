@@ -5,29 +5,29 @@
  */
 
 import type { Epoch, Exit } from "../model/epoch.ts";
-import type { Event, Inventory, Vitals } from "../model/event.ts";
+import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
-import { becomeThirdGeneration, beginDraining } from "../drain/draining.ts";
-import { exitFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
+import { beginDraining, demotePredecessorToThirdGeneration } from "../drain/draining.ts";
+import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
-import { onServingInventory } from "../envoys/listener_health.ts";
-import { inventoryOf, queryInventory, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
+import { onServingEpochResources } from "../envoys/listener_health.ts";
+import { lastKnownResources, queryLoadedResources, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
 import {
   continueWithoutParent,
-  inferLiveAtMs,
+  inferChildLiveTimeFromParentExit,
   onServingEpochDied,
   type PendingCleanup,
 } from "../lifecycle/recovery.ts";
 import {
+  checkServingEpochAdmin,
   failBeforeSpawn,
   killSuccessor,
   onAdminChecked,
   onPredecessorSockets,
-  onSegmentRepaired,
+  onSharedMemoryRepaired,
   onSuccessorReaped,
-  queryServingEpoch,
 } from "./failure.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -35,10 +35,10 @@ import { observePeers } from "../coordination/coordination.ts";
 import { beginColdRestartDrain, countConnections } from "../lifecycle/cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { healthAfterAdminResponse, healthAfterVitals, watchdogTickMs } from "../envoys/health.ts";
+import { healthAfterAdminResponse, healthAfterProcessCheck, watchdogTickMs } from "../envoys/health.ts";
 import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
 import { beginTrial } from "../probation/trial.ts";
-import { beginVerdict, verdictDue } from "../probation/judgement.ts";
+import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
 import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
@@ -51,7 +51,7 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
   if (event.kind === "child_exited") return onChildExited(b, phase, event.attempt, event.exit);
   if (event.kind === "timer" && event.name === "watchdog") return runWatchdog(b, phase);
   if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
-    onVitals(b, phase, event);
+    onServingProcessChecked(b, phase, event);
     const judged = b.state.phase;
     if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
       onPredecessorSockets(b, judged, judged.step, event);
@@ -59,14 +59,14 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
     return;
   }
   if (event.kind === "timer" && event.name === "observe_peers") return observePeers(b, phase.from);
-  if (event.kind === "peers_observed" && isPreempted(b.state, phase, event.observation)) {
-    return abandonForPeer(b, phase);
+  if (event.kind === "peers_observed" && isPreemptedByPeer(b.state, phase, event.observation)) {
+    return abandonHandoffForPeer(b, phase);
   }
   if (event.kind === "inventory" && event.attempt === phase.from.attempt && event.inventory !== undefined) {
-    onServingInventory(b, phase.from, event.inventory);
+    onServingEpochResources(b, phase.from, event.inventory);
   }
   const step = phase.step;
-  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreparation(step)) {
+  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreflightAndControlPlaneWait(step)) {
     return b.setPhase({
       ...phase,
       health: healthAfterAdminResponse(b, phase.from, phase.health, event.askedAtMs, event.answer),
@@ -81,20 +81,20 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
     case "awaiting_control_plane":
       return handleControlPlaneWait(b, phase, step, event);
     case "locking":
-      return handleLocking(b, phase, step, event);
+      return handleHandoffLockStep(b, phase, step, event);
     case "initialising":
       return handleInitialising(b, phase, step, event);
     case "ending":
       return handleSuccessorKill(b, phase, step, event);
     case "repairing":
       if (event.kind === "segment_repaired" && event.attempt === step.attempt) {
-        onSegmentRepaired(b, phase, step, event.outcome);
+        onSharedMemoryRepaired(b, phase, step, event.outcome);
       }
       return;
     case "checking_admin":
       if (event.kind === "identity" && event.attempt === phase.from.attempt) {
         onAdminChecked(b, phase, step, event.askedAtMs, event.answer);
-      } else if (event.kind === "timer" && event.name === "admin_poll") queryServingEpoch(b, phase, step);
+      } else if (event.kind === "timer" && event.name === "admin_poll") checkServingEpochAdmin(b, phase, step);
       return;
   }
 }
@@ -141,8 +141,8 @@ function handlePreflight(
     ...phase,
     step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },
   });
-  if (isRepairing) b.perform({ kind: "repair_segment", attempt });
-  else queryInventory(b, phase.from);
+  if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
+  else queryLoadedResources(b, phase.from);
 }
 
 /**
@@ -159,11 +159,11 @@ function handleControlPlaneWait(
     reportSegmentRepair(b, event.outcome);
     b.setPhase({ ...phase, step: { ...step, isRepairing: false } });
     return isRecoveryHandoff(phase.handoff)
-      ? lockAndSpawnSuccessor(b, step.plan, inventoryOf(b.state, phase.from)?.last)
-      : queryInventory(b, phase.from);
+      ? lockAndSpawnSuccessor(b, step.plan, lastKnownResources(b.state, phase.from)?.last)
+      : queryLoadedResources(b, phase.from);
   }
   if (step.isRepairing) return;
-  if (event.kind === "timer" && event.name === "control_plane_poll") return queryInventory(b, phase.from);
+  if (event.kind === "timer" && event.name === "control_plane_poll") return queryLoadedResources(b, phase.from);
   if (event.kind === "timer" && event.name === "control_plane_deadline") {
     const seconds = b.settings.controlPlaneWaitMs / 1000;
     return failBeforeSpawn(
@@ -177,9 +177,11 @@ function handleControlPlaneWait(
     );
   }
   if (event.kind !== "inventory" || event.attempt !== phase.from.attempt) return;
-  const rejected = inventoryOf(b.state, phase.from)?.rejected ?? [];
+  const rejected = lastKnownResources(b.state, phase.from)?.rejected ?? [];
   if (rejected.length > 0 && !phase.handoff.force) {
-    const reasons = new Map(inventoryOf(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]));
+    const reasons = new Map(
+      lastKnownResources(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]),
+    );
     const names = rejected.map((name) => reasons.get(name) === undefined ? name : `${name} (${reasons.get(name)})`)
       .join(
         ", ",
@@ -209,14 +211,14 @@ function handleControlPlaneWait(
  * Handles the cross-pod steps before a spawn: acquire handoff.lock, verify that no peer has already started a
  * successor, and repair the shared memory.
  */
-function handleLocking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
+function handleHandoffLockStep(b: StepBuilder, phase: Replacing, step: StepOf<"locking">, event: Event): void {
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     if (!event.taken) {
       const reason = event.problem ?? "another supervisor holds handoff.lock";
       return failBeforeSpawn(b, phase, refusal("handoff_elsewhere", reason), undefined);
     }
     b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
-    return b.perform({ kind: "observe_peers", probeLock: false });
+    return b.addEffects({ kind: "observe_peers", probeLock: false });
   }
   const { isRepairing, lockedAtMs } = step;
   if (isRepairing) {
@@ -228,18 +230,18 @@ function handleLocking(b: StepBuilder, phase: Replacing, step: StepOf<"locking">
   // A peer may have been killed while its child was starting. The INITIALIZING flag left by that child would make ours
   // exit.
   b.setPhase({ ...phase, step: { ...step, isRepairing: true } });
-  b.perform({ kind: "repair_segment", attempt: step.attempt });
+  b.addEffects({ kind: "repair_segment", attempt: step.attempt });
 }
 
 /** Whether a peer has started a successor of the serving epoch before this supervisor spawned its own. */
-function isPreempted(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
-  return (!isPastPreparation(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
+function isPreemptedByPeer(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
+  return (!isPastPreflightAndControlPlaneWait(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
 }
 
 /** Abandons this handoff in favour of a peer's. The peer reads the same files, so its successor applies the change. */
-function abandonForPeer(b: StepBuilder, phase: Replacing): void {
+function abandonHandoffForPeer(b: StepBuilder, phase: Replacing): void {
   const { from, step } = phase;
-  if (step.kind === "preflight") b.perform({ kind: "cancel_preflight", attempt: step.attempt });
+  if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
   reportHandoffFailed(b, phase, refusal("superseded", `another supervisor started epoch ${from.number + 1} first`));
   b.requestPhase({ kind: "hand_over", epoch: from, stop: undefined });
 }
@@ -253,7 +255,7 @@ function handleInitialising(
   const { child } = step;
   if (event.kind === "inventory") {
     if (event.attempt === child.attempt && event.inventory !== undefined) {
-      onSuccessorInventory(b, phase, step, event.inventory);
+      onSuccessorResourcesPolled(b, phase, step, event.inventory);
     }
     return;
   }
@@ -284,14 +286,14 @@ function querySlowSuccessor(
   if (lastResponse === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
     return;
   }
-  b.perform({ kind: "query_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
+  b.addEffects({ kind: "query_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
 }
 
 /**
  * Kills a successor that is about to give up on its control plane. After `initial_fetch_timeout` Envoy would become
  * LIVE without those resources and close the serving epoch's listeners.
  */
-function onSuccessorInventory(
+function onSuccessorResourcesPolled(
   b: StepBuilder,
   phase: Replacing,
   { child, before }: StepOf<"initialising">,
@@ -318,9 +320,14 @@ function handleSuccessorKill(b: StepBuilder, phase: Replacing, step: StepOf<"end
  * Makes the LIVE successor the serving epoch and starts draining its predecessor. The predecessor's loaded resources
  * are kept for comparison.
  */
-export function onSuccessorLive(b: StepBuilder, phase: Replacing, epoch: Epoch, before: Inventory | undefined): void {
+export function onSuccessorLive(
+  b: StepBuilder,
+  phase: Replacing,
+  epoch: Epoch,
+  predecessorResources: Inventory | undefined,
+): void {
   const { handoff, from } = phase;
-  becomeThirdGeneration(b);
+  demotePredecessorToThirdGeneration(b);
   b.report({
     kind: "handoff_live",
     handoff: handoff.id,
@@ -328,12 +335,12 @@ export function onSuccessorLive(b: StepBuilder, phase: Replacing, epoch: Epoch, 
     to: epoch.number,
     requests: handoff.requests,
     tookMs: b.nowMs - handoff.beganAtMs,
-    ...verdictDue(b.settings, handoff),
+    ...timeUntilVerdictField(b.settings, handoff),
   });
   beginTrial(b, handoff, from.plan, epoch.plan);
-  beginVerdict(b, handoff, from, epoch);
+  beginErrorRateCheck(b, handoff, from, epoch);
   beginDraining(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
-  enterServingAtLive(b, { epoch, compare: before, isRequested: !isRecoveryHandoff(handoff) });
+  enterServingAtLive(b, { epoch, compare: predecessorResources, isRequested: !isRecoveryHandoff(handoff) });
 }
 
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
@@ -347,28 +354,28 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     if (step.kind === "initialising") {
       // The successor has attached and would abort at its next request to its parent (Envoy 1.38.3 to 1.40.0).
       killChild(b, step.child);
-      becomeThirdGeneration(b);
+      demotePredecessorToThirdGeneration(b);
     }
-    if (step.kind === "preflight") b.perform({ kind: "cancel_preflight", attempt: step.attempt });
+    if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
     const when = step.kind === "initialising" ? "while its successor started" : "before its successor was started";
     reportHandoffFailed(b, phase, refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`));
-    return onServingEpochDied(b, phase.from, exit, pendingCleanup(step));
+    return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
   if ((step.kind === "initialising" || step.kind === "ending") && attempt === step.child.attempt) {
-    b.report(exitFact(b, step.child, exit, "child"));
+    b.report(buildEpochExitedFact(b, step.child, exit, "child"));
     onSuccessorReaped(b, phase, step, exit);
   }
 }
 
 /** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */
-function pendingCleanup(step: Replacing["step"]): PendingCleanup | undefined {
+function pendingSuccessorCleanup(step: Replacing["step"]): PendingCleanup | undefined {
   if (step.kind === "ending" || step.kind === "initialising") return { attempt: step.child.attempt, child: step.child };
   const isRepairing = step.kind === "repairing" ||
     ((step.kind === "awaiting_control_plane" || step.kind === "locking") && step.isRepairing);
   return isRepairing ? { attempt: step.attempt, child: undefined } : undefined;
 }
 
-function isPastPreparation(step: Replacing["step"]): boolean {
+function isPastPreflightAndControlPlaneWait(step: Replacing["step"]): boolean {
   return step.kind !== "preflight" && step.kind !== "counting" && step.kind !== "awaiting_control_plane";
 }
 
@@ -379,18 +386,22 @@ function isPastPreparation(step: Replacing["step"]): boolean {
 function runWatchdog(b: StepBuilder, phase: Replacing): void {
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   const { from, step } = phase;
-  b.perform({ kind: "query_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
-  if (!isPastPreparation(step)) b.perform({ kind: "query_identity", attempt: from.attempt, admin: from.plan.admin });
+  b.addEffects({ kind: "query_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
+  if (!isPastPreflightAndControlPlaneWait(step)) {
+    b.addEffects({ kind: "query_identity", attempt: from.attempt, admin: from.plan.admin });
+  }
 }
 
-function onVitals(b: StepBuilder, phase: Replacing, vitals: Vitals): void {
+function onServingProcessChecked(b: StepBuilder, phase: Replacing, vitals: ProcessCheckResult): void {
   const { alive, detail } = vitals;
   // Every successor takes over the admin endpoint while it starts, so that does not count as losing it.
-  const health = isPastPreparation(phase.step) ? phase.health : healthAfterVitals(b, phase.from, phase.health, vitals);
+  const health = isPastPreflightAndControlPlaneWait(phase.step)
+    ? phase.health
+    : healthAfterProcessCheck(b, phase.from, phase.health, vitals);
   if (health !== phase.health) return b.setPhase({ ...phase, health });
   if (alive) {
     // A running process clears only a problem that the process check found, not an unresponsive admin endpoint.
-    const isCured = (health.kind === "silent" && isPastPreparation(phase.step)) ||
+    const isCured = (health.kind === "silent" && isPastPreflightAndControlPlaneWait(phase.step)) ||
       (health.kind === "hung" && health.by === "vitals");
     if (isCured) b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
     return;
@@ -422,7 +433,7 @@ export function inferLiveFromParentExit(b: StepBuilder, parent: number, exit: Ex
   const { phase } = b.state;
   if (phase.kind !== "replacing" || phase.from.attempt !== parent || phase.step.kind !== "initialising") return;
   const { child, lastResponse, before } = phase.step;
-  const liveAtMs = inferLiveAtMs(b, phase.step, exit);
+  const liveAtMs = inferChildLiveTimeFromParentExit(b, phase.step, exit);
   if (lastResponse === undefined || liveAtMs === undefined) return;
   const { version, hotRestartVersion } = lastResponse.identity;
   b.report({

@@ -5,7 +5,7 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Pending, Serving, WaitReason } from "../model/state.ts";
+import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { pendingRollback } from "../probation/judgement.ts";
 import { beginHandoff, beginRecoveryHandoff } from "./begin.ts";
 import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
@@ -16,7 +16,7 @@ import { dequeueTriggers, dropIfRefusedEarly } from "../triggers/triggers.ts";
 export function startQueuedHandoff(b: StepBuilder): void {
   const { phase, pending } = b.state;
   const back = pendingRollback(b.state);
-  if (back !== undefined && phase.kind === "serving") return startVerdictRollback(b, phase, back.notBeforeMs);
+  if (back !== undefined && phase.kind === "serving") return startErrorRateRollback(b, phase, back.notBeforeMs);
   if (pending === undefined) return;
   const isHandoffRunning = phase.kind === "replacing" || (phase.kind === "stopping" && phase.after !== undefined);
   if (isHandoffRunning) return deferTriggers(b, pending, "handoff");
@@ -25,17 +25,17 @@ export function startQueuedHandoff(b: StepBuilder): void {
   if (phase.kind !== "serving" || b.state.switched?.kind === "settling") return;
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
-  const obstacle = findObstacle(b, phase, pending.drained) ?? minGapObstacle(b, phase);
+  const obstacle = findHandoffBlocker(b, phase, pending.drained) ?? checkMinGapBetweenHandoffs(b, phase);
   if (obstacle !== undefined) return deferTriggers(b, pending, obstacle.reason, obstacle.waitMs);
   if (!requestApproval(b, pending)) return deferTriggers(b, pending, "gate");
   beginHandoff(b, phase, dequeueTriggers(b, pending));
 }
 
 /** Starts the rollback of an epoch with too many errors as soon as possible. Queued triggers wait behind it. */
-function startVerdictRollback(b: StepBuilder, phase: Serving, notBeforeMs: number): void {
+function startErrorRateRollback(b: StepBuilder, phase: Serving, notBeforeMs: number): void {
   const { pending, envoys: { predecessor } } = b.state;
   const isToWait = predecessor !== undefined && b.settings.verdict?.interruptDrain !== true;
-  const obstacle = findObstacle(b, phase) ?? (isToWait ? PREDECESSOR_DRAINING : undefined);
+  const obstacle = findHandoffBlocker(b, phase) ?? (isToWait ? PREDECESSOR_DRAINING : undefined);
   const isEarly = b.nowMs < notBeforeMs || phase.health.kind !== "answering";
   if (obstacle === undefined && !isEarly) beginRecoveryHandoff(b, phase);
   else if (pending !== undefined) deferTriggers(b, pending, obstacle?.reason ?? "handoff");
@@ -49,7 +49,7 @@ interface Obstacle {
 const PREDECESSOR_DRAINING: Obstacle = { reason: "predecessor_drains" };
 
 /** Returns the reason why a successor cannot be spawned now, if there is one. */
-function findObstacle(b: StepBuilder, phase: Serving, drained = false): Obstacle | undefined {
+function findHandoffBlocker(b: StepBuilder, phase: Serving, isColdRestart = false): Obstacle | undefined {
   const { peerEpoch, predecessor } = b.state.envoys;
   // Envoy's hot restart socket names repeat every three epochs, so the successor's name may still be in use.
   freeSocketName(b, phase.epoch.number + 1);
@@ -57,17 +57,20 @@ function findObstacle(b: StepBuilder, phase: Serving, drained = false): Obstacle
   // A successor sends requests to its parent first. If the successor is killed while the parent hangs, the parent later
   // responds to a closed socket and aborts (Envoy 1.38.3 to 1.40.0).
   const isHung = phase.health.kind === "hung" && phase.health.by === "admin";
-  if (isHung && !drained) return { reason: "hung" };
-  return drained && predecessor !== undefined ? PREDECESSOR_DRAINING : undefined;
+  if (isHung && !isColdRestart) return { reason: "hung" };
+  return isColdRestart && predecessor !== undefined ? PREDECESSOR_DRAINING : undefined;
 }
 
-function minGapObstacle({ state, settings: { minGapMs }, nowMs }: StepBuilder, phase: Serving): Obstacle | undefined {
+function checkMinGapBetweenHandoffs(
+  { state, settings: { minGapMs }, nowMs }: StepBuilder,
+  phase: Serving,
+): Obstacle | undefined {
   if (minGapMs === "parent_shutdown_time") return state.envoys.predecessor && PREDECESSOR_DRAINING;
   const waitMs = phase.epoch.liveAtMs + minGapMs - nowMs;
   return waitMs > 0 ? { reason: "min_gap", waitMs } : undefined;
 }
 
-function deferTriggers(b: StepBuilder, pending: Pending, reason: WaitReason, waitMs?: number): void {
+function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
   if (dropIfRefusedEarly(b, pending) || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
   b.report({ kind: "trigger_deferred", reason, waitMs });
@@ -77,7 +80,7 @@ function deferTriggers(b: StepBuilder, pending: Pending, reason: WaitReason, wai
 /**
  * Clears the recorded wait reason, so that the next scheduling pass sets the timer again if it fired slightly early.
  */
-export function onDelayElapsed(b: StepBuilder): void {
+export function onHandoffDelayElapsed(b: StepBuilder): void {
   const { pending } = b.state;
   if (pending !== undefined) b.set({ pending: { ...pending, waitReason: undefined } });
 }

@@ -13,13 +13,13 @@ import type { Phase, Replacing, Stopping } from "../model/state.ts";
 import { MAX_REFUSED } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { drainTimeoutMs } from "../envoys/termination.ts";
-import { beginVerdict, verdictDue } from "../probation/judgement.ts";
+import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
 import { beginTrial, revertFailedSwitch } from "../probation/trial.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function countConnections(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
   b.setPhase({ ...phase, step: { kind: "counting", attempt, plan } });
-  b.perform({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
+  b.addEffects({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
 
 /** Starts draining the serving epoch as in a shutdown. `connections` is undefined if the admin did not respond. */
@@ -41,7 +41,7 @@ export function beginColdRestartDrain(
   // Keep the old binary for a rollback: its file may have been replaced, and its process will have exited by then.
   const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = from;
   const keepDigests = [...new Set([digest, ...b.state.proven.map((one) => one.binaryDigest)])];
-  b.perform({ kind: "keep_binary", attempt, digest, path, keepDigests });
+  b.addEffects({ kind: "keep_binary", attempt, digest, path, keepDigests });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
@@ -56,9 +56,9 @@ export function beginColdRestartDrain(
 }
 
 /** Starts epoch 0 of the new plan after the last Envoy has exited. */
-export function startAfterDrain(b: StepBuilder, drained: ColdRestart): void {
+export function startEpochZeroAfterDrain(b: StepBuilder, drained: ColdRestart): void {
   const after: ColdRestart = { ...drained, endedAtMs: b.nowMs };
-  const goal: StartGoal = { ...epochZeroGoal(b, drained.plan), cause: "drained", drained: after };
+  const goal: StartGoal = { ...describeEpochZeroStart(b, drained.plan), cause: "drained", drained: after };
   b.requestPhase({ kind: "start_afresh", goal });
 }
 
@@ -79,11 +79,11 @@ export function reportColdRestartLive(
       ...of,
       tookMs: b.nowMs - handoff.beganAtMs,
       drainedFirst: true,
-      ...verdictDue(b.settings, handoff),
+      ...timeUntilVerdictField(b.settings, handoff),
     },
     { kind: "handoff_done", ...of, drainedMs: (endedAtMs ?? b.nowMs) - sinceMs },
   );
-  beginVerdict(b, handoff, from, { number: to, plan });
+  beginErrorRateCheck(b, handoff, from, { number: to, plan });
 }
 
 /** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */
@@ -96,7 +96,7 @@ export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason
   const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
   b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
-  const goal = { ...epochZeroGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
+  const goal = { ...describeEpochZeroStart(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });
   return true;
 }
@@ -145,6 +145,6 @@ function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart,
   revertFailedSwitch(b, handoff.requests, reason, from.plan);
 }
 
-function epochZeroGoal(b: StepBuilder, plan: Plan): StartGoal {
+function describeEpochZeroStart(b: StepBuilder, plan: Plan): StartGoal {
   return { cause: "crash", number: 0, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
 }

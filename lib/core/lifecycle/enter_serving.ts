@@ -9,8 +9,8 @@ import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Health } from "../model/envoys.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
-import { awaitListeners } from "../envoys/listener_health.ts";
-import { startInventoryPolling } from "../envoys/inventory.ts";
+import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
+import { startPollingLoadedResources } from "../envoys/inventory.ts";
 import { setStandInDeadline } from "../drain/stand_in.ts";
 import { approvedDigests, beginGateProbation } from "../gate/gate.ts";
 import { recheckWatchedFiles } from "../triggers/triggers.ts";
@@ -38,7 +38,7 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
     rejoins: entry.rejoins,
   });
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-  startInventoryPolling(b, entry.epoch);
+  startPollingLoadedResources(b, entry.epoch);
   beginSampling(b);
 }
 
@@ -57,18 +57,18 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
     ...(entry.isRequested ? { requestedLiveAtMs: b.nowMs } : {}),
   });
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
-  if (b.state.envoys.predecessor === undefined) awaitListeners(b, entry.epoch);
+  if (b.state.envoys.predecessor === undefined) delayReadinessUntilListeners(b, entry.epoch);
   enterServing(b, entry);
   setStandInDeadline(b, entry.epoch);
   // These plans may be started again by a rollback, so their files must be kept.
   const kept = [...proven, ...[b.state.trial?.before, rollbackCandidate(b.state)].filter((plan) => plan !== undefined)];
   const digests = [...kept.map((p) => p.bootstrapDigest), ...approvedDigests(b.state)];
-  b.perform({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });
+  b.addEffects({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });
   if (refused.some(({ hasServed }) => hasServed)) saveRolledBackBootstraps(b, plan);
   if (b.settings.rollbackWithinMs > 0 || b.settings.binaryTrialMs > 0 || b.settings.verdict !== undefined) {
     const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = entry.epoch;
     const keepDigests = [...new Set(kept.map((p) => p.binaryDigest))];
-    b.perform({ kind: "keep_binary", attempt, digest, path, keepDigests });
+    b.addEffects({ kind: "keep_binary", attempt, digest, path, keepDigests });
   }
   beginGateProbation(b, entry.epoch, entry.isRequested === true);
   recheckWatchedFiles(b);

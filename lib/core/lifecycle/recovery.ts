@@ -8,7 +8,7 @@
 import { type Child, type Epoch, type Exit, formatExit, mayBeCleanExit, type Plan } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
-import type { Initialising, Replacing } from "../model/state.ts";
+import type { InitialisingChild, Replacing } from "../model/state.ts";
 import {
   backoffMs,
   KILL_AFTER_MS,
@@ -18,14 +18,19 @@ import {
   REVIVAL_LOCK_MS,
   REVIVAL_TRIES,
 } from "../model/timing.ts";
-import { exitFact, terminateEnvoy } from "../envoys/termination.ts";
+import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
 import { enterServingAtLive } from "./enter_serving.ts";
 import { rollBackColdRestart } from "./cold_restart.ts";
 import { startPollingChild } from "../envoys/initialising.ts";
 import { reportHandoffFailed } from "./handoff_outcome.ts";
-import { becomeThirdGeneration, beginDraining, killThirdGenerations, wakePredecessor } from "../drain/draining.ts";
+import {
+  beginDraining,
+  demotePredecessorToThirdGeneration,
+  killThirdGenerations,
+  sendSigcontToPredecessor,
+} from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { refuseServedPlan } from "../probation/refused_plans.ts";
+import { blockRolledBackPlan } from "../probation/refused_plans.ts";
 import { standInHoldsSocketName, stopStandIn } from "../drain/stand_in.ts";
 import { endService, enterStopping } from "./shutdown.ts";
 import { applyCrashPolicy, decideRecovery } from "./crash_policy.ts";
@@ -33,7 +38,7 @@ import { beginTrial } from "../probation/trial.ts";
 import { formatAddress } from "../../base/address.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
 import { failTakeover } from "../coordination/takeover.ts";
-import { beginVerdict, onJudgedEpochDied, verdictDue } from "../probation/judgement.ts";
+import { beginErrorRateCheck, onJudgedEpochDied, timeUntilVerdictField } from "../probation/judgement.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
@@ -52,8 +57,8 @@ export function onServingEpochDied(
   cleanup?: PendingCleanup,
 ): void {
   b.set({ retry: undefined });
-  b.report(exitFact(b, epoch, exit, "newest"));
-  keepLockAfterEarlyCrash(b, epoch.number, exit);
+  b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
+  keepFleetLockAfterEarlyCrash(b, epoch.number, exit);
   const decision = decideRecovery(b.state, b.settings, b.nowMs, epoch);
   onJudgedEpochDied(b, epoch, exit);
   const back = decision.kind === "crash" ? undefined : decision.back;
@@ -82,20 +87,20 @@ export function onServingEpochDied(
  * Recovers from a successor that became LIVE and died before epochd saw it. Its parent is draining, so nothing accepts
  * connections. The evidence is a lost admin together with either a clear INITIALIZING flag or closed listeners.
  */
-export function onUnseenSuccessorDied(
+export function onSuccessorDiedBeforeSeenLive(
   b: StepBuilder,
   phase: Replacing,
   { plan, exit, sinceMs }: { readonly plan: Plan; readonly exit: Exit; readonly sinceMs: number },
 ): void {
   const { from, handoff } = phase;
   b.set({ retry: undefined });
-  becomeThirdGeneration(b);
+  demotePredecessorToThirdGeneration(b);
   const number = from.number + 1;
   const { id, requests, beganAtMs } = handoff;
   const isSame = plan.key === from.plan.key;
   beginTrial(b, handoff, from.plan, plan);
   if (!isSame) refuseCrashedPlan(b, { number, plan }, exit, from.plan);
-  const due = verdictDue(b.settings, handoff);
+  const due = timeUntilVerdictField(b.settings, handoff);
   b.report({
     kind: "handoff_live",
     handoff: id,
@@ -105,15 +110,22 @@ export function onUnseenSuccessorDied(
     tookMs: sinceMs - beganAtMs,
     ...due,
   });
-  beginVerdict(b, handoff, from, { number, plan });
+  beginErrorRateCheck(b, handoff, from, { number, plan });
   onJudgedEpochDied(b, { number, plan }, exit);
   b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
   holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
   beginDraining(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
-  beginStart(b, { cause: "revival", number, plan: from.plan, gapSinceMs: sinceMs, tries: 0, peerEpoch: undefined });
+  beginEpochStart(b, {
+    cause: "revival",
+    number,
+    plan: from.plan,
+    gapSinceMs: sinceMs,
+    tries: 0,
+    peerEpoch: undefined,
+  });
 }
 
-function keepLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): void {
+function keepFleetLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): void {
   if (b.state.gate?.isOnProbation) {
     holdLockAfterFailure(b, refusal("child_died", `epoch ${epoch} died soon after LIVE: ${formatExit(exit)}`));
   }
@@ -124,14 +136,14 @@ function keepLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): voi
  * would terminate or refuse each other, and the repair for one could clear the other's INITIALIZING flag.
  */
 function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingCleanup | undefined): void {
-  if (cleanup === undefined) return resumeStart(b, goal);
+  if (cleanup === undefined) return startEpochAfterSuccessorCleanup(b, goal);
   b.setPhase({ kind: "starting", goal, step: { kind: "clearing", ...cleanup } });
 }
 
 /** Starts the epoch that `goal` describes, now that the failed successor has been cleaned up. */
-export function resumeStart(b: StepBuilder, goal: StartGoal): void {
+export function startEpochAfterSuccessorCleanup(b: StepBuilder, goal: StartGoal): void {
   if (goal.cause !== "revival") return restartAtEpochZero(b, goal);
-  if (b.state.envoys.predecessor !== undefined) return beginStart(b, goal);
+  if (b.state.envoys.predecessor !== undefined) return beginEpochStart(b, goal);
   const reason = refusal("child_died", "the predecessor exited before its successor could be restarted");
   onStartFailed(b, goal, reason, { code: 1 });
 }
@@ -144,9 +156,9 @@ export function resumeStart(b: StepBuilder, goal: StartGoal): void {
  *
  * @returns The latest time at which the child can have become LIVE, or undefined if the exit proves nothing.
  */
-export function inferLiveAtMs(
+export function inferChildLiveTimeFromParentExit(
   b: StepBuilder,
-  { child, lastResponse }: Initialising,
+  { child, lastResponse }: InitialisingChild,
   exit: Exit,
 ): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
@@ -160,18 +172,22 @@ export function inferLiveAtMs(
 export function continueWithoutParent(
   b: StepBuilder,
   phase: Replacing,
-  step: Initialising,
+  step: InitialisingChild,
   exit: Exit,
 ): void {
   const { child } = step;
   // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
-  if (inferLiveAtMs(b, step, exit) !== undefined) {
+  if (inferChildLiveTimeFromParentExit(b, step, exit) !== undefined) {
     const reason = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
       formatAddress(child.plan.admin)
     }`;
-    becomeThirdGeneration(b);
+    demotePredecessorToThirdGeneration(b);
     reportHandoffFailed(b, phase, refusal("admin_address_differs", reason));
-    b.report(exitFact(b, phase.from, exit, "predecessor"), { kind: "admin_lost", epoch: child.number, policy: "keep" });
+    b.report(buildEpochExitedFact(b, phase.from, exit, "predecessor"), {
+      kind: "admin_lost",
+      epoch: child.number,
+      policy: "keep",
+    });
     const { version, hotRestartVersion } = phase.from;
     return enterServingAtLive(b, {
       epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion },
@@ -184,13 +200,13 @@ export function continueWithoutParent(
     Math.min(PARENTLESS_LIVE_TIMEOUT_MS, Math.max(0, child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs)),
   );
   // An older predecessor cannot be the child's parent, and received Terminate when the child started.
-  becomeThirdGeneration(b);
+  demotePredecessorToThirdGeneration(b);
   reportHandoffFailed(
     b,
     phase,
     refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${child.number} started`),
   );
-  b.report(exitFact(b, phase.from, exit, "newest"), {
+  b.report(buildEpochExitedFact(b, phase.from, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: phase.from.number,
     exit,
@@ -211,24 +227,24 @@ function refuseCrashedPlan(
   b: StepBuilder,
   { number, plan }: Pick<Epoch, "number" | "plan">,
   exit: Exit,
-  back: Plan,
+  rollbackPlan: Plan,
 ): void {
   const reason = refusal("child_died", `died soon after LIVE: ${formatExit(exit)}`);
-  refuseServedPlan(b, plan, reason, `epoch ${number} died`, back);
+  blockRolledBackPlan(b, plan, reason, `epoch ${number} died`, rollbackPlan);
 }
 
 /**
  * Starts the epoch that `goal` describes. In cross-pod mode, a start next to a draining predecessor acquires
  * handoff.lock first.
  */
-export function beginStart(b: StepBuilder, goal: StartGoal): void {
+export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.plan === undefined) return;
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   if (!b.settings.crossPod || b.state.envoys.predecessor === undefined || b.state.handoffLock) {
     return spawnEpoch(b, goal, attempt);
   }
   b.setPhase({ kind: "starting", goal, step: { kind: "locking", attempt, sinceMs: b.nowMs, lockedAtMs: undefined } });
-  b.perform({ kind: "take_handoff_lock", attempt, waitMs: REVIVAL_LOCK_MS });
+  b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: REVIVAL_LOCK_MS });
 }
 
 /** Spawns the Envoy that `goal` describes and starts polling it for LIVE. */
@@ -241,9 +257,9 @@ export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): vo
   const child: Child = { attempt, number, plan, spawnedAtMs: b.nowMs };
   const pid = parent?.epoch.plan.binaryDigest === plan.binaryDigest ? parent.epoch.pid : undefined;
   b.report({ kind: "start_began", epoch: number, cause });
-  wakePredecessor(b);
+  sendSigcontToPredecessor(b);
   b.setPhase({ kind: "starting", goal, step: startPollingChild(b, child) });
-  b.perform({ kind: "spawn", attempt, epoch: number, plan, sameBinaryAsPid: pid });
+  b.addEffects({ kind: "spawn", attempt, epoch: number, plan, sameBinaryAsPid: pid });
 }
 
 /**
@@ -314,11 +330,11 @@ export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
   if (goal.defersToOtherSlot) {
     b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs + LOCK_YIELD_MS, gapSinceMs: goal.gapSinceMs });
   } else if (b.settings.crossPod) b.requestPhase({ kind: "join", tries: 0, restartGoal: goal });
-  else beginStart(b, goal);
+  else beginEpochStart(b, goal);
 }
 
 /** Restarts a serving epoch that died while a peer's epoch was draining, or because that epoch exited too early. */
-export function rejoinAfterCrash(
+export function rejoinPeerAfterCrash(
   b: StepBuilder,
   epoch: Epoch,
   exit: Exit,
@@ -326,7 +342,7 @@ export function rejoinAfterCrash(
   tries: number,
 ): void {
   b.set({ retry: undefined });
-  b.report(exitFact(b, epoch, exit, "newest"), {
+  b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: epoch.number,
     exit,

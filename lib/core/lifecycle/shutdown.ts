@@ -21,19 +21,24 @@ import {
   STANDBY_POLL_MS,
   VERIFY_LOCK_MS,
 } from "../model/timing.ts";
-import { killThirdGenerations, releasePredecessor } from "../drain/draining.ts";
-import { drainTimeoutMs, exitFact, killChild, terminateEnvoy } from "../envoys/termination.ts";
+import { killThirdGenerations, untrackPredecessor } from "../drain/draining.ts";
+import { buildEpochExitedFact, drainTimeoutMs, killChild, terminateEnvoy } from "../envoys/termination.ts";
 import { envoysToStop, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import { isAwaitingTakeover, observePeers, successorWaitTimeoutMs } from "../coordination/coordination.ts";
-import { abandonColdRestart, convertToShutdown, startAfterDrain } from "./cold_restart.ts";
+import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
 import { reportHandoffFailed } from "./handoff_outcome.ts";
-import { beginEndingOrphans, escalateOrphanStop, handleEndingOrphans, mayLeaveOrphans } from "../drain/orphans.ts";
+import {
+  beginTerminatingOrphans,
+  escalateOrphanStop,
+  handleOrphanTermination,
+  mustCheckForOrphansAtShutdown,
+} from "../drain/orphans.ts";
 import { refusal } from "../model/refusal.ts";
-import { dropPending } from "../triggers/triggers.ts";
+import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
 /** Ends the service with an exit code. Call it only when no Envoy is running. */
 export function endService(b: StepBuilder, exitCode: ExitCode, reason: string): void {
-  dropPending(b, refusal("stopping", `supervisor is exiting: ${reason}`));
+  dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   b.report({ kind: "ended", exitCode, reason });
   b.setPhase({ kind: "ended", exitCode, reason });
 }
@@ -46,7 +51,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   if (phase.kind === "stopping" && phase.after !== undefined) {
     b.report({ kind: "stop_requested", source, times: 1 });
     b.setPhase(convertToShutdown(phase, `stopped by ${source}`));
-    return dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+    return dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   if (phase.kind === "stopping") return onRepeatedStop(b, phase, source);
   if (phase.kind === "handing_over") {
@@ -61,7 +66,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     (phase.kind === "joining" && phase.step.kind === "preflight") ||
     (phase.kind === "standing_by" && standbyPreflightAttempt(phase.check) !== undefined) ||
     (phase.kind === "starting" && (phase.step.kind === "preflight" || phase.step.kind === "diagnosing"));
-  if (isPreparing) b.perform({ kind: "cancel_preflight", attempt: b.state.attempts });
+  if (isPreparing) b.addEffects({ kind: "cancel_preflight", attempt: b.state.attempts });
   enterStopping(b, {
     kind: "stopping",
     exitCode: 0,
@@ -75,7 +80,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
 /** Enters the `stopping` phase. A starting child is killed first, since it may be attached to the serving epoch. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
-    dropPending(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
+    dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   b.set({ debouncing: undefined, retry: undefined });
   b.setPhase(stopping);
@@ -148,13 +153,13 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { attempt, number: epoch, plan: { admin } } = newest;
   if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
     b.setPhase({ ...phase, step: { kind: "pre_drain" } });
-    b.perform({ kind: "drain", attempt, admin, form: "fail_health" });
+    b.addEffects({ kind: "drain", attempt, admin, form: "fail_health" });
     b.setTimer("pre_drain", b.settings.preDrainDelayMs);
     return b.report({ kind: "drain_began", epoch, timeoutMs: b.settings.preDrainDelayMs, form: "fail_health" });
   }
   if (b.settings.onStop === "end" && phase.after === undefined) return terminateNextEnvoy(b, phase);
   b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
-  b.perform({ kind: "drain", attempt, admin, form: "listeners" });
+  b.addEffects({ kind: "drain", attempt, admin, form: "listeners" });
   const timeoutMs = drainTimeoutMs(b, newest);
   b.setTimer("drain", timeoutMs);
   b.setTimer("connections", CONNECTIONS_POLL_MS);
@@ -177,8 +182,8 @@ function finishShutdown(b: StepBuilder, phase: Stopping): void {
       // This slot starts Envoy again if the other slot's Envoy fails to start.
       return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
     }
-    if (phase.after !== undefined) return startAfterDrain(b, phase.after);
-    if (mayLeaveOrphans(b.settings, phase)) return beginEndingOrphans(b, phase);
+    if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
+    if (mustCheckForOrphansAtShutdown(b.settings, phase)) return beginTerminatingOrphans(b, phase);
     return endService(b, phase.exitCode, phase.reason);
   }
   b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "terminating" } });
@@ -205,13 +210,13 @@ function finishShutdownDrain(
   if (epoch === undefined) return finishShutdown(b, phase);
   b.report({ kind: "drain_ended", epoch, connections: last?.active, why });
   // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
-  if (phase.newest !== undefined && !isLastToDrain(b.state.envoys)) {
+  if (phase.newest !== undefined && !hasNoDrainingPredecessor(b.state.envoys)) {
     return b.setPhase({ ...phase, step: { kind: "awaiting_predecessor" } });
   }
   terminateNextEnvoy(b, phase);
 }
 
-function isLastToDrain({ peerEpoch, predecessor }: Envoys): boolean {
+function hasNoDrainingPredecessor({ peerEpoch, predecessor }: Envoys): boolean {
   return predecessor === undefined && peerEpoch === undefined;
 }
 
@@ -226,7 +231,7 @@ export function onPredecessorExited(b: StepBuilder, phase: Stopping): void {
 /** Handles an event during a shutdown. */
 export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): void {
   if (phase.step.kind === "ending_orphans") {
-    if (handleEndingOrphans(b, phase, phase.step, event)) finishShutdown(b, phase);
+    if (handleOrphanTermination(b, phase, phase.step, event)) finishShutdown(b, phase);
     return;
   }
   switch (event.kind) {
@@ -261,7 +266,7 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
   if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
-    return b.perform({ kind: "query_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
+    return b.addEffects({ kind: "query_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
   }
   if (name !== "kill") return;
   if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);
@@ -281,14 +286,16 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, see
     abandonColdRestart(b, phase, "superseded");
     const stop = phase.after === undefined ? { reason, times } : undefined;
     // Without a serving epoch, the peer's Envoy is the successor of our draining predecessor.
-    const drained = newest === undefined ? releasePredecessor(b) : undefined;
+    const drained = newest === undefined ? untrackPredecessor(b) : undefined;
     return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, hasClosedListeners });
   }
   if (step.kind === "verifying") {
     if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);
     return;
   }
-  if (step.kind === "awaiting_predecessor" && isLastToDrain(b.state.envoys)) return terminateNextEnvoy(b, phase);
+  if (step.kind === "awaiting_predecessor" && hasNoDrainingPredecessor(b.state.envoys)) {
+    return terminateNextEnvoy(b, phase);
+  }
   if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
   const timeoutMs = successorWaitTimeoutMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
@@ -308,7 +315,7 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, see
  */
 function beginFinalPeerCheck(b: StepBuilder, phase: Stopping, { attempt }: Epoch): void {
   b.setPhase({ ...phase, step: { kind: "verifying", lockedAtMs: undefined } });
-  b.perform({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
+  b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
 }
 
 function pollPeers(b: StepBuilder, phase: Stopping): void {
@@ -341,15 +348,15 @@ function onConnectionCount(b: StepBuilder, phase: Stopping, connections: Connect
 
 function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: Exit): void {
   if (attempt === phase.child?.attempt) {
-    b.report(exitFact(b, phase.child, exit, "child"));
+    b.report(buildEpochExitedFact(b, phase.child, exit, "child"));
     // Clear the INITIALIZING flag that the child may have left, or a peer's Envoy on this base id could not start.
-    b.perform({ kind: "repair_segment", attempt });
+    b.addEffects({ kind: "repair_segment", attempt });
     const rest = { ...phase, child: undefined, isRepairing: true };
     b.setPhase(rest);
     return continueAfterChildExit(b, rest);
   }
   if (attempt !== phase.newest?.attempt) return;
-  b.report(exitFact(b, phase.newest, exit, "newest"));
+  b.report(buildEpochExitedFact(b, phase.newest, exit, "newest"));
   const rest = { ...phase, newest: undefined };
   b.setPhase(rest);
   // Wait for the child that is being killed: it may still be attached to the predecessor.

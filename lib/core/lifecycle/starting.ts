@@ -11,13 +11,19 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { Phase } from "../model/state.ts";
 import { backoffMs, KILL_AFTER_MS, REVIVAL_LOCK_MS } from "../model/timing.ts";
-import { exitFact, killChild, reportSegmentRepair, terminateEnvoy } from "../envoys/termination.ts";
+import { buildEpochExitedFact, killChild, reportSegmentRepair, terminateEnvoy } from "../envoys/termination.ts";
 import { enterServingAtLive } from "./enter_serving.ts";
-import { beginEpochZero, beginStart, onStartFailed, resumeStart, spawnEpoch } from "./recovery.ts";
+import {
+  beginEpochStart,
+  beginEpochZero,
+  onStartFailed,
+  spawnEpoch,
+  startEpochAfterSuccessorCleanup,
+} from "./recovery.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { trackPeerEpoch } from "../drain/peer_epoch.ts";
-import { beginDraining, killThirdGenerations, releasePredecessor } from "../drain/draining.ts";
+import { beginDraining, killThirdGenerations, untrackPredecessor } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { canSpawnEpoch, freeSocketName, startStandIn } from "../drain/stand_in.ts";
 import { endService } from "./shutdown.ts";
@@ -38,7 +44,7 @@ export function beginFirstStart(
     readonly snapshot?: string;
   } = {},
 ): void {
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   const goal: StartGoal = {
     cause: "first",
     number: 0,
@@ -51,7 +57,7 @@ export function beginFirstStart(
   b.setPhase({ kind: "starting", goal, step: { kind: "preflight", attempt, beganAtMs: b.nowMs } });
   const from = snapshot ?? b.state.firstSnapshot;
   b.set({ firstSnapshot: undefined });
-  b.perform({
+  b.addEffects({
     kind: "preflight",
     attempt,
     depth: "first",
@@ -65,24 +71,24 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
   const { goal, step } = phase;
   switch (step.kind) {
     case "locking":
-      return handleLocking(b, phase, step, event);
+      return handleHandoffLockStep(b, phase, step, event);
     case "preflight":
       if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
         b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
         return endService(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
       }
       if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
-      return beginStart(b, { ...goal, plan: event.plan });
+      return beginEpochStart(b, { ...goal, plan: event.plan });
     case "initialising":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
-        b.report(exitFact(b, step.child, event.exit, "child"));
+        b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${formatExit(event.exit)}`);
         return onChildReaped(b, phase, step.child.attempt, why, event.exit);
       }
       return handleInitialising(b, phase, step, event);
     case "ending":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
-        b.report(exitFact(b, step.child, event.exit, "child"));
+        b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         return onChildReaped(b, phase, step.child.attempt, step.refusal, event.exit);
       }
       if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
@@ -92,9 +98,9 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
       reportSegmentRepair(b, event.outcome);
       return onStartFailed(b, goal, step.refusal, step.exit);
     case "clearing":
-      return handleCleanup(b, phase, step, event);
+      return handleFailedSuccessorCleanup(b, phase, step, event);
     case "diagnosing":
-      return handleDiagnosis(b, step, event);
+      return handleDiagnosticPreflightResult(b, step, event);
   }
 }
 
@@ -102,7 +108,7 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
  * Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because only the holder may start a
  * successor of the draining predecessor. The lock is unnecessary once the predecessor has exited.
  */
-function handleLocking(
+function handleHandoffLockStep(
   b: StepBuilder,
   phase: Starting,
   step: Extract<Starting["step"], { kind: "locking" }>,
@@ -111,17 +117,17 @@ function handleLocking(
   const { goal } = phase;
   if (event.kind === "handoff_lock" && event.attempt === step.attempt) {
     b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
-    return b.perform({ kind: "observe_peers", probeLock: false });
+    return b.addEffects({ kind: "observe_peers", probeLock: false });
   }
   if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.askedAtMs < step.lockedAtMs) return;
   const { predecessor } = b.state.envoys;
-  if (predecessor === undefined) return resumeStart(b, goal);
+  if (predecessor === undefined) return startEpochAfterSuccessorCleanup(b, goal);
   const { epoch } = predecessor;
   if (hasPeerSuccessor(b.state, epoch, event.observation)) {
     return b.requestPhase({
       kind: "hand_over",
       epoch,
-      drained: releasePredecessor(b),
+      drained: untrackPredecessor(b),
       stop: undefined,
       hasClosedListeners: true,
     });
@@ -129,7 +135,7 @@ function handleLocking(
   const mayWait = b.nowMs - step.sinceMs < b.settings.liveTimeoutMs;
   if (b.state.handoffLock || !mayWait) return spawnEpoch(b, goal, step.attempt);
   b.setPhase({ ...phase, step: { ...step, lockedAtMs: undefined } });
-  b.perform({ kind: "take_handoff_lock", attempt: step.attempt, waitMs: REVIVAL_LOCK_MS });
+  b.addEffects({ kind: "take_handoff_lock", attempt: step.attempt, waitMs: REVIVAL_LOCK_MS });
 }
 
 function handleInitialising(
@@ -189,18 +195,18 @@ function restartDrainDeadline(b: StepBuilder, { plan }: Epoch, revivals: number)
 function onChildReaped(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
   if (goal.cause === "first" && reason.name === "child_died") {
-    const diagnosis = b.nextAttempt();
+    const diagnosis = b.allocateAttemptId();
     b.setPhase({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });
-    return b.perform({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [] });
+    return b.addEffects({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [] });
   }
   // Only an epoch with a parent needs the INITIALIZING flag cleared. Epoch 0 recreates the shared memory.
   const hasParent = goal.cause === "revival" || goal.cause === "join";
   if (!hasParent) return onStartFailed(b, goal, reason, exit);
   b.setPhase({ ...phase, step: { kind: "repairing", attempt, refusal: reason, exit } });
-  b.perform({ kind: "repair_segment", attempt });
+  b.addEffects({ kind: "repair_segment", attempt });
 }
 
-function handleCleanup(
+function handleFailedSuccessorCleanup(
   b: StepBuilder,
   phase: Starting,
   step: Extract<Starting["step"], { kind: "clearing" }>,
@@ -208,19 +214,23 @@ function handleCleanup(
 ): void {
   const { child, attempt } = step;
   if (child !== undefined && event.kind === "child_exited" && event.attempt === attempt) {
-    b.report(exitFact(b, child, event.exit, "child"));
+    b.report(buildEpochExitedFact(b, child, event.exit, "child"));
     b.setPhase({ ...phase, step: { ...step, child: undefined } });
-    return b.perform({ kind: "repair_segment", attempt });
+    return b.addEffects({ kind: "repair_segment", attempt });
   }
   if (child !== undefined && event.kind === "timer" && event.name === "kill") {
     return killChild(b, child);
   }
   if (child !== undefined || event.kind !== "segment_repaired" || event.attempt !== attempt) return;
   reportSegmentRepair(b, event.outcome);
-  resumeStart(b, phase.goal);
+  startEpochAfterSuccessorCleanup(b, phase.goal);
 }
 
-function handleDiagnosis(b: StepBuilder, step: Extract<Starting["step"], { kind: "diagnosing" }>, event: Event): void {
+function handleDiagnosticPreflightResult(
+  b: StepBuilder,
+  step: Extract<Starting["step"], { kind: "diagnosing" }>,
+  event: Event,
+): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
     b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
     return endService(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
@@ -234,7 +244,7 @@ function handleDiagnosis(b: StepBuilder, step: Extract<Starting["step"], { kind:
  * Skips the backoff of the first restart after a crash, if it only waited for the hot restart socket that epoch 0
  * needs. The stand-in process for a dead Envoy was holding that socket.
  */
-function skipBackoff(b: StepBuilder, goal: StartGoal): void {
+function skipRestartBackoffIfPossible(b: StepBuilder, goal: StartGoal): void {
   const isAfresh = goal.cause === "crash" || goal.cause === "drained";
   if (!isAfresh || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
   freeSocketName(b, 0);
@@ -243,17 +253,17 @@ function skipBackoff(b: StepBuilder, goal: StartGoal): void {
 }
 
 /** Handles an event during the backoff between two start attempts. */
-export function handlePausing(b: StepBuilder, phase: Pausing, event: Event): void {
+export function handleRestartBackoff(b: StepBuilder, phase: Pausing, event: Event): void {
   const { goal } = phase;
   const { predecessor } = b.state.envoys;
-  if (event.kind === "stand_in_ended") return skipBackoff(b, goal);
+  if (event.kind === "stand_in_ended") return skipRestartBackoffIfPossible(b, goal);
   if (event.kind !== "timer") return;
   if (event.name === "kill" && predecessor !== undefined && goal.cause === "crash") {
     return terminateEnvoy(b, predecessor.epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
   }
   if (event.name !== "backoff") return;
   if (goal.cause === "join") return b.requestPhase({ kind: "join", tries: goal.tries });
-  if (goal.cause === "revival") return resumeStart(b, goal);
+  if (goal.cause === "revival") return startEpochAfterSuccessorCleanup(b, goal);
   if (predecessor === undefined) {
     freeSocketName(b, 0);
     if (canSpawnEpoch(b.state, 0)) return beginEpochZero(b, goal);

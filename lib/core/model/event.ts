@@ -260,7 +260,7 @@ export type EventData =
   }
   /** A predecessor's remaining connections, or undefined if they cannot be determined. */
   | { readonly kind: "held"; readonly attempt: number; readonly held: RemainingConnections | undefined }
-  | ({ readonly kind: "vitals"; readonly attempt: number } & Vitals)
+  | ({ readonly kind: "vitals"; readonly attempt: number } & ProcessCheckResult)
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
   /** The stand-in process is ready to take over a draining Envoy's hot restart socket as soon as that Envoy exits. */
@@ -276,7 +276,7 @@ export type EventData =
   | { readonly kind: "timer"; readonly name: TimerName };
 
 /** The state of an Envoy's process and sockets, read without its admin endpoint. */
-export interface Vitals {
+export interface ProcessCheckResult {
   /** True if the process is running and holds its hot restart socket. */
   readonly alive: boolean;
   readonly detail: string;

@@ -19,13 +19,13 @@ import type { Connections, Content, Inventory, TriggerSource, WatchedFile, Watch
 import type { ExitCode } from "./fact.ts";
 import type { Orphan } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
-import type { Judgement, Samples } from "./traffic.ts";
+import type { ErrorRateCheck, Samples } from "./traffic.ts";
 
 /** Why queued triggers cannot start their handoff yet. */
 export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
 
 /** The queued triggers, merged into one entry. The handoff reads the latest files when it starts. */
-export interface Pending {
+export interface QueuedTriggers {
   readonly sources: readonly TriggerSource[];
   readonly requests: readonly string[];
   readonly when: "always" | "changed";
@@ -42,7 +42,7 @@ export interface Pending {
 }
 
 /** A child between its spawn and LIVE. */
-export interface Initialising {
+export interface InitialisingChild {
   readonly kind: "initialising";
   readonly child: Child;
   /**
@@ -67,7 +67,7 @@ export type StartStep =
     readonly lockedAtMs: number | undefined;
   }
   | { readonly kind: "preflight"; readonly attempt: number; readonly beganAtMs: number }
-  | Initialising
+  | InitialisingChild
   | { readonly kind: "ending"; readonly child: Child; readonly refusal: Refusal }
   | { readonly kind: "repairing"; readonly attempt: number; readonly refusal: Refusal; readonly exit: Exit }
   /** The serving epoch died while a successor was being killed. Reap the successor, then repair the shared memory. */
@@ -101,7 +101,7 @@ export type ReplaceStep =
     /** True while clearing an INITIALIZING flag that a peer's dead child may have left. */
     readonly isRepairing: boolean;
   }
-  | Initialising & { readonly before: Inventory | undefined }
+  | InitialisingChild & { readonly before: Inventory | undefined }
   | { readonly kind: "ending"; readonly child: Child; readonly refusal: Refusal; readonly tookAdmin: boolean }
   | {
     readonly kind: "repairing";
@@ -199,7 +199,7 @@ export interface Stopping {
 }
 
 /** A refused change, remembered so that the same content is not retried in a loop. */
-export interface Refused {
+export interface RefusedContent {
   readonly refusal: Refusal;
   readonly bootstrapDigest: string | undefined;
   /** Undefined if the refusal applies with any binary. */
@@ -242,7 +242,7 @@ export interface State {
   readonly handoffs: number;
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
-  readonly pending: Pending | undefined;
+  readonly pending: QueuedTriggers | undefined;
   readonly seen: Readonly<Partial<Record<WatchedFile, Content>>>;
   readonly seenChangedAtMs: number;
   /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
@@ -254,7 +254,7 @@ export interface State {
     | { readonly refusal: Refusal; readonly bootstrapDigest: string; readonly binaryDigest: string }
     | undefined;
   /** Refused changes, newest first, at most `MAX_REFUSED`. */
-  readonly refused: readonly Refused[];
+  readonly refused: readonly RefusedContent[];
   /** When a requested epoch last became LIVE. Earlier refusals are obsolete. */
   readonly requestedLiveAtMs: number;
   /** The handoff that the `retry` timer will start again. */
@@ -272,7 +272,7 @@ export interface State {
    */
   readonly traffic: Samples | undefined;
   /** The error rate check of the epoch that the last handoff started. */
-  readonly verdict: Judgement | undefined;
+  readonly verdict: ErrorRateCheck | undefined;
   /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
   readonly envoys: Envoys;

@@ -37,7 +37,7 @@ export class StepBuilder {
   }
 
   /** Removes and returns the oldest requested phase change. */
-  takeChange(): PhaseChange | undefined {
+  takePhaseChange(): PhaseChange | undefined {
     return this.#changes.shift();
   }
 
@@ -53,7 +53,7 @@ export class StepBuilder {
     this.set({ envoys: { ...this.state.envoys, ...patch } });
   }
 
-  perform(...effects: Effect[]): void {
+  addEffects(...effects: Effect[]): void {
     this.effects.push(...effects);
   }
 
@@ -69,7 +69,7 @@ export class StepBuilder {
     this.effects.push({ kind: "clear_timer", name });
   }
 
-  nextAttempt(): number {
+  allocateAttemptId(): number {
     this.set({ attempts: this.state.attempts + 1 });
     return this.state.attempts;
   }

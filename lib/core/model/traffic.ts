@@ -8,7 +8,7 @@
 import type { Plan } from "./epoch.ts";
 
 /** A count of operations, of which `bad` failed. */
-export interface Share {
+export interface FailureCount {
   readonly all: number;
   readonly bad: number;
 }
@@ -20,12 +20,12 @@ export const SIGNALS = ["requests", "upstreamRequests", "handshakes", "upstreamC
 export type Signal = typeof SIGNALS[number];
 
 /** Completed requests, of which `bad` took `thresholdMs` or longer. */
-export interface SlowRequests extends Share {
+export interface SlowRequests extends FailureCount {
   readonly thresholdMs: number;
 }
 
 /** An Envoy's traffic counters, either since its start or for one period. */
-export interface Traffic extends Readonly<Record<Signal, Share>> {
+export interface Traffic extends Readonly<Record<Signal, FailureCount>> {
   /** Absent if it was not queried, or is not comparable with another epoch's. */
   readonly slowRequests?: SlowRequests;
   /** The number of listeners that failed to be created since the start. */
@@ -87,7 +87,7 @@ export interface VerdictSettings {
 }
 
 /** The progress of the error rate check of one new epoch, including any rollback. */
-export interface Judgement {
+export interface ErrorRateCheck {
   readonly epoch: number;
   readonly plan: Plan;
   readonly handoff: number;

@@ -18,12 +18,19 @@ import { failTakeover } from "../coordination/takeover.ts";
 
 /** Starts a takeover by cold restart with a preflight. The other slot is not asked to stop until that has passed. */
 export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
   b.setPhase({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
   const force = takeover.handoff.force ? { force: true } as const : {};
   // A cold restart does not need the peer's settings or hot restart version.
-  b.perform({ kind: "adopt" }, { kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, ...force });
+  b.addEffects({ kind: "adopt" }, {
+    kind: "preflight",
+    attempt,
+    depth: "full",
+    provenKeys: [],
+    joining: true,
+    ...force,
+  });
 }
 
 /** Handles the preflight result of a takeover by cold restart. */

@@ -21,13 +21,13 @@ import {
   VANISHED_LIVE_SUCCESSOR_WAIT_MS,
   VANISHED_SUCCESSOR_WAIT_MS,
 } from "../model/timing.ts";
-import { becomeThirdGeneration, beginDraining, reportHandoffDone } from "../drain/draining.ts";
+import { beginDraining, demotePredecessorToThirdGeneration, reportHandoffDone } from "../drain/draining.ts";
 import { queryRemainingDuringHandover } from "../drain/emptying.ts";
-import { exitFact, reportSegmentRepair } from "../envoys/termination.ts";
+import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination.ts";
 import { hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
-import { beginStart, onServingEpochDied } from "../lifecycle/recovery.ts";
+import { beginEpochStart, onServingEpochDied } from "../lifecycle/recovery.ts";
 import { observePeers } from "../coordination/coordination.ts";
 import { beginJoining } from "./joining.ts";
 import { createRecoveryHandoff } from "../handoff/begin.ts";
@@ -37,7 +37,7 @@ import { HEARTBEAT_MAX_SKEW_MS, HEARTBEAT_STALE_MS } from "./join_table.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
 import { endService, enterStopping, resumeShutdown } from "../lifecycle/shutdown.ts";
-import { dropPending, recheckWatchedFiles } from "../triggers/triggers.ts";
+import { dropQueuedTriggers, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { markSlotFileHandled } from "../triggers/desired_slot.ts";
 
 /** Enters the `handing_over` phase, because a peer's successor has attached to `epoch`. */
@@ -49,7 +49,10 @@ export function enterHandingOver(
   },
 ): void {
   const to = epoch.number + 1;
-  dropPending(b, refusal("superseded", `epoch ${to} of another supervisor is taking over from epoch ${epoch.number}`));
+  dropQueuedTriggers(
+    b,
+    refusal("superseded", `epoch ${to} of another supervisor is taking over from epoch ${epoch.number}`),
+  );
   b.set({ retry: undefined });
   b.report({ kind: "successor_attached", epoch: epoch.number, to });
   b.setPhase({
@@ -88,7 +91,7 @@ export function handleHandingOver(b: StepBuilder, phase: HandingOver, event: Eve
       // The lock is busy, so a peer is starting another successor. Keep waiting.
       if (!event.taken) return b.setPhase({ ...phase, vanishedSinceMs: undefined, repairStep: undefined });
       b.setPhase({ ...phase, repairStep: "repairing" });
-      return b.perform({ kind: "repair_segment", attempt: phase.epoch.attempt });
+      return b.addEffects({ kind: "repair_segment", attempt: phase.epoch.attempt });
     case "segment_repaired":
       if (event.attempt !== phase.epoch.attempt || phase.repairStep !== "repairing") return;
       reportSegmentRepair(b, event.outcome);
@@ -119,10 +122,10 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
     (!isPresent || b.nowMs - phase.closedSinceMs >= CLOSED_LISTENERS_WAIT_MS);
   const hasClosedListeners = phase.hasClosedListeners || successorLive || isClosed;
   if (!hasClosedListeners) {
-    b.perform({ kind: "query_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
+    b.addEffects({ kind: "query_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
   }
   if (!successorLive) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
-  const killAtMs = wakeOrKill(b, { ...phase, successorLive }, seen);
+  const killAtMs = resumeOrKillStuckEpoch(b, { ...phase, successorLive }, seen);
   const now = { ...phase, presentSinceMs, successorLive, hasClosedListeners, killAtMs };
   if (isPresent || seen.handoffUnderWay === true) return b.setPhase({ ...now, vanishedSinceMs: undefined });
   if (phase.repairStep !== undefined) return b.setPhase(now);
@@ -136,7 +139,7 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
   b.report({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: hasClosedListeners });
   markSlotFileHandled(b);
   b.setPhase({ ...now, vanishedSinceMs, stillHasAdmin, repairStep: "locking" });
-  b.perform({ kind: "take_handoff_lock", attempt: epoch.attempt, waitMs: 0 });
+  b.addEffects({ kind: "take_handoff_lock", attempt: epoch.attempt, waitMs: 0 });
 }
 
 /**
@@ -159,9 +162,9 @@ function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void 
   }
   const handoff = createRecoveryHandoff(b);
   // Our epoch becomes the predecessor, so move any older draining epoch to the list of those that are about to exit.
-  becomeThirdGeneration(b);
+  demotePredecessorToThirdGeneration(b);
   beginDraining(b, { epoch, handoff, drainsSinceMs: phase.sinceMs, revivals: 0 }, epoch.plan);
-  beginStart(b, {
+  beginEpochStart(b, {
     cause: "revival",
     number: epoch.number + 1,
     plan: epoch.plan,
@@ -172,7 +175,7 @@ function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void 
 }
 
 function onEpochExited(b: StepBuilder, phase: HandingOver, exit: Exit): void {
-  if (phase.drained === undefined) b.report(exitFact(b, phase.epoch, exit, "predecessor"));
+  if (phase.drained === undefined) b.report(buildEpochExitedFact(b, phase.epoch, exit, "predecessor"));
   else reportHandoffDone(b, phase.drained, exit);
   enterSuperseded(b, phase.epoch, exit, phase.stop, true);
 }
@@ -189,8 +192,8 @@ export function enterSuperseded(
   stop: HandingOver["stop"],
   attached: boolean,
 ): void {
-  becomeThirdGeneration(b);
-  if (stop !== undefined) return exitAfterThirdGenerations(b, stop);
+  demotePredecessorToThirdGeneration(b);
+  if (stop !== undefined) return killOlderEpochsAndExit(b, stop);
   b.setPhase({
     kind: "superseded",
     epoch,
@@ -206,7 +209,7 @@ export function enterSuperseded(
 }
 
 /** Exits the supervisor, after killing any older draining epoch that is still running. */
-function exitAfterThirdGenerations(b: StepBuilder, { reason, times }: NonNullable<HandingOver["stop"]>): void {
+function killOlderEpochsAndExit(b: StepBuilder, { reason, times }: NonNullable<HandingOver["stop"]>): void {
   if (b.state.envoys.thirdGenerations.length === 0) return endService(b, 0, reason);
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times, ...NO_ENVOYS, step: { kind: "ending_child" } });
 }
@@ -228,10 +231,10 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
     if (!isPresent) return onServingEpochDied(b, epoch, phase.exit);
     const policy = b.settings.slot === undefined ? b.settings.whenSuperseded : "stand_by";
     b.report({ kind: "superseded", epoch: epoch.number, successor: epoch.number + 1, policy });
-    dropPending(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
+    dropQueuedTriggers(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
     // Outside Kubernetes this supervisor can exit, since the peer now runs the service.
     if (policy === "exit") {
-      return exitAfterThirdGenerations(b, {
+      return killOlderEpochsAndExit(b, {
         reason: `succeeded by epoch ${epoch.number + 1} of another supervisor`,
         times: 0,
       });
@@ -243,7 +246,7 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   const starts = seen.identity !== undefined && seen.identity.state !== "LIVE";
   const mayServe = seen.socketIndexes.includes((epoch.number + 1) % 3) && !starts;
   const markerHeld = phase.markerHeld && mayServe && !isReady && b.nowMs - phase.sinceMs < READY_HANDOVER_MS;
-  if (isPresent && !markerHeld && b.settings.slot !== undefined) return b.requestPhase(standbyChange(b));
+  if (isPresent && !markerHeld && b.settings.slot !== undefined) return b.requestPhase(buildStandbyPhaseChange(b));
   if (isPresent) return b.setPhase({ ...phase, verified: true, markerHeld, vanishedSinceMs: undefined });
   const vanishedSinceMs = phase.vanishedSinceMs ?? b.nowMs;
   if (b.nowMs - vanishedSinceMs < VANISHED_LIVE_SUCCESSOR_WAIT_MS) {
@@ -255,12 +258,12 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
 function restartAfterPeerVanished(b: StepBuilder, epoch: Epoch, peerServedLast: boolean): void {
   b.report({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: true });
   // If this slot's own Envoy was the last to serve, restart it here regardless of the failover setting.
-  if (b.settings.slot !== undefined && peerServedLast) b.requestPhase(standbyChange(b));
+  if (b.settings.slot !== undefined && peerServedLast) b.requestPhase(buildStandbyPhaseChange(b));
   else beginJoining(b, 0);
 }
 
 /** Returns the phase change that puts this slot on standby. Without failover the slot never starts Envoy by itself. */
-function standbyChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
+function buildStandbyPhaseChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
   return { kind: "stand_by", mayStartAtMs: slot?.failover ? nowMs : Infinity };
 }
 
@@ -285,15 +288,15 @@ function hasLaterHeartbeat(epoch: Epoch, { heartbeat }: PeerObservation, withinM
  *
  * @returns The next value of `killAtMs`.
  */
-export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
+export function resumeOrKillStuckEpoch(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
   const { epoch: { attempt, number }, emptying, sinceMs, successorLive } = phase;
   // At each stats flush the successor's main thread waits for its parent without a timeout (Envoy 1.38.3 to 1.40.0).
-  if (successorLive && seen.identity === undefined) b.perform({ kind: "signal", attempt, signal: "SIGCONT" });
+  if (successorLive && seen.identity === undefined) b.addEffects({ kind: "signal", attempt, signal: "SIGCONT" });
   const killAtMs = phase.killAtMs ??
-    (isOverdue(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
+    (isEpochOverdueToExit(number, seen) ? b.nowMs : emptying?.isEnding ? b.nowMs + KILL_AFTER_MS : undefined);
   if (killAtMs === undefined || b.nowMs < killAtMs) return killAtMs;
   b.report({ kind: "predecessor_overdue", epoch: number, timeoutMs: Math.round(killAtMs - sinceMs) });
-  b.perform({ kind: "signal", attempt, signal: "SIGKILL" });
+  b.addEffects({ kind: "signal", attempt, signal: "SIGKILL" });
   return b.nowMs + PREDECESSOR_MARGIN_MS;
 }
 
@@ -303,7 +306,7 @@ export function wakeOrKill(b: StepBuilder, phase: HandingOver, seen: PeerObserva
  * Only the peer knows when its epoch became LIVE, since it may have restarted it between two polls. While a supervisor
  * holds handoff.lock, owner.json may describe a dead successor.
  */
-function isOverdue(epoch: number, { handoffUnderWay, identity, owner, sameBoot }: PeerObservation): boolean {
+function isEpochOverdueToExit(epoch: number, { handoffUnderWay, identity, owner, sameBoot }: PeerObservation): boolean {
   return owner?.isPredecessorOverdue === true && owner.epoch > epoch && sameBoot === true &&
     handoffUnderWay !== true && identity?.epoch === owner.epoch && identity.state === "LIVE";
 }

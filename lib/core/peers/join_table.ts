@@ -112,10 +112,10 @@ export function epochToJoin(seen: PeerObservation, decision: JoinDecision): numb
 }
 
 /**
- * Returns the epoch number closest to `named` that has this socket index. The reported epoch may be one off from the
- * newest, and Envoy finds its parent by the socket index alone.
+ * Returns the epoch number closest to `reportedEpoch` that has this socket index. The reported epoch may be one off
+ * from the newest, and Envoy finds its parent by the socket index alone.
  */
-function nearestEpochWithIndex(named: number, socketIndex: number): number {
-  const ahead = (socketIndex - named % 3 + 3) % 3;
-  return ahead === 2 && named > 0 ? named - 1 : named + ahead;
+function nearestEpochWithIndex(reportedEpoch: number, socketIndex: number): number {
+  const ahead = (socketIndex - reportedEpoch % 3 + 3) % 3;
+  return ahead === 2 && reportedEpoch > 0 ? reportedEpoch - 1 : reportedEpoch + ahead;
 }

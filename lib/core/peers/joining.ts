@@ -21,7 +21,7 @@ import {
   PREDECESSOR_MARGIN_MS,
   PREDECESSOR_SEARCH_MS,
 } from "../model/timing.ts";
-import { beginStart } from "../lifecycle/recovery.ts";
+import { beginEpochStart } from "../lifecycle/recovery.ts";
 import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
 import { awaitStartingEnvoy } from "../drain/orphans.ts";
 import { classifyObservation, decideJoin, epochToJoin, type JoinDecision, newestSocketIndex } from "./join_table.ts";
@@ -44,7 +44,7 @@ export function beginJoining(
   tries: number,
   { restartGoal, takeover, gapSinceMs }: JoinPurpose = {},
 ): void {
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   b.setPhase({
     kind: "joining",
     attempt,
@@ -58,9 +58,9 @@ export function beginJoining(
     adopted: undefined,
     step: { kind: "locking" },
   });
-  b.perform({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
+  b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
   const { slot, verdict, rollbackWithinMs } = b.settings;
-  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.perform({ kind: "read_rolled_back" });
+  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.addEffects({ kind: "read_rolled_back" });
 }
 
 /** Handles an event while this supervisor looks for a peer's epoch. */
@@ -68,11 +68,11 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
   const { step, attempt } = phase;
   if (event.kind === "timer") {
     if (step.kind === "looking" && event.name === "observe_peers") {
-      b.perform({ kind: "observe_peers", askOwner: true, probeLock: false });
+      b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: false });
     }
-    if (step.kind === "deciding" && event.name === "observe_peers") observeAgain(b, step.plan);
+    if (step.kind === "deciding" && event.name === "observe_peers") pollPeersAgain(b, step.plan);
     if (step.kind === "standing_back" && event.name === "observe_peers") {
-      b.perform({ kind: "observe_peers", probeLock: false });
+      b.addEffects({ kind: "observe_peers", probeLock: false });
     }
     if (step.kind === "giving_way" && event.name === "observe_peers") {
       beginJoining(b, phase.tries, { takeover: phase.takeover });
@@ -98,7 +98,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     if (phase.awaited !== undefined) b.setPhase(now);
     return step.kind === "looking"
       ? onFirstObservation(b, now, event.observation)
-      : joinOrWait(b, now, step, event.observation);
+      : joinPeerEpochOrWait(b, now, step, event.observation);
   }
   if (event.attempt !== attempt) return;
   if (step.kind === "locking" && event.kind === "handoff_lock") {
@@ -119,14 +119,14 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     b.setPhase({ ...now, step: next });
     // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
     const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen) === "join_by_admin";
-    return isFresh ? joinOrWait(b, now, next, step.seen) : observeAgain(b, plan);
+    return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
   }
   if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
     return onControlPlaneStatus(b, phase, step, event.inventory?.controlPlaneConnected !== false);
   }
   if (step.kind === "repairing" && event.kind === "segment_repaired") {
     if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
-    return beginStart(b, step.goal);
+    return beginEpochStart(b, step.goal);
   }
 }
 
@@ -137,8 +137,8 @@ function failJoin(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason
   failTakeover(b, takeover, why ?? refusal("handoff_elsewhere", reason));
 }
 
-function observeAgain(b: StepBuilder, { admin }: Plan): void {
-  b.perform({ kind: "observe_peers", admin, askOwner: true, probeLock: false });
+function pollPeersAgain(b: StepBuilder, { admin }: Plan): void {
+  b.addEffects({ kind: "observe_peers", admin, askOwner: true, probeLock: false });
 }
 
 function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: string | undefined): void {
@@ -149,10 +149,10 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
       return failJoin(b, phase, 4, `another supervisor has held handoff.lock for ${Math.round(waitedMs / 1000)} s`);
     }
     b.report({ kind: "handoff_lock_awaited", waitedMs });
-    return b.perform({ kind: "take_handoff_lock", attempt: phase.attempt, waitMs: b.settings.liveTimeoutMs });
+    return b.addEffects({ kind: "take_handoff_lock", attempt: phase.attempt, waitMs: b.settings.liveTimeoutMs });
   }
   b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "looking" } });
-  b.perform({ kind: "observe_peers", askOwner: true, probeLock: false });
+  b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: false });
 }
 
 /**
@@ -179,7 +179,7 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
   if (decideJoin(seen) === "fresh_start") {
     if (restartGoal === undefined) return startWithoutPeer(b, phase, seen);
     // The peer's epoch that we had joined has exited too, so start at epoch 0.
-    return beginStart(
+    return beginEpochStart(
       b,
       restartGoal.peerEpoch === undefined
         ? restartGoal
@@ -188,7 +188,7 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
   }
   const peerEpoch = restartGoal?.peerEpoch;
   if (restartGoal !== undefined && peerEpoch !== undefined && isOnlyRunningEpoch(seen, peerEpoch.epoch)) {
-    return repairThenStart(b, phase, restartGoal);
+    return repairSharedMemoryThenStart(b, phase, restartGoal);
   }
   abandonColdRestart(b, phase, "superseded");
   // The other slot started Envoy first.
@@ -208,7 +208,7 @@ function isReplacedByLivePod(seen: PeerObservation): boolean {
 
 /** Starts epoch 0 and drops any settings adopted from a peer. A slot uses the bootstrap that served last. */
 function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
-  b.perform({ kind: "adopt" });
+  b.addEffects({ kind: "adopt" });
   beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
 }
 
@@ -232,7 +232,7 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
     const parentShutdownTimeMs = Math.min(b.settings.parentShutdownTimeMs, limitMs);
     const pod = owner?.pod ?? "unknown";
     b.report({ kind: "settings_adopted", concurrency, parentShutdownTimeMs, pod });
-    b.perform({ kind: "adopt", concurrency, parentShutdownTimeMs });
+    b.addEffects({ kind: "adopt", concurrency, parentShutdownTimeMs });
   }
   const { attempt } = phase;
   b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
@@ -247,7 +247,7 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
     : takeover.isPeerStopping
     ? seen.owner?.slot?.bootstrap
     : undefined;
-  b.perform({
+  b.addEffects({
     kind: "preflight",
     attempt,
     depth: "full",
@@ -264,7 +264,7 @@ function floorToSeconds(ms: number): number {
   return Math.floor(ms / 1_000) * 1_000;
 }
 
-function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
+function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
   const decision = decideJoin(seen);
   const { tries } = phase;
   const { plan } = step;
@@ -282,7 +282,7 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
     b.setPhase({ ...phase, step: { kind: "giving_way" } });
     return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
-  const timeoutMs = searchTimeoutMs(b, seen);
+  const timeoutMs = predecessorSearchTimeoutMs(b, seen);
   const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
   if (mayWait) {
     if (!phase.hasReportedWait) {
@@ -300,7 +300,10 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
   // bootstrap was read.
   if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
   const epoch = epochToJoin(seen, decision) ?? 0;
-  if (plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" && evidenceFor(decision) === "admin") {
+  if (
+    plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" &&
+    epochNumberSourceFor(decision) === "admin"
+  ) {
     const admin = seen.sameBoot === true && seen.owner !== undefined ? seen.owner.admin : plan.admin;
     const asking = {
       kind: "awaiting_control_plane",
@@ -317,14 +320,14 @@ function joinOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, se
   if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {
     return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   }
-  b.report({ kind: "predecessor_found", epoch, by: evidenceFor(decision), pod: seen.owner?.pod });
+  b.report({ kind: "predecessor_found", epoch, by: epochNumberSourceFor(decision), pod: seen.owner?.pod });
   const peerEpoch: PeerEpoch = {
     epoch,
     sinceMs: b.nowMs,
     overdueAfterMs: peerEpochOverdueMs(b, seen),
     orphanPid: orphan?.pid,
   };
-  repairThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
+  repairSharedMemoryThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
 }
 
 function queryPeerControlPlane(
@@ -332,7 +335,7 @@ function queryPeerControlPlane(
   attempt: number,
   { admin, plan: { controlPlaneClusters } }: StepOf<"awaiting_control_plane">,
 ): void {
-  b.perform({ kind: "query_inventory", attempt, admin, controlPlaneClusters });
+  b.addEffects({ kind: "query_inventory", attempt, admin, controlPlaneClusters });
 }
 
 /**
@@ -343,13 +346,13 @@ function onControlPlaneStatus(
   b: StepBuilder,
   phase: Joining,
   step: StepOf<"awaiting_control_plane">,
-  isThere: boolean,
+  isConnected: boolean,
 ): void {
-  if (isThere) {
+  if (isConnected) {
     const { plan } = step;
     // The last observation may be out of date after the wait.
     b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "deciding", plan, controlPlane: "there" } });
-    return observeAgain(b, plan);
+    return pollPeersAgain(b, plan);
   }
   const timeoutMs = b.settings.controlPlaneWaitMs;
   if (b.nowMs - step.sinceMs >= timeoutMs) {
@@ -367,7 +370,7 @@ function onControlPlaneStatus(
   b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
-function searchTimeoutMs(b: StepBuilder, { socketIndexes, owner, identity }: PeerObservation): number {
+function predecessorSearchTimeoutMs(b: StepBuilder, { socketIndexes, owner, identity }: PeerObservation): number {
   if (socketIndexes.length > 1) {
     return (owner?.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) + PREDECESSOR_MARGIN_MS;
   }
@@ -380,9 +383,9 @@ function searchTimeoutMs(b: StepBuilder, { socketIndexes, owner, identity }: Pee
  * Clears an INITIALIZING flag that a killed peer's child may have left, which would make our child exit. This is safe
  * because we hold the lock and the only running Envoy is serving.
  */
-function repairThenStart(b: StepBuilder, phase: Joining, goal: StartGoal): void {
+function repairSharedMemoryThenStart(b: StepBuilder, phase: Joining, goal: StartGoal): void {
   b.setPhase({ ...phase, step: { kind: "repairing", goal } });
-  b.perform({ kind: "repair_segment", attempt: phase.attempt });
+  b.addEffects({ kind: "repair_segment", attempt: phase.attempt });
 }
 
 /** Returns how long after our LIVE the peer's epoch counts as overdue. Our parent shutdown time applies. */
@@ -392,7 +395,7 @@ function peerEpochOverdueMs(b: StepBuilder, seen: PeerObservation): number {
   return (grace > 0 ? Math.min(ownMs, grace) : ownMs) + PREDECESSOR_MARGIN_MS;
 }
 
-function evidenceFor(decision: JoinDecision): "admin" | "beat" | "sockets" {
+function epochNumberSourceFor(decision: JoinDecision): "admin" | "beat" | "sockets" {
   if (decision === "join_by_admin" || decision === "wait_then_by_admin") return "admin";
   return decision === "join_by_beat" || decision === "wait_then_by_beat" ? "beat" : "sockets";
 }

@@ -30,12 +30,12 @@ export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
   cancelStandbyCheck(b, phase);
   const { check: last, hotRestartVersion } = phase;
   const seenAtMs = b.state.seenChangedAtMs;
-  const attempt = b.nextAttempt();
+  const attempt = b.allocateAttemptId();
   const check: StandbyCheck = last.kind === "unable" && last.recheck !== undefined && last.seenAtMs === seenAtMs
     ? { ...last, recheck: { ...last.recheck, attempt } }
     : { kind: "running", attempt, seenAtMs };
   b.setPhase({ ...phase, check });
-  b.perform({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, hotRestartVersion });
+  b.addEffects({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, hotRestartVersion });
 }
 
 /** Records the result of a standby preflight. A repeated refusal is reported only once. */
@@ -60,5 +60,5 @@ export function finishStandbyCheck(
 /** Cancels the standby preflight, if one is running. */
 export function cancelStandbyCheck(b: StepBuilder, { check }: StandingBy): void {
   const attempt = standbyPreflightAttempt(check);
-  if (attempt !== undefined) b.perform({ kind: "cancel_preflight", attempt });
+  if (attempt !== undefined) b.addEffects({ kind: "cancel_preflight", attempt });
 }

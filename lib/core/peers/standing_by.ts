@@ -61,8 +61,8 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
   pollOtherSlot(b, isCheckDue(b, check));
 }
 
-function pollOtherSlot(b: StepBuilder, askOwner: boolean): void {
-  b.perform({ kind: "observe_peers", askOwner, probeLock: false, probeTakeover: true });
+function pollOtherSlot(b: StepBuilder, queryAdmin: boolean): void {
+  b.addEffects({ kind: "observe_peers", askOwner: queryAdmin, probeLock: false, probeTakeover: true });
   b.setTimer("observe_peers", STANDBY_POLL_MS);
 }
 

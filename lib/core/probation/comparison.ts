@@ -7,8 +7,8 @@
 import { formatDuration } from "../../base/duration.ts";
 import { NOTHING } from "./counting.ts";
 import {
+  type FailureCount,
   type JudgedTraffic,
-  type Share,
   type Signal,
   SIGNALS,
   type Traffic,
@@ -35,13 +35,13 @@ type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why:
  * Compares error ratios, so that the load may change freely. The worst of the ratios decides. Without the predecessor's
  * traffic as a baseline, the verdict is never bad.
  */
-export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic, terms: VerdictSettings): Verdict {
+export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic, settings: VerdictSettings): Verdict {
   const findings = [
     ...checkFailedListeners(before, after),
     ...SIGNALS.map((signal) =>
-      compareSignal(SIGNAL_DESCRIPTIONS[signal], before?.[signal] ?? NOTHING, after[signal], terms)
+      compareErrorRate(SIGNAL_DESCRIPTIONS[signal], before?.[signal] ?? NOTHING, after[signal], settings)
     ),
-    ...checkSlowRequests(before?.slowRequests, after, terms),
+    ...checkSlowRequests(before?.slowRequests, after, settings),
   ];
   const speaks = (kind: Finding["kind"]) => findings.find((one) => one.kind === kind);
   const bad = speaks("bad");
@@ -50,7 +50,7 @@ export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic
   if (unsure !== undefined) return { outcome: "none", why: unsure.why };
   const good = speaks("good");
   if (good !== undefined) return { outcome: "good", why: good.why };
-  return { outcome: "none", why: `${after.requests.all} requests, expected at least ${terms.minRequests}` };
+  return { outcome: "none", why: `${after.requests.all} requests, expected at least ${settings.minRequests}` };
 }
 
 /** Checks for listeners that failed to be created. This counts only if the predecessor had no such failure. */
@@ -69,36 +69,41 @@ function checkFailedListeners(before: Traffic | undefined, { failedListeners: fa
 function checkSlowRequests(
   before: Traffic["slowRequests"],
   { slowRequests: after, halves }: JudgedTraffic,
-  terms: VerdictSettings,
+  settings: VerdictSettings,
 ): readonly Finding[] {
   if (!before?.all || after?.thresholdMs !== before.thresholdMs) return [];
-  const isSlower = ({ slowRequests }: Traffic) => isWorse(before, slowRequests ?? NOTHING, terms);
+  const isSlower = ({ slowRequests }: Traffic) => isErrorRateWorse(before, slowRequests ?? NOTHING, settings);
   if (!halves.every(isSlower)) return [];
-  return [compareSignal(`requests took ${formatDuration(after.thresholdMs)} or longer`, before, after, terms)];
+  return [compareErrorRate(`requests took ${formatDuration(after.thresholdMs)} or longer`, before, after, settings)];
 }
 
-function compareSignal(words: string, before: Share, after: Share, terms: VerdictSettings): Finding {
-  const why = `${formatShare(after)} ${words}, before ${formatShare(before)}`;
-  if (!isEnough(after, terms)) return { kind: "few", why };
-  if (!isWorse(before, after, terms)) return { kind: "good", why };
+function compareErrorRate(
+  description: string,
+  before: FailureCount,
+  after: FailureCount,
+  settings: VerdictSettings,
+): Finding {
+  const why = `${formatFailureCount(after)} ${description}, before ${formatFailureCount(before)}`;
+  if (!hasEnoughSamples(after, settings)) return { kind: "few", why };
+  if (!isErrorRateWorse(before, after, settings)) return { kind: "good", why };
   return { kind: before.all > 0 && isSignificant(before, after) ? "bad" : "unsure", why };
 }
 
-function isWorse(before: Share, after: Share, { maxErrorRatio }: VerdictSettings): boolean {
+function isErrorRateWorse(before: FailureCount, after: FailureCount, { maxErrorRatio }: VerdictSettings): boolean {
   return errorRatio(after) - errorRatio(before) > maxErrorRatio;
 }
 
-function isEnough({ all }: Share, { minRequests }: VerdictSettings): boolean {
+function hasEnoughSamples({ all }: FailureCount, { minRequests }: VerdictSettings): boolean {
   return all > 0 && all >= minRequests;
 }
 
 /** Whether enough requests, handshakes or connections were counted to compare at least one error rate. */
-export function hasEnoughTraffic(traffic: Traffic, terms: VerdictSettings): boolean {
-  return SIGNALS.some((signal) => isEnough(traffic[signal], terms));
+export function hasEnoughTraffic(traffic: Traffic, settings: VerdictSettings): boolean {
+  return SIGNALS.some((signal) => hasEnoughSamples(traffic[signal], settings));
 }
 
 /** Whether the error ratio rose significantly, by the Agresti-Caffo interval, which also holds for small samples. */
-function isSignificant(before: Share, after: Share): boolean {
+function isSignificant(before: FailureCount, after: FailureCount): boolean {
   const [p, q] = [before, after].map(({ all, bad }) => ({ share: (bad + 1) / (all + 2), of: all + 2 })) as [One, One];
   const error = Math.sqrt(p.share * (1 - p.share) / p.of + q.share * (1 - q.share) / q.of);
   return q.share - p.share > SIGNIFICANCE * error;
@@ -106,11 +111,11 @@ function isSignificant(before: Share, after: Share): boolean {
 
 type One = { readonly share: number; readonly of: number };
 
-function formatShare(share: Share): string {
+function formatFailureCount(share: FailureCount): string {
   return `${share.bad} of ${share.all} (${Number((errorRatio(share) * 100).toFixed(1))} %)`;
 }
 
-function errorRatio({ all, bad }: Share): number {
+function errorRatio({ all, bad }: FailureCount): number {
   return all === 0 ? 0 : bad / all;
 }
 
@@ -119,9 +124,9 @@ function errorRatio({ all, bad }: Share): number {
  * that were significantly worse there. An upstream that started failing just before the handoff is not the new epoch's
  * fault.
  */
-export function chooseBaseline(whole: Traffic, end: Traffic): Traffic {
+export function chooseBaseline(wholeWindow: Traffic, endOfWindow: Traffic): Traffic {
   const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>
-    isSignificant(whole[signal] ?? NOTHING, end[signal] ?? NOTHING)
+    isSignificant(wholeWindow[signal] ?? NOTHING, endOfWindow[signal] ?? NOTHING)
   );
-  return { ...whole, ...Object.fromEntries(harder.map((signal) => [signal, end[signal]])) };
+  return { ...wholeWindow, ...Object.fromEntries(harder.map((signal) => [signal, endOfWindow[signal]])) };
 }

@@ -4,28 +4,38 @@
  * @module
  */
 
-import { type Sample, type Share, type Signal, SIGNALS, type SlowRequests, type Traffic } from "../model/traffic.ts";
+import {
+  type FailureCount,
+  type Sample,
+  type Signal,
+  SIGNALS,
+  type SlowRequests,
+  type Traffic,
+} from "../model/traffic.ts";
 
 /** A count of zero operations and zero failures. */
-export const NOTHING: Share = { all: 0, bad: 0 };
+export const NOTHING: FailureCount = { all: 0, bad: 0 };
 
 /**
  * Sums what an Envoy counted itself from the first sample to the last. At each stats flush Envoy adds its draining
  * parent's counters to its own (1.38.3 to 1.40.0), so intervals that span a flush are skipped while it has a parent.
  */
-export function countedBetween(samples: readonly Sample[]): Traffic {
-  const sums = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<Signal, Writable<Share>>;
+export function sumTrafficBetweenSamples(samples: readonly Sample[]): Traffic {
+  const sums = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<
+    Signal,
+    Writable<FailureCount>
+  >;
   for (const [at, now] of samples.entries()) {
     const last = samples[at - 1];
     const isMerged = !last?.isAlone && (last?.flush === undefined || last.flush !== now.flush);
     if (last === undefined || isMerged) continue;
     for (const signal of SIGNALS) {
-      const { all, bad } = grownBy(last[signal], now[signal]);
+      const { all, bad } = counterIncrease(last[signal], now[signal]);
       sums[signal].all += all;
       sums[signal].bad += bad;
     }
   }
-  const slowRequests = slowBetween(samples);
+  const slowRequests = countSlowRequests(samples);
   return { ...sums, ...(slowRequests && { slowRequests }), failedListeners: samples.at(-1)?.failedListeners ?? 0 };
 }
 
@@ -35,13 +45,13 @@ type Writable<T> = { -readonly [K in keyof T]: T[K] };
  * Counts the slow requests between the samples that use the latest threshold. Histograms never include the parent's
  * values (Envoy 1.38.3 to 1.40.0).
  */
-function slowBetween(samples: readonly Sample[]): SlowRequests | undefined {
+function countSlowRequests(samples: readonly Sample[]): SlowRequests | undefined {
   const last = samples.at(-1)?.slowRequests;
   const first = samples.find(({ slowRequests }) => slowRequests?.thresholdMs === last?.thresholdMs)?.slowRequests;
-  return last && first && { thresholdMs: last.thresholdMs, ...grownBy(first, last) };
+  return last && first && { thresholdMs: last.thresholdMs, ...counterIncrease(first, last) };
 }
 
 /** Returns the increase between two samples. It is never negative, even after `/reset_counters`. */
-function grownBy(last: Share, now: Share): Share {
+function counterIncrease(last: FailureCount, now: FailureCount): FailureCount {
   return { all: Math.max(0, now.all - last.all), bad: Math.max(0, now.bad - last.bad) };
 }

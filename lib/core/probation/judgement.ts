@@ -13,20 +13,25 @@ import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { extendGateProbation, forgetRollback, holdLockAfterFailure } from "../gate/gate.ts";
-import { refuseServedPlan, saveRolledBackBootstraps } from "./refused_plans.ts";
+import { blockRolledBackPlan, saveRolledBackBootstraps } from "./refused_plans.ts";
 import { newestEpoch } from "../envoys/running.ts";
 import { compareTraffic } from "./comparison.ts";
-import { isHiddenByParent, trafficBefore, trafficSince, withoutSlow } from "./sampling.ts";
-import type { Judgement, Traffic, Verdict } from "../model/traffic.ts";
+import {
+  baselineTraffic,
+  lacksSamplesDueToDrainingParent,
+  trafficSince,
+  withoutSlowRequestCounts,
+} from "./sampling.ts";
+import type { ErrorRateCheck, Traffic, Verdict } from "../model/traffic.ts";
 
 /** The fields that identify the epoch whose error rates are being checked. */
-export type Judged = Pick<Epoch, "number" | "plan">;
+export type JudgedEpoch = Pick<Epoch, "number" | "plan">;
 
 /**
  * Returns the time until the new epoch's error rates are judged, as a field for the `handoff_live` fact. Empty if they
  * will not be.
  */
-export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
+export function timeUntilVerdictField({ verdict }: Settings, handoff: Handoff): { readonly verdictInMs?: number } {
   return verdict === undefined || isRecoveryHandoff(handoff) ? {} : { verdictInMs: verdict.windowMs };
 }
 
@@ -34,11 +39,11 @@ export function verdictDue({ verdict }: Settings, handoff: Handoff): { readonly 
  * Starts observing the error rates of the new epoch `to`. `from` is its predecessor, or undefined if that was a peer's
  * epoch, whose `traffic` may be given instead.
  */
-export function beginVerdict(
+export function beginErrorRateCheck(
   b: StepBuilder,
   handoff: Handoff,
   from: Epoch | undefined,
-  to: Judged,
+  to: JudgedEpoch,
   traffic?: Traffic,
 ): void {
   const { settings: { verdict: terms }, state: { verdict: last } } = b;
@@ -56,7 +61,7 @@ export function beginVerdict(
       plan: to.plan,
       handoff: handoff.id,
       requests: handoff.requests,
-      before: isOpen ? last.before : from === undefined ? traffic : trafficBefore(b, from),
+      before: isOpen ? last.before : from === undefined ? traffic : baselineTraffic(b, from),
       back: good?.key === to.plan.key ? undefined : good,
       step: { kind: "window", untilMs: b.nowMs + terms.windowMs },
     },
@@ -64,7 +69,7 @@ export function beginVerdict(
 }
 
 /** Updates the error rate check when a recovery or rollback epoch becomes LIVE. */
-function onRecoveryLive(b: StepBuilder, last: Judgement, { number }: Judged): void {
+function onRecoveryLive(b: StepBuilder, last: ErrorRateCheck, { number }: JudgedEpoch): void {
   const { step } = last;
   if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
   if (step.kind !== "going_back") return;
@@ -74,7 +79,7 @@ function onRecoveryLive(b: StepBuilder, last: Judgement, { number }: Judged): vo
   b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, reviewAtMs } } });
 }
 
-function hasPassed({ step }: Judgement): boolean {
+function hasPassed({ step }: ErrorRateCheck): boolean {
   return step.kind === "over" && step.verdict.outcome !== "bad";
 }
 
@@ -86,16 +91,16 @@ export function issueVerdictIfDue(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
   if (terms === undefined || verdict?.step.kind !== "window" || b.nowMs < verdict.step.untilMs) return;
   const sinceMs = verdict.step.untilMs - terms.windowMs;
-  const spoken = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
-  if (spoken.outcome === "none" && isHiddenByParent(b, sinceMs, terms)) {
-    return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlow(verdict.before) } });
+  const result = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
+  if (result.outcome === "none" && lacksSamplesDueToDrainingParent(b, sinceMs, terms)) {
+    return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlowRequestCounts(verdict.before) } });
   }
-  reportVerdict(b, verdict, spoken, drainLeftMs(b));
+  reportVerdict(b, verdict, result, drainLeftMs(b));
   const { back, plan, epoch } = verdict;
-  if (spoken.outcome !== "bad" || back === undefined) return;
-  const step = { kind: "going_back", verdict: spoken, atMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
+  if (result.outcome !== "bad" || back === undefined) return;
+  const step = { kind: "going_back", verdict: result, atMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
   b.set({ verdict: { ...verdict, step } });
-  refuseServedPlan(b, plan, refusal("verdict_bad", spoken.why), `verdict on epoch ${epoch}`, back);
+  blockRolledBackPlan(b, plan, refusal("verdict_bad", result.why), `verdict on epoch ${epoch}`, back);
 }
 
 /**
@@ -103,14 +108,14 @@ export function issueVerdictIfDue(b: StepBuilder): void {
  *
  * @returns Whether the verdict was withdrawn, so that the rolled-back bootstrap may be started again.
  */
-export function reviewRollback(b: StepBuilder): boolean {
+export function withdrawVerdictIfRollbackDidNotHelp(b: StepBuilder): boolean {
   const { settings: { verdict: terms }, state: { verdict } } = b;
   if (terms === undefined || verdict?.step.kind !== "over") return false;
   const { reviewAtMs, ...over } = verdict.step;
   if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return false;
   const sinceMs = reviewAtMs - terms.windowMs;
   const { outcome, why } = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
-  if (outcome === "none" && isHiddenByParent(b, sinceMs, terms)) return false;
+  if (outcome === "none" && lacksSamplesDueToDrainingParent(b, sinceMs, terms)) return false;
   b.set({ verdict: { ...verdict, step: over } });
   const { epoch, handoff, plan } = verdict;
   const serving = newestEpoch(b.state);
@@ -125,7 +130,7 @@ export function reviewRollback(b: StepBuilder): boolean {
  * Issues a bad verdict for a new epoch that died while its error rates were being observed. The crash policy decides
  * what follows.
  */
-export function onJudgedEpochDied(b: StepBuilder, { plan, number }: Judged, exit: Exit): void {
+export function onJudgedEpochDied(b: StepBuilder, { plan, number }: JudgedEpoch, exit: Exit): void {
   const { verdict } = b.state;
   if (verdict?.plan.key !== plan.key) return;
   if (verdict.step.kind === "window") {
@@ -134,7 +139,7 @@ export function onJudgedEpochDied(b: StepBuilder, { plan, number }: Judged, exit
 }
 
 /** Ends a running error rate check as inconclusive if its epoch stopped serving or the check was disabled. */
-export function closeObsoleteVerdict(b: StepBuilder): void {
+export function closeObsoleteErrorRateCheck(b: StepBuilder): void {
   const { settings, state: { phase, verdict } } = b;
   if (verdict === undefined || verdict.step.kind === "over") return;
   const isServing = phase.kind === "serving" || phase.kind === "replacing";
@@ -147,20 +152,20 @@ export function closeObsoleteVerdict(b: StepBuilder): void {
 /**
  * Reports the verdict on a new epoch's error rates. `waitMs` is the delay until the rollback, if the verdict is bad.
  */
-function reportVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, waitMs = 0): void {
+function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, waitMs = 0): void {
   const { epoch, handoff, requests, back } = verdict;
-  const goesBack = spoken.outcome === "bad" && back !== undefined;
+  const goesBack = result.outcome === "bad" && back !== undefined;
   b.report({
     kind: "epoch_judged",
     epoch,
     handoff,
     requests,
-    ...spoken,
+    ...result,
     backInMs: goesBack ? waitMs : undefined,
   });
-  closeVerdict(b, verdict, spoken, b.nowMs);
-  if (spoken.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", spoken.why));
-  if (spoken.outcome === "none") extendGateProbation(b);
+  closeVerdict(b, verdict, result, b.nowMs);
+  if (result.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", result.why));
+  if (result.outcome === "none") extendGateProbation(b);
 }
 
 /**
@@ -172,8 +177,8 @@ function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
   return Math.max(0, predecessor.drainsSinceMs + predecessor.overdueAfterMs - PREDECESSOR_MARGIN_MS - nowMs);
 }
 
-function closeVerdict(b: StepBuilder, verdict: Judgement, spoken: Verdict, atMs: number): void {
-  b.set({ verdict: { ...verdict, step: { kind: "over", verdict: spoken, atMs } } });
+function closeVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, atMs: number): void {
+  b.set({ verdict: { ...verdict, step: { kind: "over", verdict: result, atMs } } });
 }
 
 /**
@@ -192,7 +197,7 @@ export function rollbackCandidate({ verdict }: State): Plan | undefined {
 }
 
 /** Returns the binary and bootstrap to roll back to if this epoch dies before passing its error rate check. */
-export function verdictRollbackPlan(state: State, { plan }: Judged): Plan | undefined {
+export function verdictRollbackPlan(state: State, { plan }: JudgedEpoch): Plan | undefined {
   return state.verdict?.plan.key === plan.key ? rollbackCandidate(state) : undefined;
 }
 

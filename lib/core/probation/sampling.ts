@@ -9,7 +9,7 @@ import type { Event } from "../model/event.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { chooseBaseline, hasEnoughTraffic } from "./comparison.ts";
-import { countedBetween } from "./counting.ts";
+import { sumTrafficBetweenSamples } from "./counting.ts";
 import type { JudgedTraffic, Sample, Traffic, VerdictSettings } from "../model/traffic.ts";
 
 /**
@@ -36,11 +36,11 @@ export function queryTraffic(b: StepBuilder): void {
   if (epoch === undefined) return;
   const { attempt, plan: { admin } } = epoch;
   const { slowRequestMs = 0 } = b.settings.verdict ?? {};
-  b.perform({
+  b.addEffects({
     kind: "query_traffic",
     attempt,
     admin,
-    ...(hasParent(b.state) ? { withFlush: true } : {}),
+    ...(hasDrainingParent(b.state) ? { withFlush: true } : {}),
     slowRequestMs: slowRequestMs > 0 ? slowRequestMs : undefined,
   });
 }
@@ -50,31 +50,36 @@ export function onTrafficSample(
   b: StepBuilder,
   { attempt, askedAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
 ): void {
-  const { verdict: terms } = b.settings;
+  const { verdict: settings } = b.settings;
   const epoch = sampledEpoch(b);
-  if (terms === undefined || epoch?.attempt !== attempt) return;
+  if (settings === undefined || epoch?.attempt !== attempt) return;
   const isKept = traffic !== undefined && askedAtMs >= epoch.liveAtMs;
-  if (isKept) storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasParent(b.state) }, terms.windowMs);
-  const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - askedAtMs), terms.windowMs / LEAST_SAMPLES) : 0;
-  b.setTimer("traffic", Math.round(Math.min(Math.max(sampleIntervalMs(b.state, terms.windowMs), costMs), dueInMs(b))));
+  if (isKept) {
+    storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasDrainingParent(b.state) }, settings.windowMs);
+  }
+  const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - askedAtMs), settings.windowMs / LEAST_SAMPLES) : 0;
+  b.setTimer(
+    "traffic",
+    Math.round(Math.min(Math.max(sampleIntervalMs(b.state, settings.windowMs), costMs), timeUntilVerdictMs(b))),
+  );
 }
 
 /** Returns this epoch's traffic in the last window, as the baseline for its successor. */
-export function trafficBefore(
+export function baselineTraffic(
   { state: { traffic }, settings: { verdict }, nowMs }: StepBuilder,
   { attempt, liveAtMs }: Epoch,
 ): Traffic | undefined {
   if (verdict === undefined || traffic?.attempt !== attempt) return undefined;
   const end = traffic.all.filter(({ atMs }) => atMs >= nowMs - verdict.windowMs / 3);
-  const before = chooseBaseline(countedBetween(traffic.all), countedBetween(end));
-  return nowMs - liveAtMs < verdict.windowMs ? withoutSlow(before) : before;
+  const before = chooseBaseline(sumTrafficBetweenSamples(traffic.all), sumTrafficBetweenSamples(end));
+  return nowMs - liveAtMs < verdict.windowMs ? withoutSlowRequestCounts(before) : before;
 }
 
 /**
  * Removes the slow request counts from a baseline of a different length. Requests count when they end, so a short
  * period lacks the slowest ones, and long polls alone would fail the comparison.
  */
-export function withoutSlow({ slowRequests: _, ...traffic }: Traffic): Traffic {
+export function withoutSlowRequestCounts({ slowRequests: _, ...traffic }: Traffic): Traffic {
   return traffic;
 }
 
@@ -83,22 +88,29 @@ export function trafficSince(state: State, sinceMs: number): JudgedTraffic {
   const samples = samplesSince(state, sinceMs);
   const [first, last] = [samples[0]?.atMs ?? 0, samples.at(-1)?.atMs ?? 0];
   const middle = samples.findIndex(({ atMs }) => atMs >= (first + last) / 2);
-  const halves = [samples.slice(0, middle + 1), samples.slice(middle)].map(countedBetween);
-  return { ...countedBetween(samples), halves };
+  const halves = [samples.slice(0, middle + 1), samples.slice(middle)].map(sumTrafficBetweenSamples);
+  return { ...sumTrafficBetweenSamples(samples), halves };
 }
 
 /**
  * Whether there is too little traffic to compare error rates only because samples were skipped while a parent was
  * draining.
  */
-export function isHiddenByParent({ state, nowMs }: StepBuilder, sinceMs: number, terms: VerdictSettings): boolean {
+export function lacksSamplesDueToDrainingParent(
+  { state, nowMs }: StepBuilder,
+  sinceMs: number,
+  settings: VerdictSettings,
+): boolean {
   const samples = samplesSince(state, sinceMs);
   const last = samples.at(-1);
-  if (hasEnoughTraffic(countedBetween(samples), terms) || (last !== undefined && !hasEnoughTraffic(last, terms))) {
+  if (
+    hasEnoughTraffic(sumTrafficBetweenSamples(samples), settings) ||
+    (last !== undefined && !hasEnoughTraffic(last, settings))
+  ) {
     return false;
   }
   const firstAlone = samples[samples.findLastIndex(({ isAlone }) => !isAlone) + 1] ?? last;
-  return hasParent(state) || (firstAlone !== undefined && nowMs < firstAlone.atMs + terms.windowMs);
+  return hasDrainingParent(state) || (firstAlone !== undefined && nowMs < firstAlone.atMs + settings.windowMs);
 }
 
 function samplesSince({ traffic }: State, sinceMs: number): readonly Sample[] {
@@ -119,16 +131,16 @@ function storeSample(b: StepBuilder, attempt: number, sample: Sample, windowMs: 
   b.set({ traffic: { attempt, all: [...before.slice(Math.max(0, first)), sample] } });
 }
 
-function hasParent({ envoys: { predecessor, peerEpoch } }: State): boolean {
+function hasDrainingParent({ envoys: { predecessor, peerEpoch } }: State): boolean {
   return predecessor !== undefined || peerEpoch !== undefined;
 }
 
 function sampleIntervalMs(state: State, windowMs: number): number {
-  if (hasParent(state)) return Math.max(BETWEEN_FLUSHES_MS, windowMs / 120);
+  if (hasDrainingParent(state)) return Math.max(BETWEEN_FLUSHES_MS, windowMs / 120);
   return Math.min(LONGEST_PACE_MS, Math.max(BETWEEN_FLUSHES_MS, windowMs / 6));
 }
 
 /** Returns the time until the window of the error rate check ends, so that a sample is taken exactly then. */
-function dueInMs({ state: { verdict }, nowMs }: StepBuilder): number {
+function timeUntilVerdictMs({ state: { verdict }, nowMs }: StepBuilder): number {
   return verdict?.step.kind === "window" && verdict.step.untilMs >= nowMs ? verdict.step.untilMs - nowMs : Infinity;
 }

@@ -12,10 +12,10 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { Refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
-import type { Pending, State } from "../model/state.ts";
+import type { QueuedTriggers, State } from "../model/state.ts";
 
 /** Whether the queued triggers may start a new binary that needs probation. */
-export function needsBinaryTrial({ binaryTrialMs }: Settings, { sources }: Pending): boolean {
+export function needsBinaryTrial({ binaryTrialMs }: Settings, { sources }: QueuedTriggers): boolean {
   return binaryTrialMs > 0 && (sources.includes("push") || sources.includes("binary"));
 }
 
@@ -92,7 +92,7 @@ function writeLinks(b: StepBuilder, effect: Effect): void {
   const { switched } = b.state;
   const writes = switched?.kind === "settling" ? switched.writes + 1 : 1;
   b.set({ switched: { kind: "settling", writes } });
-  b.perform(effect);
+  b.addEffects(effect);
 }
 
 /** Counts one finished write of the binary store's links. */

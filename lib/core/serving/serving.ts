@@ -5,15 +5,20 @@
  */
 
 import { type Exit, mayBeCleanExit } from "../model/epoch.ts";
-import type { Event, Inventory, Vitals } from "../model/event.ts";
-import { listenerProblem, onListeningSockets, onServerState, onServingInventory } from "../envoys/listener_health.ts";
-import { missingSubscriptions, queryInventory, scheduleInventoryPoll } from "../envoys/inventory.ts";
+import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
+import {
+  listenerProblem,
+  onListeningSockets,
+  onServerState,
+  onServingEpochResources,
+} from "../envoys/listener_health.ts";
+import { missingSubscriptions, queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
-import { wakePredecessor } from "../drain/draining.ts";
-import { wakePeerEpoch } from "../drain/peer_epoch.ts";
-import { healthAfterAdminResponse, healthAfterVitals, markHung, watchdogTickMs } from "../envoys/health.ts";
-import { onServingEpochDied, rejoinAfterCrash } from "../lifecycle/recovery.ts";
+import { sendSigcontToPredecessor } from "../drain/draining.ts";
+import { sendSigcontToOrphanedPeerEpoch } from "../drain/peer_epoch.ts";
+import { healthAfterAdminResponse, healthAfterProcessCheck, markHung, watchdogTickMs } from "../envoys/health.ts";
+import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
@@ -34,8 +39,8 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
     case "identity":
       if (event.attempt !== phase.epoch.attempt) return;
       if (event.answer.kind === "silent") {
-        wakePredecessor(b);
-        wakePeerEpoch(b);
+        sendSigcontToPredecessor(b);
+        sendSigcontToOrphanedPeerEpoch(b);
       } else if (event.answer.identity.epoch === phase.epoch.number) {
         onServerState(b, phase.epoch, event.answer.identity);
       }
@@ -46,16 +51,16 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
     case "vitals":
       if (event.attempt !== phase.epoch.attempt) return;
       onListeningSockets(b, phase.epoch, event);
-      return onVitals(b, phase, event);
+      return onProcessChecked(b, phase, event);
     case "inventory":
       // A response to a request sent before LIVE may describe the predecessor.
       if (event.attempt !== phase.epoch.attempt || event.askedAtMs < phase.epoch.liveAtMs) return;
-      onInventory(b, phase, event.inventory);
+      onLoadedResourcesPolled(b, phase, event.inventory);
       return;
     case "timer":
       if (event.name === "watchdog") runWatchdog(b, phase);
       else if (event.name === "observe_peers") observePeers(b, phase.epoch);
-      else if (event.name === "inventory") queryInventory(b, phase.epoch);
+      else if (event.name === "inventory") queryLoadedResources(b, phase.epoch);
       else if (event.name === "recovery" && phase.health.kind === "admin_lost") beginAdminRecovery(b, phase);
       return;
     default:
@@ -74,7 +79,7 @@ function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void 
   const isOrphan = now?.step.kind === "given_up";
   // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted forever.
   if ((peerEpoch !== undefined || isOrphan) && rejoins < REVIVAL_TRIES) {
-    return rejoinAfterCrash(b, epoch, exit, peerEpoch, rejoins + 1);
+    return rejoinPeerAfterCrash(b, epoch, exit, peerEpoch, rejoins + 1);
   }
   // A peer's successor may have terminated the serving epoch between two polls. The next poll shows whether there is
   // one.
@@ -94,10 +99,10 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, askedAtMs: number, 
 }
 
 /** Updates the serving epoch's health from its process and sockets, for when its admin endpoint is unavailable. */
-function onVitals(b: StepBuilder, phase: Serving, seen: Vitals): void {
+function onProcessChecked(b: StepBuilder, phase: Serving, seen: ProcessCheckResult): void {
   const { epoch } = phase;
   const { detail, listens } = seen;
-  const health = healthAfterVitals(b, epoch, phase.health, seen);
+  const health = healthAfterProcessCheck(b, epoch, phase.health, seen);
   if (health !== phase.health) {
     b.setPhase({ ...phase, health });
     return scheduleAdminRecovery(b);
@@ -138,29 +143,37 @@ function runWatchdog(b: StepBuilder, phase: Serving): void {
   // restored it.
   const { attempt, number, plan: { admin } } = epoch;
   const needsVitals = health.kind !== "answering" || listenerProblem(b.state, epoch) !== undefined;
-  if (needsVitals) b.perform({ kind: "query_vitals", attempt, epoch: number, admin });
-  b.perform({ kind: "query_identity", attempt, admin });
+  if (needsVitals) b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
+  b.addEffects({ kind: "query_identity", attempt, admin });
 }
 
-function onInventory(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {
+function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {
   const { epoch, compare } = phase;
   if (seen !== undefined) {
-    const isResolved = onServingInventory(b, epoch, seen);
+    const isResolved = onServingEpochResources(b, epoch, seen);
     if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
     if (compare !== undefined) reportMissingResources(b, epoch.number, compare, seen);
   }
-  scheduleInventoryPoll(b, epoch, listenerProblem(b.state, epoch) === "listeners_awaited");
+  scheduleLoadedResourcesPoll(b, epoch, listenerProblem(b.state, epoch) === "listeners_awaited");
   if (compare !== undefined) b.setPhase({ ...phase, compare: undefined });
 }
 
-function reportMissingResources(b: StepBuilder, epoch: number, before: Inventory, now: Inventory): void {
-  const lacks = missingSubscriptions(before, now);
-  if (now.listeners >= before.listeners && now.clusters >= before.clusters && lacks.length === 0) return;
+function reportMissingResources(
+  b: StepBuilder,
+  epoch: number,
+  predecessorResources: Inventory,
+  currentResources: Inventory,
+): void {
+  const lacks = missingSubscriptions(predecessorResources, currentResources);
+  if (
+    currentResources.listeners >= predecessorResources.listeners &&
+    currentResources.clusters >= predecessorResources.clusters && lacks.length === 0
+  ) return;
   b.report({
     kind: "successor_has_fewer",
     epoch,
-    listeners: [before.listeners, now.listeners],
-    clusters: [before.clusters, now.clusters],
+    listeners: [predecessorResources.listeners, currentResources.listeners],
+    clusters: [predecessorResources.clusters, currentResources.clusters],
     lacks,
   });
 }
@@ -173,6 +186,6 @@ export function reopenLogs(b: StepBuilder): void {
   const { phase, reopenWanted } = b.state;
   if (!reopenWanted || phase.kind !== "serving") return;
   b.set({ reopenWanted: false });
-  b.perform({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
+  b.addEffects({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
   b.report({ kind: "logs_reopened", epochs: [phase.epoch.number] });
 }

@@ -9,7 +9,7 @@ import type { WatchedFile } from "../model/event.ts";
 import { scheduleEmptyCheck } from "../drain/emptying.ts";
 import { beginSampling } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
-import { onDelayElapsed } from "../handoff/scheduling.ts";
+import { onHandoffDelayElapsed } from "../handoff/scheduling.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 
 /**
@@ -35,7 +35,7 @@ export function onSettingsChanged(b: StepBuilder): void {
     }
   }
   scheduleEmptyCheck(b);
-  onDelayElapsed(b);
+  onHandoffDelayElapsed(b);
 }
 
 /** Forgets the last content of a file that is no longer watched. */

@@ -58,24 +58,24 @@ export function isReady(state: State): boolean {
 export function updateReadiness(b: StepBuilder, before: State): void {
   const was = readyEpoch(before);
   const is = readyEpoch(b.state);
-  if (is !== undefined && is.attempt !== was?.attempt) refreshMarker(b);
+  if (is !== undefined && is.attempt !== was?.attempt) refreshReadyMarker(b);
   const ready = isReady(b.state);
   if (ready !== isReady(before)) {
     b.report({ kind: "ready_changed", ready, epoch: is?.number });
   }
   if (is !== undefined || was === undefined) return;
   b.stopTimer("marker");
-  b.perform({ kind: "remove_marker" });
+  b.addEffects({ kind: "remove_marker" });
 }
 
 /**
  * Rewrites the ready marker and schedules the next refresh. This runs on the event queue, so the marker goes stale if
  * the supervisor hangs.
  */
-export function refreshMarker(b: StepBuilder): void {
+export function refreshReadyMarker(b: StepBuilder): void {
   const epoch = readyEpoch(b.state);
   if (epoch === undefined) return;
-  b.perform({ kind: "write_marker", epoch: epoch.number });
+  b.addEffects({ kind: "write_marker", epoch: epoch.number });
   b.setTimer("marker", b.settings.markerRefreshMs);
   if (b.state.phase.kind === "serving") queryListeningSockets(b, epoch);
 }

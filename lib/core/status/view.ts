@@ -1,12 +1,12 @@
 import { listenerProblem } from "../envoys/listener_health.ts";
 import { formatAddress } from "../../base/address.ts";
 import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
-import { inventoryOf } from "../envoys/inventory.ts";
+import { lastKnownResources } from "../envoys/inventory.ts";
 import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
 import type { StandIn } from "../model/envoys.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
-import type { Pending, Refused, State } from "../model/state.ts";
+import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
 import { runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
@@ -23,14 +23,14 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     ready: isReady(state),
     note,
     epochs: epochStatuses(state, nowMs),
-    ...standInStatus(state, nowMs),
+    ...standInProcessStatus(state, nowMs),
     ...drainStatus(state),
     verdict: state.verdict && verdictStatus(state, state.verdict, nowMs),
     ...gateStatus(state, nowMs),
-    ...loadedStatus(state, nowMs),
+    ...loadedResourcesStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
-    waiting: pending && waitingStatus(state, pending, nowMs),
+    waiting: pending && queuedTriggersStatus(state, pending, nowMs),
     refused: state.refused.map((refused) => ({
       refusal: refused.refusal,
       bootstrapDigest: refused.bootstrapDigest,
@@ -55,7 +55,7 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
  */
 function isRefusalCurrent(
   { requestedLiveAtMs, seen }: State,
-  { atMs, bootstrapDigest, binaryDigest }: Refused,
+  { atMs, bootstrapDigest, binaryDigest }: RefusedContent,
 ): boolean {
   const isGone = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
@@ -85,7 +85,11 @@ function currentStep({ phase, envoys }: State): string | undefined {
   }
 }
 
-function waitingStatus(state: State, pending: Pending, nowMs: number): NonNullable<ServiceStatus["waiting"]> {
+function queuedTriggersStatus(
+  state: State,
+  pending: QueuedTriggers,
+  nowMs: number,
+): NonNullable<ServiceStatus["waiting"]> {
   const { phase } = state;
   const { sources, sinceMs, waitReason: reason, untilMs } = pending;
   const common = {
@@ -116,7 +120,7 @@ function waitingStatus(state: State, pending: Pending, nowMs: number): NonNullab
   };
 }
 
-function standInStatus({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
+function standInProcessStatus({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
   if (standIn?.step.kind !== "standing" || standIn.isPrecaution) return {};
   const { epoch, step: { pid, sinceMs } } = standIn;
   return { standIn: { epoch, pid, forMs: nowMs - sinceMs } };
@@ -156,9 +160,9 @@ function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate">
   return { gate: why === undefined ? { lock: "held", forMs } : { lock: "kept", forMs, why } };
 }
 
-function loadedStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
+function loadedResourcesStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {
   const newest = runningEnvoys(state).find(([, role]) => role === "newest")?.[0];
-  const known = newest && inventoryOf(state, newest);
+  const known = newest && lastKnownResources(state, newest);
   if (known === undefined) return {};
   const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejected } = known;
   const controlPlane = connected === undefined ? undefined : { connected, forMs: nowMs - controlPlaneSinceMs };
@@ -189,7 +193,7 @@ function statusNote(state: State): string | undefined {
   }
   const { standIn } = state.envoys;
   const isAsPlanned = standIn?.early !== undefined && standIn.step.kind !== "given_up";
-  if (standIn !== undefined && !standIn.isPrecaution && !isAsPlanned) return standInNote(standIn);
+  if (standIn !== undefined && !standIn.isPrecaution && !isAsPlanned) return describeStandInForDeadEpoch(standIn);
   if (phase.kind === "handing_over") return `epoch ${phase.epoch.number + 1} of another supervisor is taking over`;
   if (phase.kind === "superseded") return `epoch ${phase.epoch.number + 1} of another supervisor is serving`;
   if (phase.kind === "standing_by") return standbyNote(phase);
@@ -204,7 +208,7 @@ function standbyNote({ isServed, epoch, check, drained }: StandingBy): string {
   return check.kind === "unable" ? `${serves}, this slot cannot take over: ${check.refusal.detail}` : serves;
 }
 
-function standInNote({ epoch, step }: StandIn): string {
+function describeStandInForDeadEpoch({ epoch, step }: StandIn): string {
   const died = `epoch ${epoch} died while draining`;
   if (step.kind === "given_up") return `${died} and has no stand-in: epoch ${epoch + 1} will abort`;
   return `${died}; a stand-in responds to epoch ${epoch + 1} in its place`;

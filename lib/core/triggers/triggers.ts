@@ -9,7 +9,7 @@ import type { Plan } from "../model/epoch.ts";
 import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
 import { newestEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { MAX_REFUSED, type Pending, type Refused, type State } from "../model/state.ts";
+import { MAX_REFUSED, type QueuedTriggers, type RefusedContent, type State } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { canBeApprovedAgain, clearFailureHold, needsFleetLock } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
@@ -98,7 +98,11 @@ export function isContentUnchanged(state: State): boolean {
  * Returns an earlier refusal of this bootstrap and binary, unless a file that the bootstrap references has changed
  * since.
  */
-export function findEarlierRefusal(state: State, bootstrapDigest: string, binaryDigest: string): Refused | undefined {
+export function findEarlierRefusal(
+  state: State,
+  bootstrapDigest: string,
+  binaryDigest: string,
+): RefusedContent | undefined {
   return state.refused.find((one) =>
     isRefusalFor(one, { bootstrapDigest, binaryDigest }) && one.atMs >= state.filesChangedAtMs
   );
@@ -189,7 +193,7 @@ export function onEarlyCheckRefused(
  *
  * @returns Whether the change was dropped.
  */
-export function dropIfRefusedEarly(b: StepBuilder, pending: Pending): boolean {
+export function dropIfRefusedEarly(b: StepBuilder, pending: QueuedTriggers): boolean {
   const { earlyRefusal, refused, seen } = b.state;
   const plan = targetPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
@@ -199,9 +203,15 @@ export function dropIfRefusedEarly(b: StepBuilder, pending: Pending): boolean {
   const [bootstrapDigest, binaryDigest] = wantedDigests(seen, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);
-  const entry: Refused = { refusal: earlyRefusal.refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: 0 };
+  const entry: RefusedContent = {
+    refusal: earlyRefusal.refusal,
+    bootstrapDigest,
+    binaryDigest,
+    atMs: b.nowMs,
+    tries: 0,
+  };
   b.set({ earlyRefusal: undefined, refused: [entry, ...others].slice(0, MAX_REFUSED) });
-  dropPending(b, earlyRefusal.refusal);
+  dropQueuedTriggers(b, earlyRefusal.refusal);
   return true;
 }
 
@@ -213,14 +223,14 @@ export function onDebounceElapsed(b: StepBuilder): void {
   const changed = changedSources(b.state);
   if (changed.length === 0) {
     // The edit was reverted, or a handoff has applied it in the meantime.
-    return dropRequests(b, debouncing.subject, [], refusal("unchanged", unchangedDetail(b.state)));
+    return dropRequests(b, debouncing.subject, [], refusal("unchanged", explainWhyContentIsUnchanged(b.state)));
   }
   for (const source of changed) {
     queueTrigger(b, { source, requests: [], when: "changed", force: false, isGated: true, jitter: debouncing.jitter });
   }
 }
 
-function unchangedDetail(state: State): string {
+function explainWhyContentIsUnchanged(state: State): string {
   for (const subject of SUBJECTS) {
     const content = state.seen[subject];
     if (content?.kind === "unusable") return `${subject} cannot be used: ${content.problem}`;
@@ -229,7 +239,7 @@ function unchangedDetail(state: State): string {
 }
 
 /** Empties the trigger queue and reports the refusal to every request in it. */
-export function dropPending(b: StepBuilder, reason: Refusal): void {
+export function dropQueuedTriggers(b: StepBuilder, reason: Refusal): void {
   const { pending } = b.state;
   if (pending === undefined) return;
   const { sources, requests } = dequeueTriggers(b, pending);
@@ -276,7 +286,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
   const jitterMs = byContent ? Math.round(trigger.jitter * b.settings.jitterMs) : 0;
   if (pending === undefined) {
     b.report({ kind: "trigger_accepted", source: trigger.source, requests: trigger.requests });
-    b.set({ pending: createPending(b, trigger, jitterMs) });
+    b.set({ pending: createQueuedTriggers(b, trigger, jitterMs) });
   } else {
     // List `retry` as a source only if there is no other.
     const requestedSources = pending.sources.filter((source) => source !== "retry");
@@ -308,7 +318,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
   }
 }
 
-function createPending(b: StepBuilder, trigger: Trigger, jitterMs: number): Pending {
+function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number): QueuedTriggers {
   return {
     sources: [trigger.source],
     requests: trigger.requests,
@@ -323,7 +333,7 @@ function createPending(b: StepBuilder, trigger: Trigger, jitterMs: number): Pend
 }
 
 /** Removes the queued triggers from the state and returns them. */
-export function dequeueTriggers(b: StepBuilder, pending: Pending): Pending {
+export function dequeueTriggers(b: StepBuilder, pending: QueuedTriggers): QueuedTriggers {
   b.set({ pending: undefined });
   return pending;
 }

@@ -11,11 +11,11 @@ import type {
   Content,
   IdentityResult,
   Inventory,
+  ProcessCheckResult,
   RemainingConnections,
   RepairOutcome,
   StandInEnd,
   ValidationShortcut,
-  Vitals,
   WatchMode,
 } from "../../core/model/event.ts";
 import type { GateResponse } from "../../core/model/gate.ts";
@@ -134,7 +134,7 @@ export interface Preflight {
 export interface Segment {
   /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
   clearInitializingFlag(): Promise<RepairOutcome>;
-  checkProcessHealth(pid: number, epoch: number, admin: AdminAddress): Promise<Vitals>;
+  checkProcessHealth(pid: number, epoch: number, admin: AdminAddress): Promise<ProcessCheckResult>;
 }
 
 /**

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { Event, Vitals } from "../../../lib/core/model/event.ts";
+import type { Event, ProcessCheckResult } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { ListenerHealth, State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
@@ -19,7 +19,7 @@ const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind:
 function runSuccessorDeath(
   tookAdmin: boolean,
   listenerHealth: ListenerHealth,
-  listens: Vitals["listens"],
+  listens: ProcessCheckResult["listens"],
 ): readonly string[] {
   const reaped: State = makeState({
     kind: "replacing",

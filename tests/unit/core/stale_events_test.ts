@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { awaitedAttempts, isAwaited } from "../../../lib/core/envoys/stale_events.ts";
+import { activeAttemptIds, isEventStillRelevant } from "../../../lib/core/envoys/stale_events.ts";
 import type { Event } from "../../../lib/core/model/event.ts";
 import { makeChild, makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
@@ -10,14 +10,14 @@ function makeExitEvent(attempt: number): Event {
 Deno.test("an exit event is expected from the serving epoch, its predecessor and older epochs that are still exiting", () => {
   const draining = { predecessor: makePredecessor(3, 1), thirdGenerations: [makePredecessor(2, 0)] };
   const state = makeServingState({ epoch: makeEpoch(4, 2) }, draining);
-  assert.deepEqual([...awaitedAttempts(state)].sort(), [2, 3, 4]);
-  for (const attempt of [2, 3, 4]) assert.equal(isAwaited(state, makeExitEvent(attempt)), true);
-  assert.equal(isAwaited(state, makeExitEvent(1)), false);
+  assert.deepEqual([...activeAttemptIds(state)].sort(), [2, 3, 4]);
+  for (const attempt of [2, 3, 4]) assert.equal(isEventStillRelevant(state, makeExitEvent(attempt)), true);
+  assert.equal(isEventStillRelevant(state, makeExitEvent(1)), false);
 });
 
 Deno.test("events that are not replies, such as signals and timers, are never discarded as late", () => {
-  assert.equal(isAwaited(makeState({ kind: "idle" }), { kind: "stop", source: "SIGTERM", atMs: 1 }), true);
-  assert.equal(isAwaited(makeState({ kind: "idle" }), { kind: "timer", name: "kill", atMs: 1 }), true);
+  assert.equal(isEventStillRelevant(makeState({ kind: "idle" }), { kind: "stop", source: "SIGTERM", atMs: 1 }), true);
+  assert.equal(isEventStillRelevant(makeState({ kind: "idle" }), { kind: "timer", name: "kill", atMs: 1 }), true);
 });
 
 Deno.test("the exit and segment repair of a child that is cleaned up after a crash are expected", () => {
@@ -31,9 +31,9 @@ Deno.test("the exit and segment repair of a child that is cleaned up after a cra
   } as const;
   for (const one of [makeChild(3, 1), undefined]) {
     const state = makeState({ kind: "starting", goal, step: { kind: "clearing", attempt: 3, child: one } });
-    assert.equal(isAwaited(state, makeExitEvent(3)), true);
+    assert.equal(isEventStillRelevant(state, makeExitEvent(3)), true);
     const repaired: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 1 };
-    assert.equal(isAwaited(state, repaired), true);
+    assert.equal(isEventStillRelevant(state, repaired), true);
   }
 });
 
@@ -48,6 +48,6 @@ Deno.test("a segment repair result from an earlier attempt is expected only duri
     newest: makeEpoch(2, 0),
     step: { kind: "terminating" },
   });
-  assert.equal(isAwaited(stopping, repaired), true);
-  assert.equal(isAwaited(makeServingState(), repaired), false);
+  assert.equal(isEventStillRelevant(stopping, repaired), true);
+  assert.equal(isEventStillRelevant(makeServingState(), repaired), false);
 });

@@ -7,11 +7,11 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { chooseBaseline, compareTraffic } from "../../../lib/core/probation/comparison.ts";
-import { countedBetween } from "../../../lib/core/probation/counting.ts";
+import { sumTrafficBetweenSamples } from "../../../lib/core/probation/counting.ts";
 import type {
+  FailureCount,
   JudgedTraffic,
   Sample,
-  Share,
   Signal,
   Traffic,
   VerdictSettings,
@@ -25,8 +25,8 @@ const TERMS: VerdictSettings = {
   interruptDrain: false,
 };
 
-const badOutOf = (bad: number, all: number): Share => ({ bad, all });
-const makeTraffic = (shares: Partial<Record<Signal, Share>> = {}, failedListeners = 0): Traffic => ({
+const badOutOf = (bad: number, all: number): FailureCount => ({ bad, all });
+const makeTraffic = (shares: Partial<Record<Signal, FailureCount>> = {}, failedListeners = 0): Traffic => ({
   requests: badOutOf(0, 0),
   upstreamRequests: badOutOf(0, 0),
   handshakes: badOutOf(0, 0),
@@ -200,7 +200,7 @@ for (const [name, before, after, outcome, expectedReason] of TABLE) {
   });
 }
 
-const share = fc.tuple(fc.nat(100_000), fc.nat(100_000)).map(([a, b]): Share =>
+const share = fc.tuple(fc.nat(100_000), fc.nat(100_000)).map(([a, b]): FailureCount =>
   badOutOf(Math.min(a, b), Math.max(a, b))
 );
 const any = fc.record({
@@ -214,7 +214,7 @@ const any = fc.record({
 
 Deno.test("an epoch with the same error rates as its predecessor never gets a bad verdict, whatever the load", () => {
   fc.assert(fc.property(any, fc.integer({ min: 1, max: 50 }), (before, times) => {
-    const more = ({ all, bad }: Share) => badOutOf(bad * times, all * times);
+    const more = ({ all, bad }: FailureCount) => badOutOf(bad * times, all * times);
     const after = {
       requests: more(before.requests),
       upstreamRequests: more(before.upstreamRequests),
@@ -273,7 +273,7 @@ Deno.test("counter increments that coincide with a stats flush during a drain ar
     // The parent has exited.
     makeSample(20, 1_300, 30, true),
   ];
-  assert.deepEqual(countedBetween(samples).requests, badOutOf(30, 300));
+  assert.deepEqual(sumTrafficBetweenSamples(samples).requests, badOutOf(30, 300));
 });
 
 Deno.test("slow request counts survive stats flushes and use only samples with the latest threshold", () => {
@@ -283,10 +283,13 @@ Deno.test("slow request counts survive stats flushes and use only samples with t
     sampleAtFlush(10, makeSlowTraffic(10, 100)),
     sampleAtFlush(15, makeSlowTraffic(20, 200)),
   ];
-  assert.deepEqual(countedBetween(samples).slowRequests, { thresholdMs: 250, bad: 20, all: 200 });
+  assert.deepEqual(sumTrafficBetweenSamples(samples).slowRequests, { thresholdMs: 250, bad: 20, all: 200 });
   const changed = [sampleAtFlush(5, makeSlowTraffic(90, 100, 50)), ...samples.slice(1)];
-  assert.deepEqual(countedBetween(changed).slowRequests, { thresholdMs: 250, bad: 10, all: 100 });
-  assert.equal(countedBetween([...samples, sampleAtFlush(20, makeRequestTraffic(0, 900))]).slowRequests, undefined);
+  assert.deepEqual(sumTrafficBetweenSamples(changed).slowRequests, { thresholdMs: 250, bad: 10, all: 100 });
+  assert.equal(
+    sumTrafficBetweenSamples([...samples, sampleAtFlush(20, makeRequestTraffic(0, 900))]).slowRequests,
+    undefined,
+  );
 });
 
 Deno.test("an upstream that started failing just before the handoff sets the baseline for the new epoch", () => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { deriveStatus } from "../../../lib/core/status/view.ts";
 import type { PeerEpoch } from "../../../lib/core/model/envoys.ts";
-import type { Pending, State } from "../../../lib/core/model/state.ts";
+import type { QueuedTriggers, State } from "../../../lib/core/model/state.ts";
 import { makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
 /** Returns the status as an API client sees it, without the fields that are undefined. */
@@ -85,7 +85,7 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
     sinceMs: 1_000,
     notBeforeMs: 0,
   } as const;
-  const waiting = (state: State, reason: Pending["waitReason"], untilMs?: number) =>
+  const waiting = (state: State, reason: QueuedTriggers["waitReason"], untilMs?: number) =>
     statusAsJson({ ...state, pending: { ...pending, waitReason: reason, untilMs } }, 4_000).waiting;
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });

@@ -4,7 +4,7 @@ import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir 
 import type { CheckResult } from "../../../lib/doctor/check.ts";
 import { checkMemory } from "../../../lib/doctor/memory.ts";
 import { checkReferencedFiles } from "../../../lib/doctor/referenced_files.ts";
-import { checkSegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
+import { checkSharedMemorySegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
 import { checkStandIn } from "../../../lib/doctor/stand_in.ts";
 import { checkSupervisorDeath, checkTiming } from "../../../lib/doctor/lifecycle.ts";
 import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
@@ -57,26 +57,30 @@ Deno.test("doctor fails if the serving epoch has rejected an xDS update", async 
 Deno.test("doctor detects a shared memory segment that is missing, stuck in INITIALIZING, of another layout or corrupt", async () => {
   await using host = createFakeMachine();
   const path = "/dev/shm/envoy_shared_memory_70";
-  assertFinding(await checkSegment(host.service()), "ok", /does not exist; epoch 0 will create it/);
-  assertFinding(await checkSegment(host.running()), "fail", /does not exist although epoch 4 is serving/);
+  assertFinding(await checkSharedMemorySegment(host.service()), "ok", /does not exist; epoch 0 will create it/);
+  assertFinding(await checkSharedMemorySegment(host.running()), "fail", /does not exist although epoch 4 is serving/);
   host.write(path, makeSegmentBytes());
   host.link(`/proc/${ENVOY_PID}/root`, host.dir.path);
-  assertFinding(await checkSegment(host.running()), "ok", /layout 11\.104, no epoch is initializing/);
+  assertFinding(await checkSharedMemorySegment(host.running()), "ok", /layout 11\.104, no epoch is initializing/);
   host.write(path, makeSegmentBytes({ initializing: true }));
-  assertFinding(await checkSegment(host.running()), "warn", /left set by a successor that died$/);
+  assertFinding(await checkSharedMemorySegment(host.running()), "warn", /left set by a successor that died$/);
   const child = { pid: EPOCHD_PID, epochs: [makeEpochStatus(5, "child"), makeEpochStatus(4, "newest")] };
-  assertFinding(await checkSegment(host.running({ supervisor: child })), "ok", /an epoch is initializing now/);
   assertFinding(
-    await checkSegment(host.service()),
+    await checkSharedMemorySegment(host.running({ supervisor: child })),
+    "ok",
+    /an epoch is initializing now/,
+  );
+  assertFinding(
+    await checkSharedMemorySegment(host.service()),
     "ok",
     /left set by a successor that died, but epoch 0 will recreate it/,
   );
   host.write("/proc/net/unix", makeProcNetUnixLine(7, 1));
-  assertFinding(await checkSegment(host.service()), "fail", /every new epoch exits immediately/);
+  assertFinding(await checkSharedMemorySegment(host.service()), "fail", /every new epoch exits immediately/);
   host.write(path, makeSegmentBytes({ layout: 12 }));
-  assertFinding(await checkSegment(host.service()), "warn", /layout 12\.104/);
+  assertFinding(await checkSharedMemorySegment(host.service()), "warn", /layout 12\.104/);
   host.write(path, "hello");
-  assertFinding(await checkSegment(host.service()), "fail", /not created by an Envoy/);
+  assertFinding(await checkSharedMemorySegment(host.service()), "fail", /not created by an Envoy/);
 });
 
 Deno.test("doctor warns if the hot restart sockets in use differ from the configured kind", async () => {
@@ -97,9 +101,9 @@ Deno.test("doctor detects that epochd and Envoy see different /dev/shm mounts", 
   await using host = createFakeMachine();
   host.write("/dev/shm/envoy_shared_memory_70", makeSegmentBytes());
   host.link(`/proc/${ENVOY_PID}/root`, host.dir.at("elsewhere"));
-  assertFinding(await checkSegment(host.running()), "fail", /does not see .*envoy_shared_memory_70/);
+  assertFinding(await checkSharedMemorySegment(host.running()), "fail", /does not see .*envoy_shared_memory_70/);
   host.write("/elsewhere/dev/shm/envoy_shared_memory_70", makeSegmentBytes());
-  assertFinding(await checkSegment(host.running()), "fail", /is not the file that epoch 4/);
+  assertFinding(await checkSharedMemorySegment(host.running()), "fail", /is not the file that epoch 4/);
 });
 
 Deno.test("doctor reports whether the base id is free, held by this supervisor or held by another process", async () => {
