@@ -50,8 +50,8 @@ export interface ApiOptions {
   readonly upgrade?: UpgradeControl;
   readonly limits?: Partial<ApiLimits>;
   /**
-   * Once this resolves, the socket link may be taken from a running supervisor, one time. Without it, this supervisor
-   * waits for the other to exit.
+   * Resolves when this supervisor has taken over from another one, and may repoint the API socket symlink to itself
+   * once. If absent, the symlink is repointed only after the other supervisor exits.
    */
   readonly takeover?: Promise<void>;
 }

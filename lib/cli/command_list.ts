@@ -10,7 +10,7 @@ import type { Terminal } from "./output/terminal.ts";
 /**
  * Registers every command except `run`.
  *
- * @param wants Whether a command's options are needed. The modules of the other commands are not loaded.
+ * @param wants Returns whether the named command needs its options defined. Other commands' modules are not loaded.
  * @param setExitCode Receives the exit code of the command that ran.
  */
 export async function addCommands(

@@ -2,8 +2,8 @@ import type { Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "./log/supervisor_fact.ts";
 
 /**
- * A fact with its sequence number, service and time. Logs, metrics, handoff history and the event stream are all
- * derived from these records.
+ * A fact (an event that epochd reports) with its sequence number, service and time. Logs, metrics, handoff history and
+ * the event stream are all derived from these records.
  */
 export interface RecordedFact {
   /** Increases by one for each fact, across all services of this supervisor. */

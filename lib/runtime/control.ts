@@ -15,7 +15,7 @@ import type { UpgradeStatus } from "./upgrade/upgrade_status.ts";
 export interface SupervisorStatus {
   readonly version: string;
   readonly pid: number;
-  /** Unix milliseconds. */
+  /** When the supervisor started, in Unix milliseconds. */
   readonly startedAtMs: number;
   readonly stopping: boolean;
   /** Absent if the supervisor does not track a configuration. */
@@ -37,14 +37,14 @@ export interface RestartOptions {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly gated?: boolean;
-  /** Make this pod slot take over from the other one. */
+  /** Make this container (slot) take over serving from the pod's other epochd container. */
   readonly takeover?: boolean;
 }
 
 export interface Control {
   status(): SupervisorStatus;
   /**
-   * Requests a hot restart. Returns the request id that related facts list in `requests`, or undefined if the service
+   * Requests a hot restart. Returns the request id that related events list in `requests`, or undefined if the service
    * does not exist.
    */
   trigger(

@@ -36,7 +36,7 @@ interface Member {
   code: ExitCode | undefined;
 }
 
-/** Runs a set of services, and numbers their facts and distributes them to observers. */
+/** Runs a set of services, and gives their events (facts) sequence numbers and distributes them to observers. */
 export class Supervisor implements Control {
   readonly #members = new Map<string, Member>();
   readonly #observers: Set<Observer>;
@@ -116,7 +116,8 @@ export class Supervisor implements Control {
   }
 
   /**
-   * `leaving` means removed but still draining. `ended` means that it never became LIVE or the supervisor is exiting.
+   * Returns a service's state. `leaving` means removed but still draining. `ended` means that it never became LIVE or
+   * the supervisor is exiting.
    */
   stateOf(name: string): "absent" | "running" | "leaving" | "ended" {
     const member = this.#members.get(name);

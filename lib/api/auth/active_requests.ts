@@ -18,7 +18,9 @@ export class ActiveRequests {
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  /** Tracks a request. Returns a signal that aborts when `gone` does, or when the client's identity or role changes. */
+  /**
+   * Tracks a request. Returns a signal that aborts when the client disconnects, or when its identity or role changes.
+   */
   track(request: Request, identify: Identify, gone: AbortSignal): AbortSignal {
     const revoked = new AbortController();
     // Copy only the headers. They identify the client, and the body is left for the route handler.

@@ -71,7 +71,10 @@ function decodeAttribute({ utf8String, bmpString, printableString, ia5String, te
   return text;
 }
 
-/** Formats a DNS, URI or email name as role rules spell it. Returns an empty list for other kinds of name. */
+/**
+ * Formats a DNS, URI or email name in the syntax of the rules that map certificates to roles. Returns an empty list for
+ * other kinds of name.
+ */
 function formatAlternativeName(name: GeneralName): string[] {
   const byKind = { DNS: name.dNSName, URI: name.uniformResourceIdentifier, EMAIL: name.rfc822Name };
   return Object.entries(byKind).flatMap(([kind, text]) => text === undefined ? [] : [`${kind}:${requireAscii(text)}`]);

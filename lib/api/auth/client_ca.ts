@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto";
 
 /** A TLS connection whose client certificate passed verification. */
 export interface Session {
-  /** The CA bundle's generation when the connection was accepted. */
+  /** The version number of the client CA bundle when the connection was accepted. */
   readonly generation: number;
   /**
    * True for a resumed TLS session, which reuses the certificate of an earlier handshake without verifying it again.

@@ -11,14 +11,20 @@ export class Quota {
 
   constructor(readonly limits: QuotaLimits) {}
 
-  /** Counts a request until `gone` aborts. Returns false if the client is at its limit. */
+  /**
+   * Counts a request against the client's concurrency limit until the signal aborts. Returns false if the client is at
+   * its limit.
+   */
   acquireRequest(subject: string, gone: AbortSignal): boolean {
     if ((this.#requests.get(subject) ?? 0) >= this.limits.requestsPerClient) return false;
     countUntilAborted(this.#requests, subject, gone);
     return true;
   }
 
-  /** Counts an event stream until `gone` aborts. Returns an error message if a limit has been reached. */
+  /**
+   * Counts an event stream against the concurrency limits until the signal aborts. Returns an error message if a limit
+   * has been reached.
+   */
   acquireStream(subject: string, gone: AbortSignal): string | undefined {
     const all = [...this.#streams.values()].reduce((sum, count) => sum + count, 0);
     const own = this.#streams.get(subject) ?? 0;

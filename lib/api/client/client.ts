@@ -73,7 +73,7 @@ export interface PushParams {
 export interface BinarySwitchResponse {
   readonly service: string;
   readonly outcome: "unchanged" | WaitStage;
-  /** The digest of the stored binary now in use. Absent for the installed Envoy binary. */
+  /** The digest of the uploaded Envoy binary now in use. Absent if the binary at `envoy_path` is in use. */
   readonly digest?: string;
   readonly version?: string;
   readonly request?: string;
@@ -146,7 +146,7 @@ export interface UpgradeResponse {
 export interface Client {
   status(options?: { readonly connections: boolean }): Promise<ApiResult<SupervisorStatus>>;
   restart(service: string, params: RestartParams): Promise<ApiResult<RestartResponse>>;
-  /** Releases the fleet lock that this node holds for the service. */
+  /** Releases this node's fleet lock for the service. The lock limits how many nodes restart at the same time. */
   releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
   /** Reports how many connections a drained restart would close, without restarting. */
   planRestart(service: string): Promise<ApiResult<RestartPlan>>;

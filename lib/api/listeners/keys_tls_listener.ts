@@ -40,7 +40,7 @@ export function listenWithKeys(
   log: (fact: SupervisorFact) => void,
   options: TcpListenerOptions,
 ): Listening {
-  /** Keyed by the source port of the loopback connection. */
+  /** The open relays, keyed by the source port of the loopback connection. */
   const relays = new Map<number, Relay>();
   const connecting = new Set<Promise<unknown>>();
   let inner: Listening & { readonly port: number } | undefined;

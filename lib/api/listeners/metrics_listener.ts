@@ -16,7 +16,7 @@ import { checkHostHeader } from "../auth/browser_guard.ts";
 import { listenOnTcp } from "./tcp_listener.ts";
 
 const path = "/metrics";
-/** The same path as in the API. */
+/** Matches the URL path of a service's Envoy metrics, which is the same as in the API. */
 const envoyPath = /^\/v1\/services\/([^/]+)\/envoy\/metrics$/;
 const methods = ["GET", "HEAD"];
 
@@ -43,7 +43,8 @@ export function listenForMetrics(
       scraping.add(connection);
       return await envoyMetricsResponse(telemetry, service, request, { isAuthenticated: false, gone });
     };
-    // Release the scrape on close and not when `gone` aborts, because a half-closed client still holds its connection.
+    // Count the scrape against the limit until the connection closes, not just until the request is aborted, because a
+    // half-closed client still holds its connection.
     const close = () => {
       scraping.delete(connection);
       connection.close();

@@ -10,19 +10,23 @@ interface PendingHandshake {
 
 /** Limits the number and duration of connections that have not completed their TLS handshake. */
 export class PendingHandshakes {
-  /** Keyed by the client's address and port, since clients on different addresses can use the same port. */
+  /**
+   * The pending handshakes, keyed by the client's address and port, since clients on different addresses can use the
+   * same port.
+   */
   readonly #open = new Map<string, PendingHandshake>();
 
   constructor(readonly limit: number, readonly timeoutMs: number) {}
 
   /**
    * Tracks a new connection. At the limit, first closes the oldest connection from the address that has the most.
-   * `generation` is that of the current client CA bundle.
+   * `generation` is the version number of the current client CA bundle.
    */
   add(socket: Socket, generation: number): void {
     if (this.#open.size >= this.limit) {
       const oldest = findLargestClientGroup(this.#open.values())[0];
-      // Remove it now. Its `close` event comes later, and until then it would be picked as the oldest again.
+      // Stop tracking the evicted connection now. Its `close` event comes later, and until then it would be picked as
+      // the oldest again.
       if (oldest !== undefined) this.remove(oldest.socket);
       oldest?.socket.destroy();
     }
@@ -37,7 +41,10 @@ export class PendingHandshakes {
     if (socket.destroyed) end();
   }
 
-  /** Stops tracking a connection. Returns the generation that it was added with, or undefined if it is not tracked. */
+  /**
+   * Stops tracking a connection. Returns the version of the client CA bundle that it was added with, or undefined if it
+   * is not tracked.
+   */
   remove(socket: Socket): number | undefined {
     const key = connectionKey(socket);
     const known = this.#open.get(key);

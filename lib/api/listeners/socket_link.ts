@@ -10,7 +10,10 @@ export interface SocketLinkOptions {
   /** The socket that this supervisor listens on. */
   readonly socket: string;
   readonly log: (fact: SupervisorFact) => void;
-  /** Once this resolves, this supervisor has taken over and may take the link from a running supervisor, one time. */
+  /**
+   * Resolves when this supervisor has taken over from another one. It may then repoint the API socket symlink to its
+   * own socket once, even though the other supervisor is still running.
+   */
   readonly takeover?: Promise<void>;
   readonly pollMs?: number;
 }
@@ -21,7 +24,7 @@ export interface SocketLinkOptions {
  */
 export class SocketLink {
   readonly #options: SocketLinkOptions;
-  /** The link holder or error that was logged last, to avoid repeating it. */
+  /** The symlink target or error that was logged last, to avoid repeating it. */
   #lastLogged: string | undefined;
   #canTakeOver = false;
   #isClosed = false;
@@ -32,8 +35,8 @@ export class SocketLink {
   }
 
   /**
-   * Checks the link, then keeps polling until closed. Resolves to an error message if the link cannot be read or
-   * created.
+   * Points the API socket symlink at this supervisor unless another running one owns it, then keeps polling until
+   * closed. Resolves to an error message if the symlink cannot be read or created.
    */
   async start(): Promise<string | undefined> {
     const problem = await this.#checkLink();
@@ -47,8 +50,8 @@ export class SocketLink {
   }
 
   /**
-   * Stops polling and leaves the link in place. Another supervisor may own it by now, and checking before removal would
-   * race.
+   * Stops polling and leaves the API socket symlink in place. Another supervisor may own it by now, and checking before
+   * removal would race.
    */
   close(): void {
     this.#isClosed = true;
@@ -68,7 +71,10 @@ export class SocketLink {
     }, waitMs);
   }
 
-  /** Reads the link and claims it if allowed. Resolves to an error message on failure. */
+  /**
+   * Points the API socket symlink at this supervisor if no running supervisor owns it, or after a takeover. Resolves to
+   * an error message on failure.
+   */
   async #checkLink(): Promise<string | undefined> {
     const { location, socket, log } = this.#options;
     let holder: string | undefined;
@@ -83,7 +89,8 @@ export class SocketLink {
       if (problem !== undefined) return problem;
       holder = socket;
     }
-    // Take the link by force only once. A supervisor that takes it after this is newer and keeps it.
+    // Take the symlink from a running supervisor only once. A supervisor that repoints it after this is newer and keeps
+    // it.
     this.#canTakeOver = false;
     if (holder === this.#lastLogged) return undefined;
     this.#lastLogged = holder;

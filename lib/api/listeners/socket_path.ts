@@ -66,7 +66,10 @@ function checkLinkReplaceable(location: SocketLocation): string | undefined {
   return `${location.link} exists and is not a symlink created by epochd: remove it or choose another path`;
 }
 
-/** Returns the link's target if it is `own` or a socket that some process is listening on. */
+/**
+ * Returns the target of the API socket symlink if it is this supervisor's socket or a socket that some process is
+ * listening on.
+ */
 export async function findLinkHolder(location: SocketLocation, own: string): Promise<string | undefined> {
   const target = readLinkTarget(location.link);
   if (target === undefined) return undefined;
@@ -75,8 +78,8 @@ export async function findLinkHolder(location: SocketLocation, own: string): Pro
 }
 
 /**
- * Atomically points the link at `target`, so that clients always find a supervisor. Returns an error message on
- * failure.
+ * Atomically points the API socket symlink at `target`, so that clients always find a supervisor. Returns an error
+ * message on failure.
  */
 export function moveLink(location: SocketLocation, target: string): string | undefined {
   try {
@@ -141,7 +144,7 @@ function readLinkTarget(path: string): string | undefined {
   try {
     return Deno.readLinkSync(path);
   } catch {
-    // Another supervisor may have created the link in the meantime.
+    // Another supervisor may have created the symlink in the meantime.
     return lstat(path)?.isSymlink ? Deno.readLinkSync(path) : undefined;
   }
 }

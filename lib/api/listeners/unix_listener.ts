@@ -10,8 +10,8 @@ import { acceptAll, type Listening } from "./accept_loop.ts";
 const NAME_ATTEMPTS = 10;
 
 /**
- * Listens on a per-process unix socket and links `path` to it. Resolves to the problem on failure. See
- * `SocketLinkOptions` for the last parameter.
+ * Listens on a per-process unix socket and makes `path` a symlink to it. Resolves to the problem on failure. Once
+ * `takeover` resolves, the symlink is repointed even if another running supervisor owns it.
  */
 export async function listenOnSocket(
   path: string,

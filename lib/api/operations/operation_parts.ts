@@ -41,7 +41,7 @@ export type SchemaName =
 
 export interface ResponseSpec {
   readonly description: string;
-  /** Absent for text, HTML, and JSON whose schema is defined elsewhere. */
+  /** The schema of the response body. Absent for text, HTML, and JSON whose schema is defined elsewhere. */
   readonly schema?: SchemaName;
   readonly type?: string;
 }

@@ -21,7 +21,7 @@ import type { History, PastConfig, PastHandoff, PastRefusal, UpgradeResponse } f
 import type { WaitStage } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
 
-/** A recorded fact as it appears in the event stream. */
+/** A supervisor event as it appears in the API's event stream, with its log level and message. */
 type StreamedEvent = RecordedFact & { readonly level: string; readonly message: string };
 
 /** Requires exactly one schema for each field of T, optional if the field is. */

@@ -9,7 +9,7 @@ import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { getWaitingStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter } from "./wait.ts";
 
-/** HTTP status by refusal. All other refusals are 409. */
+/** The HTTP status for each reason to reject a binary upload or rollback. All other reasons are 409. */
 const statuses: Partial<Record<RefusalName, number>> = {
   binary_too_large: 413,
   digest_differs: 422,
@@ -21,7 +21,7 @@ const statuses: Partial<Record<RefusalName, number>> = {
   upload_broken: 400,
 };
 
-/** Returns the handlers that list, push and roll back Envoy binaries, keyed by operation id. */
+/** Returns the handlers that list, upload and roll back Envoy binaries, keyed by operation id. */
 export function binaryHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { binaries, control } = context;
   const unknown = (name: string) => unknownServiceResponse(name, Object.keys(control.status().services));
@@ -98,7 +98,7 @@ async function handleSwitch(
       return problemResponse({ status: 412, name: "etag_differs", detail, service: name });
     }
   }
-  // Subscribe before triggering the restart, or its first facts would be missed.
+  // Subscribe before triggering the restart, or the restart's first events would be missed.
   const waiting = createOutcomeWaiter(control, gone);
   try {
     const switched = await act({ force: query.force === "true", drained: query.drained === "true", gone });

@@ -16,7 +16,8 @@ export interface EventStreamOptions {
 const encoder = new TextEncoder();
 
 /**
- * Formats a fact as a server-sent event. Includes the log level and message for clients that do not interpret facts.
+ * Formats a supervisor event for server-sent events. Includes the log level and message for clients that do not
+ * interpret the event's fields.
  */
 export function formatEvent(record: RecordedFact): string {
   const { level, message } = describeFact(record.fact);
@@ -24,8 +25,8 @@ export function formatEvent(record: RecordedFact): string {
 }
 
 /**
- * Streams facts as server-sent events. A client that falls more than `backlogEvents` behind is disconnected, and can
- * resume with Last-Event-ID.
+ * Streams the supervisor's events as server-sent events. A client that falls more than `backlogEvents` behind is
+ * disconnected, and can resume with Last-Event-ID.
  */
 export function createEventStream(control: Control, options: EventStreamOptions): ReadableStream<Uint8Array> {
   let stop = () => {};

@@ -5,7 +5,7 @@ import type { Control } from "../../runtime/control.ts";
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { unknownServiceResponse } from "./service_routes.ts";
 
-/** Long enough for two requests to a slow fleet gate. */
+/** The timeout for releasing the fleet lock. Long enough for two requests to a slow fleet gate (the lock server). */
 const RELEASE_TIMEOUT_MS = 12_000;
 
 /** Returns the handler with which an operator releases this node's fleet lock. */
@@ -33,8 +33,8 @@ async function releaseFleetLock({ control }: ApiContext, { name: service, gone }
 }
 
 /**
- * Resolves to the fact that reports the result of the release, or to undefined on timeout or disconnect. Call it before
- * releasing the lock.
+ * Resolves to the event that reports whether the fleet lock was released, or to undefined on timeout or disconnect.
+ * Call it before releasing the lock.
  */
 function awaitReleaseResult(control: Control, service: string, gone: AbortSignal): Promise<Fact | undefined> {
   return new Promise((resolve) => {

@@ -2,7 +2,7 @@ export interface IdempotentRequest {
   /** The serialised request parameters. Reusing a key with different parameters is an error. */
   readonly parameters: string;
   readonly request: string;
-  /** Sequence number of the last fact before the request was made. */
+  /** Sequence number of the last supervisor event before the request was made. */
   readonly afterSeq: number;
 }
 
@@ -11,7 +11,7 @@ const MAX_KEY_LENGTH = 255;
 
 /**
  * Maps the most recent Idempotency-Key values to their restart requests. Responses are not stored, but rebuilt from the
- * buffered facts.
+ * supervisor's buffered events.
  */
 export class IdempotencyKeys {
   readonly #keys = new Map<string, IdempotentRequest>();

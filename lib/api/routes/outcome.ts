@@ -1,5 +1,5 @@
 /**
- * Derives the outcome of a restart request from the facts that carry its request id.
+ * Derives the outcome of a restart request from the supervisor events that carry its request id.
  *
  * @module
  */
@@ -35,8 +35,8 @@ export type Outcome =
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
 /**
- * Returns a function to call with every fact in order. It returns the request's outcome once the `until` stage is
- * reached or the request fails, and undefined before that.
+ * Returns a function to call with every supervisor event in order. It returns the request's outcome once the `until`
+ * stage is reached or the request fails, and undefined before that.
  */
 export function trackRequestOutcome(
   service: string,

@@ -102,7 +102,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   }
   const newest = control.recent().at(-1)?.seq ?? 0;
   const oldest = control.recent()[0]?.seq ?? 0;
-  // Subscribe before triggering the restart, or its first facts would be missed.
+  // Subscribe before triggering the restart, or the restart's first events would be missed.
   const waiting = createOutcomeWaiter(control, gone, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
@@ -111,7 +111,8 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     if (request === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
     context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
     if (before === undefined) keys.remember(key, { parameters, request, afterSeq: newest });
-    // If the original request's facts have left the buffer, its outcome may never arrive, so wait only briefly.
+    // On an idempotent retry, the original request's events may have left the event buffer. Its outcome then may never
+    // arrive, so wait only briefly.
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
     const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
     const outcome = await waiting.waitForOutcome(service, request, until, timeoutMs);
@@ -156,7 +157,8 @@ function restartResponse(
   if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, request);
   const { kind, ...values } = outcome ?? { kind: "accepted" as const };
   if (kind !== "accepted") return jsonResponse({ service, request, outcome: kind, ...values });
-  // A replayed request may have finished long ago, in which case the queued restart belongs to another request.
+  // A request retried with the same Idempotency-Key may have finished long ago, in which case the queued restart
+  // belongs to another request.
   const waits = isNew ? getWaitingStatus(control, service) : {};
   return jsonResponse({ service, request, outcome: kind, ...waits }, 202);
 }

@@ -14,8 +14,8 @@ export interface OutcomeWaiter {
 }
 
 /**
- * Starts recording facts, so that an outcome is not missed if it occurs before the request id is known. Call it before
- * making the request. With `afterSeq`, buffered facts after that number are included.
+ * Starts recording supervisor events, so that a restart's outcome is not missed if it occurs before the request id is
+ * known. Call it before making the request. With `afterSeq`, buffered events after that number are included.
  */
 export function createOutcomeWaiter(control: Control, gone: AbortSignal, afterSeq?: number): OutcomeWaiter {
   const seen: RecordedFact[] = [];

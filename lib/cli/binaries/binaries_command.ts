@@ -12,7 +12,7 @@ export interface BinariesOptions {
   readonly json: boolean;
 }
 
-/** Runs `epochd binaries`, which lists a service's stored binaries. Resolves to the exit code. */
+/** Runs `epochd binaries`, which lists a service's uploaded Envoy binaries. Resolves to the exit code. */
 export async function binariesCommand(options: BinariesOptions, terminal: Terminal): Promise<number> {
   const client = createApiClient(options.socket);
   const chosen = await chooseService(client, options, terminal);

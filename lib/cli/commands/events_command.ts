@@ -106,7 +106,7 @@ function formatEvent(
 ): string {
   const described = describeFact(fact);
   if (!json) {
-    // A supervisor event that concerns a service already names it in the message.
+    // Omit the service label if the event has its own `service` field, because its message already names the service.
     const of = service === "" || "service" in fact ? {} : { service };
     return formatLine({ wallMs, event: fact.kind, ...of, entry: described }, { form: "text", colour });
   }

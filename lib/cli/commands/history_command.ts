@@ -137,7 +137,10 @@ function formatHandoffDetails(entry: PastHandoff): string {
   return parts.join(", ");
 }
 
-/** Describes how many connections a handoff drained and how many remained. Those remaining at its end were cut. */
+/**
+ * Describes how many connections a handoff drained and how many remained. Connections that remained when the drain
+ * ended were closed forcibly.
+ */
 function formatConnectionCounts(
   atDrain: number | undefined,
   atEnd: number | undefined,

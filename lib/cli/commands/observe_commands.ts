@@ -22,7 +22,9 @@ interface Flags {
   readonly apiSocket?: string;
 }
 
-/** Registers `events`, `history`, `doctor` and `completions`. Loads doctor only if `wants("doctor")` is true. */
+/**
+ * Registers `events`, `history`, `doctor` and `completions`. Loads the doctor module only if that command is needed.
+ */
 export async function addObserveCommands(
   program: Command,
   wants: (name: string) => boolean,

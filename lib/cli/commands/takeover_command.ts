@@ -1,5 +1,5 @@
 /**
- * `epochd takeover`: makes this slot take over from the pod's other slot.
+ * `epochd takeover`: makes this container (slot) take over serving from the pod's other epochd container.
  *
  * @module
  */

@@ -73,8 +73,8 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   if (status.kind !== "ok") return reportFailure(status, terminal, json);
   const { pid, version, executable = "" } = status.value;
 
-  // The supervisor's user controls the socket, and this command often runs as root. The reported path can therefore
-  // only prevent a write: this command never replaces any file but its own executable.
+  // Do not trust the executable path that the supervisor reports: its user controls the socket, and this command often
+  // runs as root. The command only ever replaces its own executable, and refuses if the two paths differ.
   const reported = installedPath(String(executable));
   const installed = installedPath(runningExecutable());
   const skipsInstall = !flags.install || reported === "" || await isSameFile(file, reported);

@@ -20,8 +20,8 @@ const MAX_CONCURRENT_REQUESTS = 16;
 export type HostsResult = { readonly members: readonly Member[] } | { readonly problem: string };
 
 /**
- * Queries the status of every supervisor in the hosts file. An unreachable one becomes a member with the state
- * `silent`. Returns a problem if a flag or file is invalid.
+ * Queries the status of every supervisor in the hosts file. An unreachable one is listed with the state `silent`.
+ * Returns a problem if a flag or file is invalid.
  */
 export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   const { cert, certKey, key } = flags;
@@ -63,7 +63,10 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   return { members: members.flat() };
 }
 
-/** Converts a supervisor's status into one fleet member per service. The service is named only if there are several. */
+/**
+ * Converts a supervisor's status into one row of the fleet table per service. The service is named only if there are
+ * several.
+ */
 function toFleetMembers(node: string, status: unknown): readonly Member[] {
   const readings = parseServiceStatuses(status);
   if (readings.size < 2) return [{ node, ...slotStatusToMember(parseFirstServiceStatus(status), Date.now()) }];

@@ -17,8 +17,8 @@ export interface ProgressStep {
 type Kind = RecordedFact["fact"]["kind"];
 
 /**
- * How far the followed request has progressed. While it is `waiting`, events belong to another handoff and are not
- * shown.
+ * How far the restart request shown by `--wait` has progressed. While it is queued (`waiting`), events belong to
+ * another handoff and are not shown.
  */
 type Stage = "elsewhere" | "waiting" | "running" | "draining";
 

@@ -152,7 +152,10 @@ function formatInheritedSockets(kept: "files" | "abstract"): string {
   return `its hot restart sockets are ${what}, inherited from the joined epoch; epochd restart --drained changes them`;
 }
 
-/** Formats the handoff and refusal counts. A change that was refused before Envoy was spawned is not a handoff. */
+/**
+ * Formats the number of hot restarts (handoffs) and of refused changes. A change that was refused before Envoy was
+ * spawned does not count as a handoff.
+ */
 function formatHandoffCounts({ handoffs, refusals }: ServiceStatus): string {
   return `${formatCount(handoffs, "handoff")}${refusals > 0 ? `, ${refusals} refused` : ""}`;
 }

@@ -5,7 +5,10 @@ import type { Progress } from "./progress.ts";
 
 export type UpgradeResult =
   | { readonly kind: "done" }
-  /** `isAlive` is true if the new supervisor may still be running, with some of the services or unreachable. */
+  /**
+   * The upgrade failed. `isAlive` is true if the new supervisor may still be running, because it took over only some
+   * services or is unreachable.
+   */
   | { readonly kind: "failed"; readonly detail: string; readonly isAlive: boolean };
 
 export interface FollowUpgradeOptions {

@@ -14,20 +14,26 @@ import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
 /** One handoff, as stored in `handoffs.jsonl`. Durations are in milliseconds, and `beganAt` is ISO 8601. */
 export interface HandoffRecord {
   readonly service: string;
-  /** Handoff number, counted from 1 by each supervisor. Absent if the handoff took over from a peer's epoch. */
+  /** Handoff number, counted from 1 by each supervisor. Absent if the predecessor was another supervisor's Envoy. */
   readonly handoff?: number;
   readonly from: number;
   readonly to: number;
-  /** The pod slot that took over or tried to. */
+  /** Which of the pod's two epochd containers (slots) took over or tried to. */
   readonly slot?: PodSlot;
-  /** What triggered the handoff. `join` means that this supervisor started by taking over from a peer. */
+  /**
+   * What triggered the handoff. `join` means that this supervisor started by taking over from another supervisor's
+   * Envoy.
+   */
   readonly source: TriggerSource | "join";
   readonly requests: readonly string[];
   /** The API client, signal or watched file that requested the handoff. */
   readonly who?: string;
   /** The client's process credentials, if the request came over the unix socket. */
   readonly peer?: string;
-  /** The reason that the caller gave. If `source` is `verdict`, the traffic statistics that caused the rollback. */
+  /**
+   * The reason that the caller gave. For an automatic rollback (`source` is `verdict`), the traffic statistics that
+   * caused it.
+   */
   readonly reason?: string;
   readonly beganAt: string;
   readonly outcome: "in_progress" | "done" | "failed" | "cut_short";
@@ -53,7 +59,7 @@ export interface HandoffRecord {
 
 export type OpenHandoffRecord = { -readonly [K in keyof HandoffRecord]: HandoffRecord[K] };
 
-/** A change that a fact made to a history entry. */
+/** A change to a handoff history entry, caused by a state machine event. */
 export interface RecordUpdate {
   readonly kind: "began" | "live" | "ended";
   readonly entry: OpenHandoffRecord;
@@ -64,7 +70,10 @@ export class HandoffTracker {
   readonly #open = new Map<string, OpenHandoffRecord>();
   /** Envoy version of the epoch that most recently became LIVE, by service. */
   readonly #versions = new Map<string, string>();
-  /** Explanation of the most recent traffic verdict, by service. Becomes the `reason` of a rollback. */
+  /**
+   * Explanation of the most recent comparison of a new epoch's traffic with its predecessor's, by service. Becomes the
+   * `reason` of an automatic rollback.
+   */
   readonly #verdicts = new Map<string, string>();
 
   /** Applies one fact and returns the entries that it opened, marked LIVE or closed. */
@@ -145,15 +154,15 @@ export class HandoffTracker {
   }
 
   /**
-   * Tracks a handoff from a peer's epoch, which the core reports with different facts than a local handoff. Returns
-   * undefined if the fact is not about one.
+   * Tracks a hot restart from another supervisor's Envoy, which the state machine reports with different events than a
+   * local one. Returns undefined for unrelated events.
    */
   #applyPeerFact(record: RecordedFact): readonly RecordUpdate[] | undefined {
     const { service, fact } = record;
     const entry = this.#find(service, undefined);
     if (fact.kind === "start_began") {
       const before = this.#closeEntry(entry, { outcome: "cut_short" });
-      // A takeover between two slots already has an entry, opened by `handoff_began`.
+      // A takeover between the two containers of one pod already has a history entry, opened by `handoff_began`.
       if (fact.cause !== "join" || this.#findStarting(service) !== undefined) return before;
       return [
         ...before,

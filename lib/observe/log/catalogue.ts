@@ -1,5 +1,6 @@
 /**
- * Log level, fields and message for each fact that the core emits. docs/operations.md has a section for each.
+ * Log level, fields and message for each event (fact) that a service's state machine emits. docs/operations.md has a
+ * section for each.
  *
  * @module
  */
@@ -115,7 +116,7 @@ export const catalogue: LogDefinitions<Fact> = {
       }`,
   },
   trigger_dropped: {
-    // `unchanged` means that an edit was reverted before its handoff began, which is harmless.
+    // The refusal `unchanged` means that an edit was reverted before its handoff began, which is harmless.
     level: (fact) => fact.refusal.name === "unchanged" ? "info" : "warn",
     fields: { source: "text", requests: "list", refusal: "refusal" },
     message: (fact) => `hot restart request (${sourceText[fact.source]}) dropped: ${fact.refusal.detail}`,
@@ -374,7 +375,8 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) => `hot restart is waiting for approval from the fleet gate: ${fact.why}`,
   },
   gate_unreachable: {
-    // The first failure is only a warning, because the gate may just be restarting.
+    // The first failure is only a warning, because the fleet gate (the server that approves restarts) may just be
+    // restarting.
     level: (fact) => fact.unreachableMs === 0 ? "warn" : "error",
     fields: { problem: "text", unreachableMs: "ms", policy: "text" },
     message: ({ problem, unreachableMs, policy }) => {

@@ -13,7 +13,10 @@ export interface LogEntry {
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-/** Each row accepts only the fact of its own kind. TypeScript cannot verify that through an index, hence the cast. */
+/**
+ * The log definitions by event kind. Each accepts only the fact of its own kind. TypeScript cannot verify that through
+ * an index, hence the cast.
+ */
 const rows = { ...supervisorCatalogue, ...catalogue } as unknown as Readonly<
   Record<(Fact | SupervisorFact)["kind"], LogDefinition<Fact | SupervisorFact>>
 >;

@@ -66,7 +66,10 @@ export type SupervisorFact =
   | { readonly kind: "metrics_listening"; readonly address: string }
   | { readonly kind: "api_credentials_read"; readonly what: string; readonly count: number }
   | { readonly kind: "api_credentials_failed"; readonly what: string; readonly problem: string }
-  /** The binary's SHA-256 is now known. Earlier facts identify the binary by `name`, later ones by `sha256`. */
+  /**
+   * The Envoy binary's SHA-256 has been computed. Earlier log events identify the binary by `name`, later ones by
+   * `sha256`.
+   */
   | { readonly kind: "executable_hashed"; readonly service: string; readonly name: string; readonly sha256: string }
   /** Lists the files that are watched because the bootstrap references them (`watch_files`). */
   | { readonly kind: "referenced_files_watched"; readonly service: string; readonly files: readonly string[] }
@@ -111,8 +114,8 @@ export type SupervisorFact =
   | { readonly kind: "signal_received"; readonly signal: string }
   | { readonly kind: "api_listening"; readonly path: string }
   /**
-   * Another running supervisor owns the API socket link, so this one listens only on `socket`. `pid` is the owner's PID
-   * in its own PID namespace.
+   * Another running supervisor owns the API socket symlink, so this one listens only on `socket`. `pid` is the owner's
+   * PID in its own PID namespace.
    */
   | {
     readonly kind: "api_link_held";

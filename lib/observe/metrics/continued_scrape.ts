@@ -8,7 +8,7 @@
 import { ExpositionParser, type SampleLine } from "./exposition.ts";
 import { type CounterOffsets, duplicateKey, type SeriesKey, seriesKey } from "./counter_offsets.ts";
 
-/** Rewrites the text of one scrape, chunk by chunk, adding each series' offset to its value. */
+/** Rewrites the text of one scrape, chunk by chunk, adding to each series what earlier epochs counted. */
 export class ContinuedScrape {
   readonly #parser: ExpositionParser;
   readonly #output = new OutputBuffer();
@@ -56,7 +56,8 @@ export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionPars
     const added = resolveOffsets(offsets, indexes, lines);
     for (const [at, { value }] of lines.entries()) {
       const sum = value + added[at]!;
-      // Most series are 0 and need no entry. A duplicate always gets one, which marks its name as ambiguous.
+      // Most series are 0 and need no entry in the offsets table. A series that repeats an earlier one's name and
+      // labels always gets an entry, which marks that name as ambiguous.
       const needsEntry = sum !== 0 || indexes[at]! >= 0 || occurrences[at]! > 0;
       if (Number.isFinite(value) && needsEntry) offsets.setFinalTotal(ownKeys[at]!, sum);
     }
@@ -87,7 +88,8 @@ function createIndexFinder(
     if (offsets.size === 0) return -1;
     const key = seriesKey(bytes, start, valueAt);
     const isAmbiguous = offsets.find(duplicateKey(key, 1)) >= 0;
-    // In a partial scrape, duplicates cannot be told apart by their order, so they keep Envoy's own values.
+    // In a filtered scrape, series with the same name and labels cannot be told apart by their order, so they keep
+    // Envoy's own values.
     if (isAmbiguous ? isPartial : offsets.find(key) < 0) return -1;
     return offsets.find(duplicateKey(key, numberDuplicate(key)));
   };

@@ -7,7 +7,10 @@
 
 const MIN_CAPACITY = 1_024;
 const ENTRY_BYTES = 24;
-/** Stored as the last seen value to mark a series whose offset already includes the current epoch's count. */
+/**
+ * A sentinel stored in place of a series' last seen value. It marks a series whose offset already includes the current
+ * epoch's count.
+ */
 const FINALISED = Number.NaN;
 
 /** A 64-bit hash of a series. */

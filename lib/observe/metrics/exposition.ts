@@ -26,7 +26,10 @@ const decoder = new TextDecoder();
  * metric between chunks.
  */
 export class ExpositionParser {
-  /** Reused for every chunk. Bytes before `#done` have been returned, and the rest is an incomplete metric. */
+  /**
+   * The input buffer, reused for every chunk. Bytes before `#done` have been returned, and the rest is an incomplete
+   * metric.
+   */
   #bytes = new Uint8Array(0);
   #done = 0;
   #filled = 0;

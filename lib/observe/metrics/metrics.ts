@@ -192,7 +192,7 @@ export class Metrics {
   }
 
   readonly observe = ({ service, fact }: RecordedFact): void => {
-    // Supervisor facts have an empty service name and must not create per-service series.
+    // Events about the supervisor itself have an empty service name and must not create per-service series.
     if (service === "") return;
     this.#initServiceSeries(service);
     switch (fact.kind) {

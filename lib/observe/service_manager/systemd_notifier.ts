@@ -38,7 +38,7 @@ export class SystemdNotifier {
   readonly #timers: ReturnType<typeof setInterval>[] = [];
   #isReady = false;
   #isReloading = false;
-  /** Set from SIGHUP until the reload has either produced a trigger or been refused. */
+  /** Set from SIGHUP until the reload has either requested a hot restart or been refused. */
   #reloadPending = false;
   #isStopping = false;
   #isHandedOver = false;
@@ -94,7 +94,8 @@ export class SystemdNotifier {
     } else if (fact.kind === "config_applied") {
       this.#lastRefusal = undefined;
     } else if (fact.kind === "upgrade_handed_over") {
-      // Send nothing after this. systemd would take this process's STOPPING=1 to mean that the whole unit is stopping.
+      // Send no notification after MAINPID. systemd would take this process's STOPPING=1 to mean that the whole unit is
+      // stopping.
       this.#send(`MAINPID=${fact.pid}`);
       this.#isHandedOver = true;
     } else if (fact.kind === "supervisor_exited") {
@@ -206,7 +207,7 @@ export class SystemdNotifier {
   }
 }
 
-/** Returns whether no service has a queued trigger or a handoff in progress. */
+/** Returns whether no service has a hot restart queued or in progress. */
 function isSettled({ services }: ManagedStatus): boolean {
   return Object.values(services).every(({ phase, waiting }) => waiting === undefined && phase !== "replacing");
 }

@@ -47,7 +47,8 @@ export function buildHandoffSpans(entry: HandoffRecord): readonly Span[] {
     attributes: [],
     status,
   });
-  // Mark the preflight span as failed only if the handoff failed there. Digests are set once preflight has passed.
+  // Mark the preflight span as failed only if the handoff failed there. The entry has a bootstrap digest only if
+  // preflight passed.
   const passed = entry.bootstrapDigest !== undefined;
   return [
     {

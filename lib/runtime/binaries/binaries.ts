@@ -1,5 +1,5 @@
 /**
- * The interface through which the API pushes, rolls back and lists a service's Envoy binaries.
+ * The interface through which the API uploads (pushes), rolls back and lists a service's Envoy binaries.
  *
  * @module
  */
@@ -7,7 +7,7 @@
 import type { Refusal } from "../../core/model/refusal.ts";
 
 export interface Upload {
-  /** The file's content. Iteration rejects if the stream breaks. */
+  /** The content of the uploaded Envoy binary. Iteration rejects if the stream breaks. */
   readonly chunks: AsyncIterable<Uint8Array>;
   readonly sizeBytes?: number;
   readonly sha256?: string;
@@ -15,11 +15,14 @@ export interface Upload {
   readonly signature?: string;
 }
 
-/** Result of a push or rollback. `digest` is absent for the installed binary (`envoy_path`). */
+/**
+ * Result of switching to an uploaded or earlier Envoy binary. `digest` is absent for the installed binary
+ * (`envoy_path`).
+ */
 export type SwitchResult =
-  /** The `current` link was updated and a hot restart was requested. */
+  /** The binary store's `current` symlink now points to the requested Envoy binary, and a hot restart was requested. */
   | { readonly kind: "switched"; readonly digest?: string; readonly version?: string; readonly request: string }
-  /** This binary is already running. */
+  /** The requested Envoy binary is already running, so nothing was changed. */
   | { readonly kind: "unchanged"; readonly digest?: string }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
@@ -37,10 +40,13 @@ export interface StoredBinary {
 }
 
 export interface BinaryList {
-  /** Path of the binary that runs if there is no `current` link. */
+  /** Path of the Envoy binary from `envoy_path`, which runs if the binary store has no `current` symlink. */
   readonly installed: string;
   readonly directory: string;
-  /** The switch that is still on probation. `to` is absent for the installed binary. */
+  /**
+   * The latest change of Envoy binary, while it can still be rolled back automatically. `to` is the new binary's
+   * digest, absent for the binary at `envoy_path`.
+   */
   readonly trial?: { readonly to?: string; readonly live: boolean };
   /** The stored binaries, newest first. */
   readonly slots: readonly StoredBinary[];

@@ -22,7 +22,10 @@ export type ReceivedBinary =
   }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
-/** The digests that the `current` and `previous` links point to. An absent digest means the installed binary. */
+/**
+ * The digests that the `current` and `previous` symlinks in the binary store point to. An absent digest means the Envoy
+ * binary at `envoy_path`.
+ */
 export interface LinkTargets {
   readonly current?: string;
   readonly previous?: string;
@@ -31,7 +34,10 @@ export interface LinkTargets {
 export interface PendingSwitch {
   readonly digest?: string;
   readonly before: LinkTargets;
-  /** The last links that passed probation, if `before` was itself still on probation. */
+  /**
+   * The last known-good symlink targets to roll back to. Set if the binary in `before` had itself not yet run long
+   * enough to be trusted.
+   */
   readonly proven?: LinkTargets;
 }
 
@@ -44,19 +50,22 @@ export interface BinaryStore {
   receive(upload: Upload): Promise<ReceivedBinary>;
   /** Moves an upload into the store. Resolves to a refusal on failure. */
   add(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined>;
-  /** Locks the links against other supervisors. Resolves to an error message on failure. */
+  /**
+   * Takes the lock that stops other supervisors from changing the store's `current` and `previous` symlinks. Resolves
+   * to an error message on failure.
+   */
   lock(): Promise<string | undefined>;
   unlock(): void;
   readSymlinkTargets(): Promise<LinkTargets>;
   switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal>;
   /**
-   * Restores the links from before the switch. Resolves to false, changing nothing, if another tool has moved `current`
-   * since, and to an error message on failure.
+   * Restores the `current` and `previous` symlinks to their targets before the switch of binaries. Resolves to false,
+   * changing nothing, if another tool has moved `current` since, and to an error message on failure.
    */
   revertSwitch(trial: PendingSwitch): Promise<boolean | string>;
-  /** Ends the probation and keeps the links as they are. */
+  /** Makes the pending switch to a new Envoy binary permanent, so that it is no longer rolled back automatically. */
   commitSwitch(): Promise<string | undefined>;
-  /** Points `current` at the binary that is running from `path`. */
+  /** Points the store's `current` symlink at the Envoy binary that is running from `path`. */
   pointCurrentAt(path: string): Promise<string | undefined>;
   list(runningPath: string | undefined): Promise<readonly StoredBinary[]>;
   prune(running: readonly string[]): Promise<void>;

@@ -11,9 +11,11 @@ export interface BinarySwitchOptions {
   readonly service: string;
   readonly store: BinaryStore;
   readonly links: SwitchedLinks;
-  /** Returns the plan of the serving epoch, or of the one that served last. */
+  /** Returns the launch plan (binary and bootstrap) of the serving epoch, or of the one that served last. */
   readonly getServingPlan: () => Plan | undefined;
-  /** Returns the state of the previous switch, or undefined if it has been kept or rolled back. */
+  /**
+   * Returns the state of the last change of Envoy binary, or undefined once that change is permanent or rolled back.
+   */
   readonly getSwitchState: () => Switch["kind"] | undefined;
   /** Returns the reason why a hot restart cannot be requested now, or undefined if it can. */
   readonly findRestartBlocker: () => string | undefined;
@@ -24,11 +26,12 @@ export interface BinarySwitchOptions {
 }
 
 /**
- * Pushes or rolls back one service's Envoy binary: validates it, updates the links and requests a hot restart. Only one
- * switch runs at a time. The core then decides whether to keep the binary, and `SwitchedLinks` applies that.
+ * Pushes or rolls back one service's Envoy binary: validates it, updates the binary store's symlinks and requests a hot
+ * restart. Only one switch runs at a time. The state machine later decides whether to keep the new binary, and
+ * `BinarySymlinkManager` commits or reverts the symlinks.
  */
 export class BinarySwitch {
-  /** The push or rollback in progress. */
+  /** The binary upload (push) or rollback in progress. */
   #inProgress: { readonly done: Promise<void>; upload?: AbortController } | undefined;
 
   constructor(private readonly options: BinarySwitchOptions) {}
@@ -44,7 +47,8 @@ export class BinarySwitch {
       }
       const received = await store.receive({ ...upload, chunks: untilAborted(upload.chunks, ends) });
       if (received.kind === "refused") return received;
-      // From here on a rollback waits instead of aborting this push, because the remaining checks have timeouts.
+      // The upload is complete. From here on, a concurrent rollback request waits for this push instead of aborting it,
+      // because the remaining checks have timeouts.
       if (this.#inProgress !== undefined) this.#inProgress.upload = undefined;
       const { digest, path } = received;
       if (!force && await this.#isCurrentAndServing(digest)) {
@@ -96,8 +100,8 @@ export class BinarySwitch {
   }
 
   /**
-   * Runs `act` under a lock that excludes other switches, both in this process and in supervisors that share the binary
-   * store.
+   * Runs `switchBinary` under a lock that excludes other pushes and rollbacks, both in this process and in supervisors
+   * that share the binary store.
    */
   async #runExclusively(act: () => Promise<SwitchResult>, upload?: AbortController): Promise<SwitchResult> {
     const { links, service, getSwitchState } = this.options;
@@ -140,7 +144,7 @@ export class BinarySwitch {
     const blocker = this.#findBlocker();
     if (blocker !== undefined) return refuseSwitch(blocker);
     const request = await links.switchTo(digest, () => {
-      // The service's state may have changed while the links were written.
+      // The service's state may have changed while the binary store's symlinks were being updated.
       const late = this.#findBlocker();
       if (late !== undefined) return late;
       log({ kind: "binary_switched", service, to: digest ?? store.pathOf(undefined), version, source });
@@ -157,7 +161,8 @@ export class BinarySwitch {
   }
 
   /**
-   * Returns whether the binary is both linked as `current` and serving. If only one is true, a switch is still needed.
+   * Returns whether the binary is both the target of the store's `current` symlink and the one that the serving Envoy
+   * runs. If only one is true, a switch is still needed.
    */
   async #isCurrentAndServing(digest: string | undefined): Promise<boolean> {
     const { store, getServingPlan } = this.options;
@@ -200,7 +205,7 @@ async function* untilAborted(chunks: AsyncIterable<Uint8Array>, signal: AbortSig
     }
   } finally {
     signal.removeEventListener("abort", end);
-    // Not awaited, because the source may be blocked in a read.
+    // Close the source iterator without awaiting it, because it may be blocked in a read.
     void source.return?.().catch(() => {});
   }
 }

@@ -5,8 +5,8 @@ import type { BinaryStore, PendingSwitch } from "./binary_store.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
- * Manages the binary store's links from a push or rollback until the core decides to keep or revert the new binary.
- * Writes are serialised.
+ * Manages the binary store's `current` and `previous` symlinks, from a push or rollback of the Envoy binary until the
+ * state machine decides to keep or revert the new binary. Writes are serialised.
  */
 export class SwitchedLinks implements BinaryLinks {
   #trial: PendingSwitch | undefined;
@@ -21,14 +21,14 @@ export class SwitchedLinks implements BinaryLinks {
     private readonly log: (fact: SupervisorFact) => void,
   ) {}
 
-  /** The switch that has been neither kept nor reverted yet. */
+  /** The change of Envoy binary that has been neither made permanent nor rolled back yet. */
   get trial(): PendingSwitch | undefined {
     return this.#trial;
   }
 
   /**
-   * The reason, if the links were reverted after `reserve()`. The caller's view of the serving binary is then out of
-   * date.
+   * Why the binary store's symlinks were rolled back since `lockStore()`, or undefined if they were not. After such a
+   * rollback, the push or rollback that holds the lock has a stale view of which binary is serving.
    */
   get revertReason(): string | undefined {
     return this.#revertReason;
@@ -50,13 +50,17 @@ export class SwitchedLinks implements BinaryLinks {
     this.#unlockIfIdle();
   }
 
-  /** Points the links at a binary, then calls `requestRestart`. Restores the links if that returns a refusal. */
+  /**
+   * Points the store's `current` symlink at an Envoy binary, then calls `requestRestart`. Restores the symlinks if the
+   * restart is refused.
+   */
   switchTo(digest: string | undefined, requestRestart: () => string | Refusal): Promise<string | Refusal> {
     return this.#write(async () => {
       const trial = await this.store.switchTo(digest);
       if ("detail" in trial) return trial;
       const before = this.#trial;
-      // Set this first, because the core may keep or revert the switch before `requestRestart` returns.
+      // Record the pending switch first, because the state machine may commit or revert it before `requestRestart`
+      // returns.
       this.#trial = trial;
       const request = requestRestart();
       if (typeof request === "string") return request;
@@ -69,14 +73,14 @@ export class SwitchedLinks implements BinaryLinks {
   commit(running: readonly string[]): Promise<void> {
     const trial = this.#trial;
     return this.#writeAndLogError(async () => {
-      // A later push has already moved the links.
+      // Nothing to commit if no switch is pending, or if a later push has already repointed the symlinks.
       if (trial === undefined || trial !== this.#trial) return undefined;
       this.#trial = undefined;
       const problem = await this.store.commitSwitch();
       if (problem === undefined) {
         this.log({ kind: "binary_proven", service: this.service, digest: this.#displayName(trial.digest) });
       }
-      // Do not prune during a push, whose binary is stored but not linked yet.
+      // Do not delete unused binaries during a push. The new binary is already stored, but no symlink protects it yet.
       if (!this.#isReserved) await this.store.prune(running);
       return problem;
     });
@@ -89,17 +93,18 @@ export class SwitchedLinks implements BinaryLinks {
       const isOpen = trial !== undefined && trial === this.#trial;
       if (isOpen) {
         this.#trial = undefined;
-        // Another handoff has already started this binary.
+        // Another hot restart has already started the new binary, so keep the switch instead of reverting it.
         if (path === this.store.pathOf(trial.digest)) return await this.store.commitSwitch();
         const undone = await this.store.revertSwitch(trial);
         if (typeof undone === "string") return undone;
-        // Another tool has moved the links since the switch.
+        // An external tool has repointed the `current` symlink since the switch, so leave it alone.
         if (!undone) return undefined;
         const back = path === undefined ? trial.before.current : this.store.digestOf(path);
         const [from, to] = [this.#displayName(trial.digest), this.#displayName(back)];
         this.log({ kind: "binary_rolled_back", service: this.service, from, to, why });
       }
-      // Another tool may have linked a newer binary since.
+      // Leave the `current` symlink alone if it no longer points to the crashed binary. An external tool may have
+      // pointed it at a newer one.
       const isNewer = !isOpen && died !== undefined &&
         (await this.store.readSymlinkTargets()).current !== this.store.digestOf(died);
       if (isNewer) return undefined;
@@ -107,7 +112,9 @@ export class SwitchedLinks implements BinaryLinks {
     });
   }
 
-  /** Waits for pending writes, then releases the lock unless a switch is in progress. */
+  /**
+   * Waits for pending symlink updates, then releases the binary store's lock unless a push or rollback is in progress.
+   */
   async close(): Promise<void> {
     await this.#queue.flush();
     if (!this.#isReserved) this.store.unlock();

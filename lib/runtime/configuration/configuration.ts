@@ -124,7 +124,7 @@ export class Configuration {
     this.#logRefusal(this.#rememberRefusedFile("", refused, options), options);
   }
 
-  /** Applies the document that `next` computes from the running one. */
+  /** Changes the running configuration to the one that `computeConfig` derives from it. */
   edit(
     next: (document: Sections, written: SerializedConfig) => RequestedConfig,
     options: ChangeOptions,

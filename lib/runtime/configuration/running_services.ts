@@ -5,8 +5,8 @@ import type { Refusal } from "../../core/model/refusal.ts";
 /** The operations that a configuration change performs on running services. */
 export interface RunningServices {
   /**
-   * `leaving` means removed but still draining. `ended` means added after startup and stopped without ever becoming
-   * LIVE.
+   * Returns a service's state. `leaving` means removed but still draining. `ended` means added after startup and
+   * stopped without ever becoming LIVE.
    */
   stateOf(name: string): "absent" | "running" | "leaving" | "ended";
   /** Runs the preflight checks for this configuration without starting an epoch. */

@@ -13,8 +13,8 @@ export class EarlyPreflight {
   #hasSeenContent = false;
 
   /**
-   * @param provenKey Returns the serving plan's cache key, or undefined if nothing is serving, in which case no early
-   *   check runs.
+   * @param provenKey Returns the validation cache key of the serving binary and bootstrap, or undefined if nothing is
+   *   serving, in which case no early check runs.
    * @param onRefused Receives a failed result, so that it can be shown while the change is still queued.
    */
   constructor(
@@ -24,7 +24,8 @@ export class EarlyPreflight {
   ) {}
 
   /**
-   * Cancels any check of older content, and checks the new content unless it is unusable or the watch's first report.
+   * Handles a change of a watched file. Cancels any preflight of its older content and starts a new one, unless the
+   * file is unusable or this is the watcher's initial report.
    */
   onContent(content: Content): void {
     const isFirst = !this.#hasSeenContent;

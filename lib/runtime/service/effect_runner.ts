@@ -29,26 +29,32 @@ export interface ServicePorts {
   readonly segment: Segment;
   readonly standIns: StandIns;
   readonly heldBy: InspectPredecessor;
-  /** Absent if no ready marker is configured. */
+  /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
-  /** Absent without `binary_dir`. */
+  /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
   readonly links?: BinaryLinks;
-  /** Absent if no fleet gate is configured. */
+  /** Client for the fleet gate, which approves this node's hot restarts. Absent if no gate is configured. */
   readonly gate?: FleetGate;
   readonly refused?: RefusedBootstraps;
-  /** Absent if the base id is not shared with other supervisors. */
+  /** Coordinates with supervisors in other pods. Absent if the base id is not shared with other supervisors. */
   readonly pods: PodState | undefined;
-  /** Adopts the settings of a peer's epoch that must be the same for all epochs of a base id. */
+  /**
+   * Copies, from another supervisor's running Envoy, the settings that must be the same for all epochs of a base id.
+   */
   readonly adopt: (adopted: { readonly concurrency?: number; readonly parentShutdownTimeMs?: number }) => void;
 }
 
-/** Performs the core's effects through the ports without blocking, and submits each result as an event. */
+/**
+ * Performs the side effects that the state machine requests, through the I/O interfaces (ports) and without blocking.
+ * Submits each result back as an event.
+ */
 export class EffectRunner {
   readonly #children = new Map<number, ChildProcess>();
   readonly #preflights = new Map<number, AbortController>();
   readonly #standIns = new Map<number, StandIn>();
   /**
-   * Queries in flight, keyed by kind and attempt. The value is the next query to run, if one arrived in the meantime.
+   * Queries in flight, keyed by the kind of query and the Envoy process that it is about. The value is the next query
+   * to run, if one arrived in the meantime.
    */
   readonly #queriesInFlight = new Map<string, (() => Promise<void>) | undefined>();
 
@@ -84,7 +90,8 @@ export class EffectRunner {
       }
       case "query_inventory": {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
-        // With thousands of listeners, the response is large and slow.
+        // Run one query for Envoy's listeners and clusters at a time. With thousands of listeners, the response is
+        // large and slow.
         return this.#runCoalesced(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.queryLoadedResources(
@@ -255,7 +262,10 @@ export class EffectRunner {
     return [...this.#children.values()];
   }
 
-  /** Returns the PID of an attempt's Envoy, or undefined if it is not a child of this supervisor. */
+  /**
+   * Returns the PID of the Envoy that was spawned for this start attempt, or undefined if that Envoy is not a child of
+   * this supervisor.
+   */
   #pidOf(attempt: number): number | undefined {
     return this.#children.get(attempt)?.pid;
   }
@@ -325,7 +335,8 @@ export class EffectRunner {
     const started = standIn.began.then((pid) => {
       if (pid !== undefined) this.submit({ kind: "stand_in_began", attempt, pid });
     });
-    // Wait for both, so that `stand_in_began` precedes `stand_in_ended` even if the process exits immediately.
+    // Wait for both the start and the exit of the stand-in (the helper process that replaces a dead hot restart
+    // parent), so that `stand_in_began` precedes `stand_in_ended` even if it exits immediately.
     Promise.all([standIn.end, started]).then(([end]) => {
       this.#standIns.delete(attempt);
       this.submit({ kind: "stand_in_ended", attempt, end });

@@ -105,13 +105,21 @@ export interface PreflightRequest {
   readonly depth: "first" | "full";
   readonly hotRestartVersion?: string;
   readonly provenKeys: readonly string[];
-  /** True when taking over from a peer, in which case an Envoy is expected to be running on this base id. */
+  /**
+   * True when taking over from another supervisor, in which case an Envoy is expected to be running on this base id.
+   */
   readonly joining: boolean;
   /** Proceed even if xDS resources that come from files cannot be loaded again. */
   readonly force?: boolean;
-  /** The `proof` of the plan that the peer is serving. */
+  /**
+   * Fingerprint of the binary and bootstrap that another supervisor is already serving. If ours match, they are known
+   * to be valid.
+   */
   readonly proven?: string;
-  /** File name of a snapshot to use instead of the bootstrap, if the snapshot still exists. */
+  /**
+   * File name of a saved copy (snapshot) of an earlier bootstrap. If it still exists, it is used instead of the
+   * configured bootstrap.
+   */
   readonly snapshot?: string;
   /** The serving epoch's admin address, which its successor inherits. */
   readonly admin?: AdminAddress;
@@ -152,14 +160,17 @@ export interface FleetGate {
 
 /** Records the bootstraps that were rolled back on this node, for all supervisors that use its state directory. */
 export interface RefusedBootstraps {
-  /** Saves the list. `good` is the snapshot that is serving instead. */
+  /** Saves the list of rolled-back bootstraps, and which bootstrap snapshot is serving instead. */
   save(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
   readAll(): Promise<readonly RefusedBootstrap[]>;
 }
 
 /** A process that answers an Envoy's hot restart RPCs in place of its exited parent. */
 export interface StandIn {
-  /** Resolves to the stand-in's PID once it is responding, or to undefined if it never starts. */
+  /**
+   * Resolves to the stand-in process's PID once it answers hot restart RPCs in place of the exited Envoy, or to
+   * undefined if it never starts.
+   */
   readonly began: Promise<number | undefined>;
   readonly end: Promise<StandInEnd>;
   stop(): void;
@@ -167,8 +178,9 @@ export interface StandIn {
 
 export interface StandIns {
   /**
-   * Starts a stand-in for an exited epoch. It exits by itself after the timeout. With `awaits`, the epoch is still
-   * running: `ready` is called once the stand-in is prepared, and it takes over when the epoch exits.
+   * Starts a stand-in: a process that answers hot restart RPCs in place of an exited epoch, until the timeout. With
+   * `awaits`, the epoch is still running: `onReady` is called once the stand-in is prepared, and the stand-in takes
+   * over the epoch's socket when the epoch exits.
    */
   begin(
     options: {
@@ -199,21 +211,26 @@ export type InspectPredecessor = (
 ) => Promise<RemainingConnections | undefined>;
 
 /**
- * Keeps or reverts the binary store's links after a push or rollback. Methods resolve once the links are written, and
- * log any errors.
+ * Keeps or reverts the binary store's `current` and `previous` symlinks after a push or rollback of the Envoy binary.
+ * Methods resolve once the symlinks are written, and log any errors.
  */
 export interface BinaryLinks {
   /**
-   * Keeps the new links and prunes old binaries. `running` lists the binaries of epochs that are running or may be
-   * restarted.
+   * Makes the switch to the new Envoy binary permanent and deletes old binaries. `binariesInUse` lists the binaries of
+   * epochs that are running or may be restarted.
    */
   commit(running: readonly string[]): Promise<void>;
-  /** Reverts the links. `path` is the binary that serves instead. */
+  /**
+   * Points the binary store's symlinks back at the previous Envoy binary. `servingPath` is the binary that serves
+   * instead of the failed one.
+   */
   revert(why: string, path: string | undefined, died?: string): Promise<void>;
 }
 
 export interface ReadyMarker {
-  /** Atomically writes the epoch and PID to the marker file. Resolves to an error message on failure. */
+  /**
+   * Atomically writes the epoch and PID to the file that signals readiness. Resolves to an error message on failure.
+   */
   write(epoch: number): Promise<string | undefined>;
   remove(): Promise<string | undefined>;
 }
@@ -238,9 +255,12 @@ export interface PodState {
    */
   takeHandoffLock(waitMs: number): Promise<{ readonly taken: boolean; readonly problem?: string }>;
   releaseHandoffLock(): void;
-  /** Acquires or releases takeover.lock, which a slot holds while it waits for the other slot's Envoy to exit. */
+  /**
+   * Acquires or releases takeover.lock, which one of a pod's two epochd containers holds while it waits for the other
+   * container's Envoy to exit.
+   */
   requestColdTakeover(isAsked: boolean): Promise<void>;
-  /** Signals an Envoy whose supervisor has exited. The outcome shows up in the next observation of peers. */
+  /** Signals an Envoy whose supervisor has exited. The next `observePeers` call shows whether that Envoy has exited. */
   signalOrphan(
     orphan: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
   ): Promise<void>;

@@ -18,7 +18,10 @@ import { Timers } from "./timers.ts";
 interface QueueItem {
   readonly event?: EventData;
   readonly onProcessed?: () => void;
-  /** Set for timer events only. See `Timers.consumeTicket`. */
+  /**
+   * Set for timer events only. Identifies the firing, so that the event is ignored if its timer has been cleared or set
+   * again since.
+   */
   readonly ticket?: number;
   /** New settings that apply from this event on. */
   readonly settings?: Settings;
@@ -29,7 +32,7 @@ export interface ServiceOptions {
   readonly ports: ServicePorts;
   readonly clock: Clock;
   readonly settings: Settings;
-  /** Maps a binary's internal digest to the one shown in status and facts. */
+  /** Maps an Envoy binary's internal id to its SHA-256, once that has been computed, for the status and the log. */
   readonly shownDigest?: (digest: string) => string;
   readonly record: (fact: Fact) => void;
   readonly onBug: (where: string, error: unknown) => void;
@@ -92,14 +95,15 @@ export class Service {
   }
 
   /**
-   * Whether the serving epoch still has a hot restart parent: a predecessor started by this supervisor, or a stand-in.
+   * Whether the serving epoch still has a hot restart parent: a predecessor started by this supervisor, or a stand-in
+   * process that answers hot restart RPCs in place of an exited one.
    */
   get hasParent(): boolean {
     const { predecessor, standIn } = this.#state.envoys;
     return predecessor !== undefined || standIn !== undefined;
   }
 
-  /** The state of the last push or rollback, or undefined if it has been kept or reverted. */
+  /** The state of the last push or rollback of the Envoy binary, or undefined once it is permanent or reverted. */
   get switched(): BinarySwitch["kind"] | undefined {
     return this.#state.switched?.kind;
   }

@@ -1,6 +1,6 @@
 /**
- * Replaces internal digests of Envoy binaries in status and facts with their SHA-256, once that is known. The core's
- * state keeps the identifier that a binary had first.
+ * Replaces the internal ids of Envoy binaries with their SHA-256 in the status and in log events, once the hash has
+ * been computed. The state machine keeps using the id that a binary had first.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 
 type DigestMapper = ((digest: string) => string) | undefined;
 
-/** Returns the status with every binary digest mapped through `show`. */
+/** Returns the status with every binary digest mapped through `toDisplayDigest`. */
 export function mapStatusDigests(status: ServiceStatus, show: DigestMapper): ServiceStatus {
   if (show === undefined) return status;
   return {
@@ -23,7 +23,7 @@ export function mapStatusDigests(status: ServiceStatus, show: DigestMapper): Ser
   };
 }
 
-/** Returns the fact with its binary digest, if it has one, mapped through `show`. */
+/** Returns the fact with its binary digest, if it has one, mapped through `toDisplayDigest`. */
 export function mapFactDigests(fact: Fact, show: DigestMapper): Fact {
   if (show === undefined) return fact;
   if ("binaryDigest" in fact && fact.binaryDigest !== undefined) {

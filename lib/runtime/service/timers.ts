@@ -2,8 +2,8 @@ import type { TimerName } from "../../core/model/event.ts";
 import type { Clock } from "./ports.ts";
 
 /**
- * The named timers of one service. Each firing carries a ticket, so that a timer that is cleared while its event is
- * still queued can be ignored.
+ * The named timers of one service. Each firing carries a ticket number, so that a timer that is cleared while its event
+ * is still queued can be ignored.
  */
 export class Timers {
   readonly #running = new Map<TimerName, { readonly ticket: number; readonly cancel: () => void }>();
@@ -14,7 +14,7 @@ export class Timers {
   set(name: TimerName, afterMs: number): void {
     this.clear(name);
     const ticket = ++this.#tickets;
-    // Round up, because the core would find the deadline not yet reached if the timer fired early.
+    // Round up, because the state machine would find the deadline not yet reached if the timer fired early.
     const cancel = this.clock.after(Math.max(0, Math.ceil(afterMs)), () => this.fire(name, ticket));
     this.#running.set(name, { ticket, cancel });
   }

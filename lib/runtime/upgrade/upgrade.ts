@@ -25,7 +25,10 @@ export interface Successor {
   signal(signal: "SIGTERM" | "SIGKILL"): void;
   /** Sends SIGKILL to any processes that the new supervisor started and that outlived it. */
   killOrphans(): void;
-  /** Detaches the process, so that the service manager becomes its parent. `exit` is meaningless afterwards. */
+  /**
+   * Detaches the new supervisor's process, so that the service manager becomes its parent. `exit` is meaningless
+   * afterwards.
+   */
   release(): Promise<void>;
 }
 
@@ -158,7 +161,8 @@ export class Upgrade implements UpgradeControl {
     let exit: { readonly code: number; readonly signal?: string } | undefined;
     const ended = successor.exit.then((how) => {
       exit = how;
-      // An Envoy that had not yet set its parent-death signal would survive, take over and run unsupervised.
+      // If the new supervisor dies while starting, kill its Envoys. One that had not yet set its parent-death signal
+      // would survive, take over and run unsupervised.
       const isBefore = this.#successor === successor && this.#status?.phase === "starting";
       if (isBefore && !this.#canEnvoysOutliveSupervisor()) successor.killOrphans();
     });
@@ -216,8 +220,8 @@ export class Upgrade implements UpgradeControl {
   }
 
   /**
-   * Returns whether any service's Envoy outlives its supervisor. Such an orphan may already be serving, and the core
-   * handles it.
+   * Returns whether any service's Envoy outlives its supervisor. Such an orphan may already be serving, so the state
+   * machine decides what happens to it.
    */
   #canEnvoysOutliveSupervisor(): boolean {
     return Object.values(this.ports.services()).some(({ onSupervisorDeath }) => onSupervisorDeath === "serve");

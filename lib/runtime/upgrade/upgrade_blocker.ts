@@ -47,8 +47,8 @@ export function findUpgradeBlocker(
       return { name: "stays_when_superseded", detail };
     }
   }
-  // The earlier upgrade command installs its file when the previous supervisor exits, and could overwrite the file of a
-  // later upgrade.
+  // Refuse while the previous upgrade is unfinished. Its `epochd upgrade` command installs its executable when the old
+  // supervisor exits, and could overwrite the one from this upgrade.
   if (isPredecessorRunning) {
     return { name: "busy", detail: "another upgrade is still draining the previous supervisor: wait for it to finish" };
   }
