@@ -2,9 +2,9 @@ import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
-import { BinarySwitch } from "../runtime/binaries/binary_switch.ts";
-import type { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
-import type { Binaries, SwitchOptions, SwitchResult, Upload } from "../runtime/binaries/binaries.ts";
+import { EnvoyBinarySwitcher } from "../runtime/binaries/binary_switch.ts";
+import type { BinarySymlinkManager } from "../runtime/binaries/switched_links.ts";
+import type { Binaries, BinarySwitchRequestOptions, SwitchResult, Upload } from "../runtime/binaries/binaries.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Service } from "../runtime/service/service.ts";
@@ -14,14 +14,17 @@ export interface SwitchableService {
   readonly service: Service;
   readonly adapters: ServiceAdapters;
   /** Undefined if the service has no binary store. */
-  readonly links: SwitchedLinks | undefined;
+  readonly links: BinarySymlinkManager | undefined;
 }
 
 const VERSION_TIMEOUT_MS = 5_000;
 
 /** Implements binary push, rollback and listing for every service that has a binary store. */
 export class ServiceBinaries implements Binaries {
-  readonly #switches = new Map<string, { readonly change: BinarySwitch; readonly links: SwitchedLinks }>();
+  readonly #switches = new Map<
+    string,
+    { readonly change: EnvoyBinarySwitcher; readonly links: BinarySymlinkManager }
+  >();
 
   constructor(readonly supervisor: Supervisor, readonly emit: (fact: SupervisorFact) => void) {}
 
@@ -29,7 +32,7 @@ export class ServiceBinaries implements Binaries {
     const { binaryStore } = adapters;
     if (binaryStore === undefined || links === undefined) return;
     const { supervisor, emit } = this;
-    const change = new BinarySwitch({
+    const change = new EnvoyBinarySwitcher({
       service: name,
       store: binaryStore,
       links,
@@ -51,21 +54,21 @@ export class ServiceBinaries implements Binaries {
   async remove(name: string): Promise<void> {
     const found = this.#switches.get(name);
     this.#switches.delete(name);
-    await found?.links.close();
+    await found?.links.flushWritesAndUnlock();
   }
 
   async close(): Promise<void> {
     await Promise.all([...this.#switches.keys()].map((name) => this.remove(name)));
   }
 
-  async push(name: string, upload: Upload, options: SwitchOptions): Promise<SwitchResult | undefined> {
+  async push(name: string, upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined> {
     return await this.#withBinarySwitch(name, (change) => change.push(upload, options));
   }
 
   async rollBack(
     name: string,
     targetDigest: string | undefined,
-    options: SwitchOptions,
+    options: BinarySwitchRequestOptions,
   ): Promise<SwitchResult | undefined> {
     return await this.#withBinarySwitch(name, (change) => change.rollBack(targetDigest, options));
   }
@@ -76,7 +79,7 @@ export class ServiceBinaries implements Binaries {
 
   async #withBinarySwitch<T>(
     name: string,
-    act: (change: BinarySwitch) => Promise<T>,
+    act: (change: EnvoyBinarySwitcher) => Promise<T>,
   ): Promise<T | { readonly kind: "refused"; readonly refusal: Refusal } | undefined> {
     const found = this.#switches.get(name);
     if (found !== undefined) return await act(found.change);
@@ -94,7 +97,7 @@ async function checkExecutable(
   service: Service,
   adapters: ServiceAdapters,
   path: string,
-  { drained, gone }: SwitchOptions,
+  { drained, gone }: BinarySwitchRequestOptions,
 ): Promise<{ readonly version: string } | Refusal> {
   const headerRefusal = checkBinaryHeader(path);
   if (headerRefusal !== undefined) return headerRefusal;

@@ -164,14 +164,14 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   const manager = connectToSystemd(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), predecessorLives);
   if (manager !== undefined) {
     supervisor.subscribe(manager.observe);
-    log.listeners.add((fact) => manager.supervisor(fact));
+    log.listeners.add((fact) => manager.onSupervisorFact(fact));
   }
   const stop = (source: string) => {
-    upgrade.stop();
+    upgrade.forwardStopToNewSupervisor();
     supervisor.stop(source);
   };
   const reload = () => {
-    if (config.configPath === undefined) return supervisor.triggerAll("signal");
+    if (config.configPath === undefined) return supervisor.hotRestartAll("signal");
     configuration.reload({ who: "SIGHUP", source: "signal" }).catch((error) => bug("reload on SIGHUP", error));
   };
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
@@ -193,7 +193,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   });
   try {
     const code = await ended;
-    await upgrade.finish(supervisor.isFullyTakenOver);
+    await upgrade.handOverOrTerminateSuccessor(supervisor.isFullyTakenOver);
     return code;
   } finally {
     hasStopped = true;

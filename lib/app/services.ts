@@ -12,7 +12,7 @@ import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/lau
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
 import type { RunningServices } from "../runtime/configuration/running_services.ts";
-import { SwitchedLinks } from "../runtime/binaries/switched_links.ts";
+import { BinarySymlinkManager } from "../runtime/binaries/switched_links.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
@@ -72,7 +72,7 @@ export class Services implements RunningServices {
     }
     const { shownDigest } = adapters;
     const links = adapters.binaryStore &&
-      new SwitchedLinks(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
+      new BinarySymlinkManager(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
     const ports = { ...adapters.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
     this.#subscribeToEpochChanges(name, service, adapters);

@@ -88,14 +88,14 @@ export class Watches {
         onWatchListChange: (files) => this.emit({ kind: "referenced_files_watched", service: service.name, files }),
         onFileChange: (path) => {
           service.submit({ kind: "referenced_file_changed", path, jitter: Math.random() });
-          early.check();
+          early.startPreflight();
         },
       })
       : adapters.createWatcher(target).watch(
         path,
         (content) => {
           service.submit({ kind: "content", subject: target, content, jitter: Math.random() });
-          early.onContent(content);
+          early.onWatchedFileChanged(content);
         },
         (mode, why) => service.submit({ kind: "watch", subject: target, mode, why }),
       );

@@ -10,12 +10,12 @@ import type { Terminal } from "./output/terminal.ts";
 /**
  * Registers every command except `run`.
  *
- * @param wants Returns whether the named command needs its options defined. Other commands' modules are not loaded.
+ * @param isCommandNeeded Returns whether the named command is needed. The modules of the others are not loaded.
  * @param setExitCode Receives the exit code of the command that ran.
  */
 export async function addCommands(
   program: Command,
-  wants: (name: string) => boolean,
+  isCommandNeeded: (name: string) => boolean,
   terminal: Terminal,
   setExitCode: (code: number) => void,
 ): Promise<void> {
@@ -23,7 +23,7 @@ export async function addCommands(
     .helpOption(false);
 
   const install = program.command("install").description("copy epochd into a directory of a container or a node");
-  if (wants("install")) {
+  if (isCommandNeeded("install")) {
     const { addInstallOptions, installCommand, installExamples } = await import("./commands/install_command.ts");
     addInstallOptions(install);
     install.addHelpText("after", installExamples)
@@ -84,12 +84,12 @@ export async function addCommands(
     });
 
   const takeover = program.command("takeover").description("make this slot take over from the pod's other slot");
-  if (wants("takeover")) {
+  if (isCommandNeeded("takeover")) {
     (await import("./commands/takeover_command.ts")).addTakeoverOptions(takeover, terminal, setExitCode);
   }
 
   const drain = program.command("drain").description("terminate the draining epoch early");
-  if (wants("drain")) {
+  if (isCommandNeeded("drain")) {
     (await import("./commands/drain_command.ts")).addDrainOptions(drain, terminal, setExitCode);
   }
 
@@ -97,7 +97,7 @@ export async function addCommands(
   const rollback = program.command("rollback").description(
     "roll back to an earlier configuration, or with --binary to an earlier Envoy binary",
   );
-  if (wants("reload") || wants("rollback")) {
+  if (isCommandNeeded("reload") || isCommandNeeded("rollback")) {
     const { addReloadOptions, addRollbackOptions } = await import("./commands/reload_command.ts");
     addReloadOptions(reload, terminal, setExitCode);
     addRollbackOptions(rollback, terminal, setExitCode);
@@ -106,31 +106,35 @@ export async function addCommands(
   addBinaryCommands(program, terminal, setExitCode);
 
   const upgrade = program.command("upgrade").description("replace the running epochd with another epochd binary");
-  if (wants("upgrade")) {
+  if (isCommandNeeded("upgrade")) {
     (await import("./commands/upgrade_command.ts")).addUpgradeOptions(upgrade, terminal, setExitCode);
   }
 
   const config = program.command("config").description("show, change, compare or validate the configuration");
-  if (wants("config")) (await import("./commands/config_commands.ts")).addConfigCommands(config, terminal, setExitCode);
+  if (isCommandNeeded("config")) {
+    (await import("./commands/config_commands.ts")).addConfigCommands(config, terminal, setExitCode);
+  }
 
   const version = program.command("version").description(
     "print epochd's version, commit, Deno version and architecture",
   );
-  if (wants("version")) {
+  if (isCommandNeeded("version")) {
     (await import("./commands/version_command.ts")).addVersionOptions(version, terminal, setExitCode);
   }
 
   const fleet = program.command("fleet").description(
     "show the nodes of a fleet, or pause, resume or abort its rollout",
   );
-  if (wants("fleet")) (await import("./fleet/fleet_command.ts")).addFleetCommands(fleet, terminal, setExitCode);
+  if (isCommandNeeded("fleet")) {
+    (await import("./fleet/fleet_command.ts")).addFleetCommands(fleet, terminal, setExitCode);
+  }
   const gate = program.command("gate").description("show or release this node's fleet lock");
-  if (wants("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, setExitCode);
+  if (isCommandNeeded("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, setExitCode);
 
   const key = program.command("key").description("create, list or revoke keys for the TCP API");
-  if (wants("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, setExitCode);
+  if (isCommandNeeded("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, setExitCode);
 
-  await addObserveCommands(program, wants, terminal, setExitCode);
+  await addObserveCommands(program, isCommandNeeded, terminal, setExitCode);
 }
 
 interface RestartFlags {

@@ -187,9 +187,11 @@ function toFishCondition({ path, commands }: TreeCommand): string {
   return `__epochd_at ${path}${below === "" ? "" : `; and ${below}`}`;
 }
 
-function toFishCompletion({ names, description, value }: TreeOption, where: string): string {
+function toFishCompletion({ names, description, value }: TreeOption, condition: string): string {
   const flags = names.map((name) => name.startsWith("--") ? `-l ${name.slice(2)}` : `-s ${name.slice(1)}`);
-  return `complete -c epochd -n ${where} ${flags.join(" ")}${toFishValueFlags(value)} -d ${shellQuote(description)}`;
+  return `complete -c epochd -n ${condition} ${flags.join(" ")}${toFishValueFlags(value)} -d ${
+    shellQuote(description)
+  }`;
 }
 
 function toFishValueFlags(value: ValueKind | undefined): string {

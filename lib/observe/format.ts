@@ -21,8 +21,8 @@ export function shortDigest(digest: string): string {
 }
 
 /** Formats a count with its noun, for example `1 request` or `2 requests`. */
-export function formatCount(count: number, one: string): string {
-  return `${count} ${one}${count === 1 ? "" : "s"}`;
+export function formatCount(count: number, singularNoun: string): string {
+  return `${count} ${singularNoun}${count === 1 ? "" : "s"}`;
 }
 
 /**

@@ -22,8 +22,8 @@ export interface TelemetryOptions {
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
   readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
   /** Called when the handoff history cannot be written. */
-  readonly onHistoryError: (onHistoryError: string) => void;
-  readonly onTraceError?: (onHistoryError: string) => void;
+  readonly onHistoryError: (problem: string) => void;
+  readonly onTraceError?: (problem: string) => void;
   /** Trace export settings, or an error message if they are invalid. Tracing is off if absent. */
   readonly otel?: OtelSettings | string;
 }
@@ -65,7 +65,7 @@ export class Telemetry implements TelemetrySource {
       onTraceError,
     } = options;
     const onWritten = (entry: HandoffRecord) => {
-      this.#countConnectionsCut(entry);
+      this.#countForciblyClosedConnections(entry);
       if (typeof otel === "object") void this.#exportTrace(otel, entry);
     };
     this.#history = new HandoffHistory({
@@ -107,8 +107,8 @@ export class Telemetry implements TelemetrySource {
     return this.#history.recent(this.services, limit);
   }
 
-  recordRequester(request: string, who: string, reason?: string, peer?: string): void {
-    this.#history.recordRequester(request, who, reason, peer);
+  recordRequester(requestId: string, who: string, reason?: string, clientProcess?: string): void {
+    this.#history.recordRequester(requestId, who, reason, clientProcess);
   }
 
   connections(): Promise<Readonly<Record<string, ConnectionCount>>> {
@@ -126,7 +126,7 @@ export class Telemetry implements TelemetrySource {
   }
 
   /** Counts the connections that were still open when a completed handoff terminated the predecessor. */
-  #countConnectionsCut({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
+  #countForciblyClosedConnections({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
     if (outcome === "done") {
       this.#connectionsCut.set(service, (this.#connectionsCut.get(service) ?? 0) + connectionsAtEnd);
     }

@@ -22,7 +22,7 @@ export interface SupervisorOptions {
   readonly isUpgradeSuccessor?: boolean;
 }
 
-interface Member {
+interface ServiceEntry {
   service: Service;
   /**
    * True if the service was added after startup or during an upgrade. Until it has been LIVE, its failure does not stop
@@ -38,7 +38,7 @@ interface Member {
 
 /** Runs a set of services, and gives their events (facts) sequence numbers and distributes them to observers. */
 export class Supervisor implements Control {
-  readonly #members = new Map<string, Member>();
+  readonly #members = new Map<string, ServiceEntry>();
   readonly #observers: Set<Observer>;
   readonly #recentFacts = new FactBuffer(FACT_BUFFER_SIZE);
   readonly #startedAtMs: number;
@@ -63,7 +63,7 @@ export class Supervisor implements Control {
    */
   add(options: Pick<ServiceOptions, "name" | "ports" | "settings" | "shownDigest">): Service {
     const { clock, onBug } = this.options;
-    const member: Member = {
+    const member: ServiceEntry = {
       service: undefined!,
       isLate: this.#running || this.options.isUpgradeSuccessor === true,
       wasLive: false,
@@ -75,7 +75,7 @@ export class Supervisor implements Control {
       if (fact.kind === "epoch_live") member.wasLive = true;
       if (fact.kind === "superseded") member.wasTakenOver = fact.policy === "exit";
       if (fact.kind === "successor_vanished") member.wasTakenOver = false;
-      this.#record(options.name, fact);
+      this.#bufferAndBroadcastFact(options.name, fact);
     };
     const service = new Service({
       ...options,
@@ -134,7 +134,7 @@ export class Supervisor implements Control {
     }
   }
 
-  #onServiceStopped(name: string, member: Member, code: ExitCode): void {
+  #onServiceStopped(name: string, member: ServiceEntry, code: ExitCode): void {
     member.code = code;
     if (member.isRemoved) this.#members.delete(name);
     const affectsSupervisor = !member.isRemoved && (!member.isLate || member.wasLive);
@@ -149,7 +149,7 @@ export class Supervisor implements Control {
   }
 
   /** Hot restarts every service, whether or not it changed, as SIGHUP does. */
-  triggerAll(source: TriggerSource): void {
+  hotRestartAll(source: TriggerSource): void {
     this.#submitToAll({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
   }
 
@@ -229,14 +229,18 @@ export class Supervisor implements Control {
    * separately.
    */
   publish(fact: StreamedFact): void {
-    this.#record("service" in fact ? fact.service : "", fact, this.options.observers);
+    this.#bufferAndBroadcastFact("service" in fact ? fact.service : "", fact, this.options.observers);
   }
 
-  #record(service: string, fact: RecordedFact["fact"], without: readonly Observer[] = []): void {
+  #bufferAndBroadcastFact(
+    service: string,
+    fact: RecordedFact["fact"],
+    skippedObservers: readonly Observer[] = [],
+  ): void {
     const record = { seq: ++this.#seq, service, wallMs: this.options.clock.wallMs(), fact };
     this.#recentFacts.push(record);
     for (const observer of this.#observers) {
-      if (without.includes(observer)) continue;
+      if (skippedObservers.includes(observer)) continue;
       try {
         observer(record);
       } catch (error) {

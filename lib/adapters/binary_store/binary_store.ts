@@ -11,9 +11,9 @@ import type { StoredBinary, Upload } from "../../runtime/binaries/binaries.ts";
 import type {
   BinaryStore,
   Executable,
-  LinkTargets,
   PendingSwitch,
   ReceivedBinary,
+  SymlinkTargets,
 } from "../../runtime/binaries/binary_store.ts";
 import { buildStatKey, readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
@@ -215,7 +215,7 @@ export class FileBinaryStore implements BinaryStore {
     this.#lock.release();
   }
 
-  readSymlinkTargets(): Promise<LinkTargets> {
+  readSymlinkTargets(): Promise<SymlinkTargets> {
     return this.#links.readTargets();
   }
 
@@ -238,7 +238,7 @@ export class FileBinaryStore implements BinaryStore {
     const digest = this.digestOf(binaryPath);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
-    const readSymlinkTargets: LinkTargets = { current: digest, previous };
+    const readSymlinkTargets: SymlinkTargets = { current: digest, previous };
     return await this.#links.setTargets(readSymlinkTargets).then(() => undefined, describeError);
   }
 

@@ -7,13 +7,13 @@
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { LinkTargets, PendingSwitch } from "../../runtime/binaries/binary_store.ts";
+import type { PendingSwitch, SymlinkTargets } from "../../runtime/binaries/binary_store.ts";
 import { isDigest } from "./store_layout.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { isNotFoundError } from "../../base/errors.ts";
 import { replaceFile, syncDirectory } from "../../base/sync_directory.ts";
 
-type Links = LinkTargets;
+type Links = SymlinkTargets;
 type LinkName = keyof Links;
 
 /**
@@ -93,7 +93,7 @@ export class StoreSymlinks {
    * Rolls back a binary switch that a killed epochd left uncommitted, to the last known good binary. Returns the
    * restored symlink targets, or undefined if another tool has changed the `current` symlink.
    */
-  async rollBackAfterCrash(pendingSwitch: PendingSwitch): Promise<LinkTargets | undefined> {
+  async rollBackAfterCrash(pendingSwitch: PendingSwitch): Promise<SymlinkTargets | undefined> {
     const to = pendingSwitch.proven ?? pendingSwitch.before;
     return await this.rollBack(pendingSwitch, to) ? to : undefined;
   }

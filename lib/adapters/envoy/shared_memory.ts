@@ -10,7 +10,7 @@ import { readBytes } from "../../base/content.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { ProcessCheckResult, RepairOutcome } from "../../core/model/event.ts";
-import type { Segment } from "../../runtime/service/ports.ts";
+import type { SharedMemorySegment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
 import { findListenerDescriptors } from "../sockets/listening_sockets.ts";
@@ -64,7 +64,7 @@ export interface SharedMemoryOptions {
 }
 
 /** The shared memory segment and the hot restart sockets of one Envoy base id. */
-export class SharedMemory implements Segment {
+export class SharedMemory implements SharedMemorySegment {
   readonly path: string;
   readonly #procDir: string;
   readonly #exitWaitMs: number;

@@ -21,7 +21,7 @@ export class ActiveRequests {
   /**
    * Tracks a request. Returns a signal that aborts when the client disconnects, or when its identity or role changes.
    */
-  track(request: Request, identify: Identify, gone: AbortSignal): AbortSignal {
+  track(request: Request, identify: Identify, clientDisconnected: AbortSignal): AbortSignal {
     const revoked = new AbortController();
     // Copy only the headers. They identify the client, and the body is left for the route handler.
     const headersOnly = new Request(request.url, { headers: request.headers });
@@ -31,9 +31,9 @@ export class ActiveRequests {
       abort: () => revoked.abort(),
     };
     this.#open.add(active);
-    gone.addEventListener("abort", () => this.#open.delete(active), { once: true });
-    if (gone.aborted) this.#open.delete(active);
-    return AbortSignal.any([gone, revoked.signal]);
+    clientDisconnected.addEventListener("abort", () => this.#open.delete(active), { once: true });
+    if (clientDisconnected.aborted) this.#open.delete(active);
+    return AbortSignal.any([clientDisconnected, revoked.signal]);
   }
 
   /** Rechecks the identity of every open request. Call it when keys, roles or the client CA change. */

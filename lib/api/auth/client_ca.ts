@@ -40,7 +40,7 @@ export class ClientCa {
    * (SSL_OP_NO_TICKET and setTicketKeys are ignored). A certificate issued by an intermediate CA is therefore accepted
    * only after a full handshake against the current bundle.
    */
-  accepts({ generation, isResumed, certificate }: Session, nowMs = Date.now()): boolean {
+  isSessionTrusted({ generation, isResumed, certificate }: Session, nowMs = Date.now()): boolean {
     try {
       const client = new X509Certificate(certificate);
       if (nowMs < Date.parse(client.validFrom) || nowMs > Date.parse(client.validTo)) return false;

@@ -15,9 +15,9 @@ export class Quota {
    * Counts a request against the client's concurrency limit until the signal aborts. Returns false if the client is at
    * its limit.
    */
-  acquireRequest(subject: string, gone: AbortSignal): boolean {
-    if ((this.#requests.get(subject) ?? 0) >= this.limits.requestsPerClient) return false;
-    countUntilAborted(this.#requests, subject, gone);
+  acquireRequest(clientName: string, requestEnded: AbortSignal): boolean {
+    if ((this.#requests.get(clientName) ?? 0) >= this.limits.requestsPerClient) return false;
+    countUntilAborted(this.#requests, clientName, requestEnded);
     return true;
   }
 
@@ -25,23 +25,23 @@ export class Quota {
    * Counts an event stream against the concurrency limits until the signal aborts. Returns an error message if a limit
    * has been reached.
    */
-  acquireStream(subject: string, gone: AbortSignal): string | undefined {
+  acquireStream(clientName: string, requestEnded: AbortSignal): string | undefined {
     const all = [...this.#streams.values()].reduce((sum, count) => sum + count, 0);
-    const own = this.#streams.get(subject) ?? 0;
+    const own = this.#streams.get(clientName) ?? 0;
     if (all >= this.limits.streams) return `${all} event streams are open`;
-    if (own >= this.limits.streamsPerClient) return `${own} event streams of ${subject} are open`;
-    countUntilAborted(this.#streams, subject, gone);
+    if (own >= this.limits.streamsPerClient) return `${own} event streams of ${clientName} are open`;
+    countUntilAborted(this.#streams, clientName, requestEnded);
     return undefined;
   }
 }
 
-function countUntilAborted(counts: Map<string, number>, subject: string, gone: AbortSignal): void {
-  counts.set(subject, (counts.get(subject) ?? 0) + 1);
+function countUntilAborted(counts: Map<string, number>, clientName: string, requestEnded: AbortSignal): void {
+  counts.set(clientName, (counts.get(clientName) ?? 0) + 1);
   const release = () => {
-    const left = (counts.get(subject) ?? 1) - 1;
-    if (left > 0) counts.set(subject, left);
-    else counts.delete(subject);
+    const left = (counts.get(clientName) ?? 1) - 1;
+    if (left > 0) counts.set(clientName, left);
+    else counts.delete(clientName);
   };
-  if (gone.aborted) release();
-  else gone.addEventListener("abort", release, { once: true });
+  if (requestEnded.aborted) release();
+  else requestEnded.addEventListener("abort", release, { once: true });
 }

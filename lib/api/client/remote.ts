@@ -40,7 +40,7 @@ const MAX_BODY_BYTES = 1_048_576;
  */
 export async function getFromRemoteSupervisor(
   address: RemoteAddress,
-  target: string,
+  requestPath: string,
   timeoutMs: number,
 ): Promise<RemoteResult> {
   const name = `${address.host}:${address.port}`;
@@ -49,26 +49,26 @@ export async function getFromRemoteSupervisor(
     () => resolve(toFailure(`${name} did not respond within ${timeoutMs / 1_000} s`)),
     timeoutMs,
   );
-  getJson(address, name, target, result)
+  getJson(address, name, requestPath, result)
     .then(resolve, (error) => resolve(toFailure(`request to ${name} failed: ${getErrorMessage(error)}`)));
   return await result.finally(() => clearTimeout(timer));
 }
 
-/** Connects and sends the GET request. The connection is closed when `finished` resolves. */
+/** Connects and sends the GET request. The connection is closed when `closeWhen` resolves. */
 async function getJson(
   address: RemoteAddress,
-  name: string,
-  target: string,
-  finished: Promise<unknown>,
+  displayName: string,
+  requestPath: string,
+  closeWhen: Promise<unknown>,
 ): Promise<RemoteResult> {
   const socket = await connectTls(address);
   const connection = new HttpConnection(socket, "epochd");
-  void finished.then(() => connection.close());
+  void closeWhen.then(() => connection.close());
   await socket.handshake();
   const headers = address.key === undefined ? undefined : { authorization: `Bearer ${address.key}` };
-  const { status, body } = await connection.send({ method: "GET", target, headers });
+  const { status, body } = await connection.send({ method: "GET", target: requestPath, headers });
   const text = await readLimited(body, MAX_BODY_BYTES);
-  if (status !== 200) return toFailure(`${name} returned status ${status}: ${extractErrorDetail(text)}`);
+  if (status !== 200) return toFailure(`${displayName} returned status ${status}: ${extractErrorDetail(text)}`);
   return { kind: "ok", value: JSON.parse(text) };
 }
 

@@ -78,8 +78,8 @@ export function listenWithKeys(
       void ended.then(() => clearTimeout(timer));
     };
     relays.set(port, { remoteAddress, closeWithin });
-    copy(client, loopback).then(() => loopback.closeWrite()).catch(() => {});
-    void copy(loopback, client).then(end);
+    copyUntilClosed(client, loopback).then(() => loopback.closeWrite()).catch(() => {});
+    void copyUntilClosed(loopback, client).then(end);
     await ended;
     relays.delete(port);
     [loopback, client].forEach(closeQuietly);
@@ -90,7 +90,7 @@ export function listenWithKeys(
     if (!relays.has(port)) await Promise.all(connecting);
     const relay = relays.get(port);
     if (relay === undefined) closeQuietly(connection);
-    else options.onConnection(linkToRelay(connection, relay), relay.remoteAddress);
+    else options.onConnection(closeRelayWithConnection(connection, relay), relay.remoteAddress);
   };
   const watches = watchTlsFiles(files, () => void reloadCertificate());
   void reloadCertificate();
@@ -103,14 +103,14 @@ export function listenWithKeys(
 }
 
 /** Copies bytes until either side closes or fails. */
-async function copy(from: Connection, options: Connection): Promise<void> {
+async function copyUntilClosed(from: Connection, to: Connection): Promise<void> {
   const buffer = new Uint8Array(BUFFER_BYTES);
   try {
-    for (let count; (count = await from.read(buffer)) !== null;) await writeAll(options, buffer.subarray(0, count));
+    for (let count; (count = await from.read(buffer)) !== null;) await writeAll(to, buffer.subarray(0, count));
   } catch { /* The caller closes the other side. */ }
 }
 
-function linkToRelay(connection: Deno.TlsConn, relay: Relay): Connection {
+function closeRelayWithConnection(connection: Deno.TlsConn, relay: Relay): Connection {
   let hasWritten = false;
   return {
     read: (buffer) => connection.read(buffer),

@@ -75,7 +75,7 @@ async function handleMetricsRequest(
   telemetry: TelemetrySource,
   scrapeEnvoy: ScrapeEnvoy,
   address: ListenAddress,
-  gone: AbortSignal,
+  clientDisconnected: AbortSignal,
 ): Promise<Response> {
   // Check Host only on loopback, where a local browser is open to DNS rebinding. Remote scrapers may use any host name.
   const hostProblem = isLoopback(address) ? checkHostHeader(request, address.host) : undefined;
@@ -92,6 +92,8 @@ async function handleMetricsRequest(
     response.headers.set("allow", methods.join(", "));
     return response;
   }
-  const response = service === undefined ? await metricsResponse(telemetry) : await scrapeEnvoy(service, request, gone);
+  const response = service === undefined
+    ? await metricsResponse(telemetry)
+    : await scrapeEnvoy(service, request, clientDisconnected);
   return request.method === "HEAD" ? new Response(null, response) : response;
 }

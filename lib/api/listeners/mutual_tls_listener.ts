@@ -18,7 +18,7 @@ import { ClientCa } from "../auth/client_ca.ts";
 import { PendingHandshakes } from "./pending_handshakes.ts";
 import { AcceptWatchdog } from "./accept_watchdog.ts";
 import type { Listening } from "./accept_loop.ts";
-import { keepListening, type TcpListenerOptions } from "./tcp_listener.ts";
+import { listenWithRetry, type TcpListenerOptions } from "./tcp_listener.ts";
 import { type TlsFiles, watchTlsFiles } from "./tls_files.ts";
 
 export interface MutualTlsOptions extends Pick<TcpListenerOptions, "isFull"> {
@@ -57,7 +57,7 @@ export function listenWithClientCertificates(
     }
   };
   const watches = watchTlsFiles(files, () => void reloadCertificates());
-  const listening = keepListening(address, log, async (onLost) => {
+  const listening = listenWithRetry(address, log, async (onLost) => {
     const fresh = await createTlsServer(files, options, clientCa);
     // Later errors are ignored. `AcceptWatchdog` detects a listener that has stopped accepting connections.
     await new Promise<void>((resolve, reject) => fresh.on("error", reject).listen({ host, port }, resolve));
@@ -95,7 +95,7 @@ async function createTlsServer(
     // Check again, in case the runtime does not enforce `rejectUnauthorized`.
     if (!socket.authorized || certificate === undefined || generation === undefined) return void socket.destroy();
     const session = { generation, isResumed: socket.isSessionReused(), certificate: new Uint8Array(certificate) };
-    const isValid = () => clientCa.accepts(session);
+    const isValid = () => clientCa.isSessionTrusted(session);
     if (isValid()) options.onConnection(socket, { names: readCertificateNames(session.certificate), isValid });
     else socket.destroy();
   });

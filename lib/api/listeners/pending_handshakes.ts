@@ -20,9 +20,9 @@ export class PendingHandshakes {
 
   /**
    * Tracks a new connection. At the limit, first closes the oldest connection from the address that has the most.
-   * `generation` is the version number of the current client CA bundle.
+   * `caBundleVersion` is the version number of the current client CA bundle.
    */
-  add(socket: Socket, generation: number): void {
+  add(socket: Socket, caBundleVersion: number): void {
     if (this.#open.size >= this.limit) {
       const oldest = findLargestClientGroup(this.#open.values())[0];
       // Stop tracking the evicted connection now. Its `close` event comes later, and until then it would be picked as
@@ -36,7 +36,12 @@ export class PendingHandshakes {
       if (this.#open.get(key)?.socket === socket) this.#open.delete(key);
     };
     const timer = setTimeout(() => socket.destroy(), this.timeoutMs);
-    this.#open.set(key, { socket, from: getClientNetwork(socket.remoteAddress ?? ""), timer, generation });
+    this.#open.set(key, {
+      socket,
+      from: getClientNetwork(socket.remoteAddress ?? ""),
+      timer,
+      generation: caBundleVersion,
+    });
     socket.once("close", end);
     if (socket.destroyed) end();
   }

@@ -1,11 +1,11 @@
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { findLinkHolder, moveLink } from "./socket_path.ts";
+import { findLiveSymlinkTarget, repointSymlink } from "./socket_path.ts";
 import { parseSocketPid, type SocketLocation } from "../../config/api_socket.ts";
 import { describeError } from "../../base/errors.ts";
 
 const POLL_MS = 1_000;
 
-export interface SocketLinkOptions {
+export interface ApiSocketSymlinkOptions {
   readonly location: SocketLocation;
   /** The socket that this supervisor listens on. */
   readonly socket: string;
@@ -22,15 +22,15 @@ export interface SocketLinkOptions {
  * Keeps the API's well-known symlink pointing at this supervisor's socket. Polls the link and claims it whenever no
  * other running supervisor holds it.
  */
-export class SocketLink {
-  readonly #options: SocketLinkOptions;
+export class ApiSocketSymlink {
+  readonly #options: ApiSocketSymlinkOptions;
   /** The symlink target or error that was logged last, to avoid repeating it. */
   #lastLogged: string | undefined;
   #canTakeOver = false;
   #isClosed = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(options: SocketLinkOptions) {
+  constructor(options: ApiSocketSymlinkOptions) {
     this.#options = options;
   }
 
@@ -39,7 +39,7 @@ export class SocketLink {
    * closed. Resolves to an error message if the symlink cannot be read or created.
    */
   async start(): Promise<string | undefined> {
-    const problem = await this.#checkLink();
+    const problem = await this.#claimSymlinkIfAllowed();
     if (problem !== undefined) return problem;
     this.#schedulePoll();
     void this.#options.takeover?.then(() => {
@@ -62,7 +62,7 @@ export class SocketLink {
     clearTimeout(this.#timer);
     if (this.#isClosed) return;
     this.#timer = setTimeout(async () => {
-      const problem = await this.#checkLink();
+      const problem = await this.#claimSymlinkIfAllowed();
       if (problem !== undefined && problem !== this.#lastLogged) {
         this.#lastLogged = problem;
         this.#options.log({ kind: "api_failed", path: this.#options.location.link, problem });
@@ -75,17 +75,17 @@ export class SocketLink {
    * Points the API socket symlink at this supervisor if no running supervisor owns it, or after a takeover. Resolves to
    * an error message on failure.
    */
-  async #checkLink(): Promise<string | undefined> {
+  async #claimSymlinkIfAllowed(): Promise<string | undefined> {
     const { location, socket, log } = this.#options;
     let holder: string | undefined;
     try {
-      holder = await findLinkHolder(location, socket);
+      holder = await findLiveSymlinkTarget(location, socket);
     } catch (error) {
       return `cannot read ${location.link}: ${describeError(error)}`;
     }
     if (this.#isClosed) return undefined;
     if (holder === undefined || (this.#canTakeOver && holder !== socket)) {
-      const problem = moveLink(location, socket);
+      const problem = repointSymlink(location, socket);
       if (problem !== undefined) return problem;
       holder = socket;
     }

@@ -70,18 +70,18 @@ function checkLinkReplaceable(location: SocketLocation): string | undefined {
  * Returns the target of the API socket symlink if it is this supervisor's socket or a socket that some process is
  * listening on.
  */
-export async function findLinkHolder(location: SocketLocation, own: string): Promise<string | undefined> {
+export async function findLiveSymlinkTarget(location: SocketLocation, ownSocket: string): Promise<string | undefined> {
   const target = readLinkTarget(location.link);
   if (target === undefined) return undefined;
   const socket = target.startsWith("/") ? target : `${location.directory}/${target}`;
-  return socket === own || await mayHaveListener(socket) ? socket : undefined;
+  return socket === ownSocket || await mayHaveListener(socket) ? socket : undefined;
 }
 
 /**
  * Atomically points the API socket symlink at `target`, so that clients always find a supervisor. Returns an error
  * message on failure.
  */
-export function moveLink(location: SocketLocation, target: string): string | undefined {
+export function repointSymlink(location: SocketLocation, target: string): string | undefined {
   try {
     const problem = checkLinkReplaceable(location);
     if (problem !== undefined) return problem;

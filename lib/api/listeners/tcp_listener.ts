@@ -39,11 +39,11 @@ export function listenOnTcp(
     else options.onConnection(connections.wrapSocket(client), from);
   };
   const open = () => acceptAll(Deno.listen({ hostname: address.host, port: address.port }), take);
-  return keepListening(address, log, open, options.events);
+  return listenWithRetry(address, log, open, options.events);
 }
 
 /** Calls `open` once a second until it succeeds, and again whenever the listener calls `onLost`. */
-export function keepListening(
+export function listenWithRetry(
   { host, port }: ListenAddress,
   log: (fact: SupervisorFact) => void,
   open: (onLost: (problem: string) => void) => Listening | Promise<Listening>,

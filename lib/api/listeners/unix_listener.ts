@@ -1,7 +1,7 @@
 import { type ClientCredentials, ClientCredentialsReader } from "../../adapters/system/client_credentials.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
-import { SocketLink } from "./socket_link.ts";
+import { ApiSocketSymlink } from "./socket_link.ts";
 import { prepareDirectory, removeStaleSockets } from "./socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
 import { describeError } from "../../base/errors.ts";
@@ -19,7 +19,7 @@ export async function listenOnSocket(
   onConnection: (connection: Connection, peer: ClientCredentials | undefined) => void,
   takeover?: Promise<void>,
 ): Promise<Listening | { readonly problem: string }> {
-  const bound = await bind(path, log, takeover);
+  const bound = await bindSocketAndSymlink(path, log, takeover);
   if ("problem" in bound) return bound;
   const { listener, socket, link } = bound;
   const peers = new ClientCredentialsReader(listener.addr.transport === "unix" ? listener.addr.path : "");
@@ -33,15 +33,15 @@ export async function listenOnSocket(
   };
 }
 
-type Bound =
-  | { readonly listener: Deno.Listener; readonly socket: string; readonly link: SocketLink }
+type BindResult =
+  | { readonly listener: Deno.Listener; readonly socket: string; readonly link: ApiSocketSymlink }
   | { readonly problem: string };
 
-async function bind(
+async function bindSocketAndSymlink(
   path: string,
   log: (fact: SupervisorFact) => void,
   takeover: Promise<void> | undefined,
-): Promise<Bound> {
+): Promise<BindResult> {
   const location = parseSocketLocation(path);
   const directoryProblem = checkSocketPath(path) ?? prepareDirectory(location);
   if (directoryProblem !== undefined) return { problem: directoryProblem };
@@ -50,12 +50,12 @@ async function bind(
     const socket = supervisorSocketPath(location, Deno.pid, attempt);
     let listener: Deno.Listener;
     try {
-      listener = listenPrivately(socket);
+      listener = listenWithOwnerOnlyUmask(socket);
     } catch (error) {
       if (error instanceof Deno.errors.AddrInUse) continue;
       return { problem: `cannot bind ${socket}: ${describeError(error)}` };
     }
-    const link = new SocketLink({ location: location, socket, log, takeover });
+    const link = new ApiSocketSymlink({ location: location, socket, log, takeover });
     const problem = restrictToOwner(socket) ?? await link.start();
     if (problem === undefined) return { listener, socket, link };
     listener.close();
@@ -66,7 +66,7 @@ async function bind(
 }
 
 /** Binds with umask 077. With a umask of 000, any user could connect before the chmod. */
-function listenPrivately(path: string): Deno.Listener {
+function listenWithOwnerOnlyUmask(path: string): Deno.Listener {
   const before = Deno.umask(0o077);
   try {
     return Deno.listen({ transport: "unix", path });

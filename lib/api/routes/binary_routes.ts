@@ -1,12 +1,12 @@
 import type { RefusalName } from "../../core/model/refusal.ts";
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
-import type { SwitchOptions, SwitchResult, Upload } from "../../runtime/binaries/binaries.ts";
+import type { BinarySwitchRequestOptions, SwitchResult, Upload } from "../../runtime/binaries/binaries.ts";
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
 import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
-import { getWaitingStatus, unknownServiceResponse } from "./service_routes.ts";
+import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter } from "./wait.ts";
 
 /** The HTTP status for each reason to reject a binary upload or rollback. All other reasons are 409. */
@@ -29,19 +29,19 @@ export function binaryHandlers(context: ApiContext): Readonly<Record<string, Rou
     binaries: async ({ request, name }) => {
       const listed = await binaries.list(name);
       if (listed === undefined) return unknown(name);
-      if (listed.kind === "refused") return refusedResponse(listed.refusal, name);
+      if (listed.kind === "refused") return buildRefusalResponse(listed.refusal, name);
       const body = { service: name, ...listed.list };
       return withEtag(request, digestJson(body), jsonResponse(body));
     },
     push: async (call) => {
       const upload = parseUpload(call);
       if (upload instanceof Response) return upload;
-      return await handleSwitch(context, call, (options) => binaries.push(call.name, upload, options)) ??
+      return await handleBinarySwitchRequest(context, call, (options) => binaries.push(call.name, upload, options)) ??
         unknown(call.name);
     },
     rollbackBinary: async (call) => {
       const to = call.query.to === "" ? undefined : call.query.to;
-      return await handleSwitch(context, call, (options) => binaries.rollBack(call.name, to, options)) ??
+      return await handleBinarySwitchRequest(context, call, (options) => binaries.rollBack(call.name, to, options)) ??
         unknown(call.name);
     },
   };
@@ -51,7 +51,7 @@ function parseUpload({ request, name, query: { sha256, size } }: ValidatedReques
   const length = request.headers.get("content-length");
   if (size !== "" && length !== null && Number(size) !== Number(length)) {
     const detail = `size=${size} does not match Content-Length ${length}`;
-    return refusedResponse({ name: "size_differs", detail }, name);
+    return buildRefusalResponse({ name: "size_differs", detail }, name);
   }
   const sizeBytes = size === "" ? length : size;
   if (sizeBytes === null && request.headers.get("transfer-encoding") === null) {
@@ -65,7 +65,7 @@ function parseUpload({ request, name, query: { sha256, size } }: ValidatedReques
   const signature = given === null ? undefined : decodeBase64Text(given);
   if (given !== null && signature === undefined) {
     const detail = "Epochd-Signature: expected a minisign signature file in base64";
-    return refusedResponse({ name: "signature_invalid", detail }, name);
+    return buildRefusalResponse({ name: "signature_invalid", detail }, name);
   }
   return {
     chunks: request.body ?? new ReadableStream({ start: (controller) => controller.close() }),
@@ -83,10 +83,10 @@ function decodeBase64Text(base64: string): string | undefined {
   }
 }
 
-async function handleSwitch(
+async function handleBinarySwitchRequest(
   context: ApiContext,
   call: ValidatedRequest,
-  act: (options: SwitchOptions) => Promise<SwitchResult | undefined>,
+  switchBinary: (options: BinarySwitchRequestOptions) => Promise<SwitchResult | undefined>,
 ): Promise<Response | undefined> {
   const { binaries, control, limits, telemetry } = context;
   const { name, query, gone, identity, request } = call;
@@ -99,47 +99,59 @@ async function handleSwitch(
     }
   }
   // Subscribe before triggering the restart, or the restart's first events would be missed.
-  const waiting = createOutcomeWaiter(control, gone);
+  const outcomeWaiter = createOutcomeWaiter(control, gone);
   try {
-    const switched = await act({ force: query.force === "true", drained: query.drained === "true", gone });
+    const switched = await switchBinary({ force: query.force === "true", drained: query.drained === "true", gone });
     if (switched === undefined) return undefined;
-    if (switched.kind === "refused") return refusedResponse(switched.refusal, name);
+    if (switched.kind === "refused") return buildRefusalResponse(switched.refusal, name);
     const { kind: _, ...result } = switched;
     if (switched.kind === "unchanged") return jsonResponse({ service: name, outcome: "unchanged", ...result }, 200);
     telemetry.recordRequester(switched.request, identity.who, query.reason || undefined, identity.peer);
     const until = query.wait as WaitStage;
-    const waits = until === "accepted" ? getWaitingStatus(control, name) : {};
+    const queueStatus = until === "accepted" ? getQueuedRestartStatus(control, name) : {};
     const outcome = until === "accepted"
       ? { kind: "accepted" as const }
-      : await waiting.waitForOutcome(name, switched.request, until, limits.waitMs);
-    return switchedResponse(name, result, switched.request, outcome, gone, limits.waitMs, waits);
+      : await outcomeWaiter.waitForOutcome(name, switched.request, until, limits.waitMs);
+    return buildBinarySwitchResponse(name, result, switched.request, outcome, gone, limits.waitMs, queueStatus);
   } finally {
-    waiting.close();
+    outcomeWaiter.close();
   }
 }
 
-function switchedResponse(
+function buildBinarySwitchResponse(
   service: string,
-  result: object,
-  request: string,
-  outcome: Outcome | undefined,
-  gone: AbortSignal,
-  waitMs: number,
-  waits: object,
+  switchDetails: object,
+  requestId: string,
+  restartOutcome: Outcome | undefined,
+  requestAborted: AbortSignal,
+  waitTimeoutMs: number,
+  queueStatus: object,
 ): Response {
-  if (outcome === undefined) {
-    if (gone.aborted) {
-      return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
+  if (restartOutcome === undefined) {
+    if (requestAborted.aborted) {
+      return problemResponse({
+        status: 503,
+        name: "closing",
+        detail: "the API is shutting down",
+        service,
+        request: requestId,
+      });
     }
-    const detail = `no outcome within ${waitMs / 1000} s; request ${request} is still in progress`;
-    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request });
+    const detail = `no outcome within ${waitTimeoutMs / 1000} s; request ${requestId} is still in progress`;
+    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request: requestId });
   }
-  if (outcome.kind === "refused") return refusalResponse(outcome.refusal, service, request);
-  const { kind, ...values } = outcome;
-  return jsonResponse({ service, ...result, outcome: kind, ...values, ...waits }, kind === "accepted" ? 202 : 200);
+  if (restartOutcome.kind === "refused") return refusalResponse(restartOutcome.refusal, service, requestId);
+  const { kind, ...values } = restartOutcome;
+  return jsonResponse(
+    { service, ...switchDetails, restartOutcome: kind, ...values, ...queueStatus },
+    kind === "accepted" ? 202 : 200,
+  );
 }
 
-function refusedResponse(refusal: { readonly name: RefusalName; readonly detail: string }, service: string): Response {
+function buildRefusalResponse(
+  refusal: { readonly name: RefusalName; readonly detail: string },
+  service: string,
+): Response {
   const { name, detail } = refusal;
   return problemResponse({ status: statuses[name] ?? 409, name, detail, service }, refusal);
 }

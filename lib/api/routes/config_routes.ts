@@ -12,7 +12,7 @@ import { jsonResponse } from "../../http/json.ts";
 import type { WaitStage } from "./outcome.ts";
 import { parseIfMatch, withEtag } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
-import { getWaitingStatus, unknownServiceResponse } from "./service_routes.ts";
+import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, type OutcomeWaiter } from "./wait.ts";
 
 /**
@@ -102,14 +102,14 @@ type Change = (options: Omit<ChangeOptions, "source">) => Promise<ChangeOutcome>
 async function handleConfigChange(
   context: ApiContext,
   call: ValidatedRequest,
-  act: Change,
+  applyChange: Change,
   service?: string,
 ): Promise<Response> {
   const { query, identity, request, gone } = call;
   const matches = parseIfMatch(request);
   const waiting = createOutcomeWaiter(context.control, gone);
   try {
-    const outcome = await act({
+    const outcome = await applyChange({
       who: identity.peer ?? identity.who,
       dryRun: query.dry_run === "true",
       force: query.force === "true",
@@ -118,13 +118,13 @@ async function handleConfigChange(
       ifMatch: matches &&
         ((digest, services) => matches(service === undefined ? [digest] : [digest, services[service] ?? ""])),
     });
-    if (outcome.kind === "refused") return refusedResponse(outcome.refusal);
+    if (outcome.kind === "refused") return buildRefusalResponse(outcome.refusal);
     for (const { request } of Object.values(outcome.services)) {
       if (request !== undefined) {
         context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);
       }
     }
-    return await awaitChangeResponse(context, call, outcome, waiting);
+    return await waitForRestartsAndRespond(context, call, outcome, waiting);
   } finally {
     waiting.close();
   }
@@ -137,37 +137,37 @@ const statuses: Partial<Record<ConfigRefusal["name"], number>> = {
   unknown_service: 404,
 };
 
-function refusedResponse(refusal: ConfigRefusal): Response {
+function buildRefusalResponse(refusal: ConfigRefusal): Response {
   const { name, detail, problems, fields, service, refusal: cause } = refusal;
   const more = { refusal: cause, service, problems, fields };
   return problemResponse({ status: statuses[name] ?? 409, name, detail, ...more });
 }
 
-async function awaitChangeResponse(
+async function waitForRestartsAndRespond(
   { control, limits }: ApiContext,
   { query, gone }: ValidatedRequest,
-  done: ChangeDone,
-  waiting: OutcomeWaiter,
+  appliedChange: ChangeDone,
+  outcomeWaiter: OutcomeWaiter,
 ): Promise<Response> {
   const until = query.wait as WaitStage;
-  const { kind: _, ...body } = done;
-  const begun = Object.entries(done.services).filter(([, { request, action }]) =>
-    request !== undefined || (action === "add" && !done.dryRun)
+  const { kind: _, ...body } = appliedChange;
+  const begun = Object.entries(appliedChange.services).filter(([, { request, action }]) =>
+    request !== undefined || (action === "add" && !appliedChange.dryRun)
   );
   if (begun.length === 0) return responseWithDigestEtag(body, 200);
   if (until === "accepted") {
-    const services = Object.entries(done.services).map(([name, service]) => {
+    const services = Object.entries(appliedChange.services).map(([name, service]) => {
       return [
         name,
-        service.request === undefined ? service : { ...service, ...getWaitingStatus(control, name) },
+        service.request === undefined ? service : { ...service, ...getQueuedRestartStatus(control, name) },
       ] as const;
     });
     return responseWithDigestEtag({ ...body, services: Object.fromEntries(services) }, 202);
   }
   const outcomes = await Promise.all(begun.map(async ([name, { request }]) => {
     const outcome = request === undefined
-      ? await waiting.waitForStart(name, limits.waitMs)
-      : await waiting.waitForOutcome(name, request, until, limits.waitMs);
+      ? await outcomeWaiter.waitForStart(name, limits.waitMs)
+      : await outcomeWaiter.waitForOutcome(name, request, until, limits.waitMs);
     return [name, outcome] as const;
   }));
   const late = outcomes.find(([, outcome]) => outcome === undefined);
@@ -215,13 +215,17 @@ function responseWithDigestEtag(
  * Removes the defaults that a client read with GET and sent back unchanged with PUT, so that they are not written to
  * the file.
  */
-function removeEchoedDefaults(requested: Sections, document: Sections, written: SerializedConfig): Sections {
+function removeEchoedDefaults(
+  requested: Sections,
+  runningDocument: Sections,
+  runningWithDefaults: SerializedConfig,
+): Sections {
   const prune = (value: unknown, path: readonly string[], depth: number): unknown => {
     if (depth === 0 || typeof value !== "object" || value === null || Array.isArray(value)) return value;
     const kept = Object.entries(value).flatMap(([key, inner]) => {
       const place = [...path, key];
-      const isEcho = depth === 1 && getValueAtPath(document, place) === undefined &&
-        isSameValue(inner, getValueAtPath(written, place));
+      const isEcho = depth === 1 && getValueAtPath(runningDocument, place) === undefined &&
+        isSameValue(inner, getValueAtPath(runningWithDefaults, place));
       return isEcho ? [] : [[key, prune(inner, place, depth - 1)] as const];
     });
     return Object.fromEntries(kept);
@@ -230,7 +234,7 @@ function removeEchoedDefaults(requested: Sections, document: Sections, written: 
     Object.entries(requested).flatMap(([section, value]) => {
       const kept = prune(value, [section], section === "services" ? 2 : 1);
       const isEmpty = typeof kept === "object" && kept !== null && Object.keys(kept).length === 0;
-      return isEmpty && section !== "services" && !Object.hasOwn(document, section) ? [] : [[section, kept]];
+      return isEmpty && section !== "services" && !Object.hasOwn(runningDocument, section) ? [] : [[section, kept]];
     }),
   );
 }

@@ -20,7 +20,7 @@ async function releaseFleetLock({ control }: ApiContext, { name: service, gone }
     const detail = `service ${service} has no fleet gate; set one with --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
-  const pendingResult = awaitReleaseResult(control, service, gone);
+  const pendingResult = waitForFleetLockRelease(control, service, gone);
   control.releaseFleetLock(service);
   const fact = await pendingResult;
   if (fact?.kind === "fleet_lock_released") return jsonResponse({ service, outcome: "released" });
@@ -36,17 +36,21 @@ async function releaseFleetLock({ control }: ApiContext, { name: service, gone }
  * Resolves to the event that reports whether the fleet lock was released, or to undefined on timeout or disconnect.
  * Call it before releasing the lock.
  */
-function awaitReleaseResult(control: Control, service: string, gone: AbortSignal): Promise<Fact | undefined> {
+function waitForFleetLockRelease(
+  control: Control,
+  service: string,
+  clientDisconnected: AbortSignal,
+): Promise<Fact | undefined> {
   return new Promise((resolve) => {
     const settle = (fact: Fact | undefined) => {
       clearTimeout(timer);
-      gone.removeEventListener("abort", giveUp);
+      clientDisconnected.removeEventListener("abort", giveUp);
       unsubscribe();
       resolve(fact);
     };
     const giveUp = () => settle(undefined);
     const timer = setTimeout(giveUp, RELEASE_TIMEOUT_MS);
-    gone.addEventListener("abort", giveUp);
+    clientDisconnected.addEventListener("abort", giveUp);
     const unsubscribe = control.subscribe(({ service: of, fact }) => {
       if (of === service && (fact.kind === "fleet_lock_released" || fact.kind === "gate_unreachable")) settle(fact);
     });

@@ -58,7 +58,9 @@ export function trackRequestOutcome(
       case "handoff_live":
         tookMs = fact.tookMs;
         from = fact.from;
-        if (until === "verdict") return fact.verdictInMs === undefined ? verdictDisabledOutcome(fact) : undefined;
+        if (until === "verdict") {
+          return fact.verdictInMs === undefined ? buildTrafficCheckDisabledOutcome(fact) : undefined;
+        }
         return until === "drained" ? undefined : { kind: "live", from, to: fact.to, tookMs };
       case "epoch_judged":
         if (until !== "verdict") return undefined;
@@ -81,6 +83,6 @@ export function trackRequestOutcome(
   };
 }
 
-function verdictDisabledOutcome({ from, to }: { readonly from: number; readonly to: number }): Outcome {
+function buildTrafficCheckDisabledOutcome({ from, to }: { readonly from: number; readonly to: number }): Outcome {
   return { kind: "verdict", from, to, verdict: "none", why: "verdict_window is 0s, traffic is not compared" };
 }

@@ -56,7 +56,7 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
 }
 
 /** Returns what the service's queued restart is waiting for, or an empty object if none is queued. */
-export function getWaitingStatus(control: Control, service: string): { readonly waiting?: WaitingStatus } {
+export function getQueuedRestartStatus(control: Control, service: string): { readonly waiting?: WaitingStatus } {
   const { services } = control.status();
   const waiting = Object.hasOwn(services, service) ? services[service]!.waiting : undefined;
   return waiting === undefined ? {} : { waiting };
@@ -116,7 +116,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
     const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
     const outcome = await waiting.waitForOutcome(service, request, until, timeoutMs);
-    const response = restartResponse(context, service, request, until, outcome, gone, before === undefined);
+    const response = buildRestartResponse(context, service, request, until, outcome, gone, before === undefined);
     if (before !== undefined) response.headers.set("idempotency-replayed", "true");
     return response;
   } finally {
@@ -138,27 +138,33 @@ async function dryRunRestartResponse(
   return jsonResponse({ service, outcome: "planned", connections, drainTimeMs });
 }
 
-function restartResponse(
+function buildRestartResponse(
   { control, limits }: ApiContext,
   service: string,
-  request: string,
+  requestId: string,
   until: WaitStage,
   outcome: Outcome | undefined,
-  gone: AbortSignal,
-  isNew: boolean,
+  requestAborted: AbortSignal,
+  isFirstSubmission: boolean,
 ): Response {
   if (outcome === undefined && until !== "accepted") {
-    if (gone.aborted) {
-      return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service, request });
+    if (requestAborted.aborted) {
+      return problemResponse({
+        status: 503,
+        name: "closing",
+        detail: "the API is shutting down",
+        service,
+        request: requestId,
+      });
     }
-    const detail = `no outcome within ${limits.waitMs / 1000} s; request ${request} is still in progress`;
-    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request });
+    const detail = `no outcome within ${limits.waitMs / 1000} s; request ${requestId} is still in progress`;
+    return problemResponse({ status: 504, name: "wait_timeout", detail, service, request: requestId });
   }
-  if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, request);
+  if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, requestId);
   const { kind, ...values } = outcome ?? { kind: "accepted" as const };
-  if (kind !== "accepted") return jsonResponse({ service, request, outcome: kind, ...values });
+  if (kind !== "accepted") return jsonResponse({ service, request: requestId, outcome: kind, ...values });
   // A request retried with the same Idempotency-Key may have finished long ago, in which case the queued restart
   // belongs to another request.
-  const waits = isNew ? getWaitingStatus(control, service) : {};
-  return jsonResponse({ service, request, outcome: kind, ...waits }, 202);
+  const queueStatus = isFirstSubmission ? getQueuedRestartStatus(control, service) : {};
+  return jsonResponse({ service, request: requestId, outcome: kind, ...queueStatus }, 202);
 }

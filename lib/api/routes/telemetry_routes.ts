@@ -47,7 +47,9 @@ export async function envoyMetricsResponse(
       return problemResponse({ status: 503, name: "envoy_unresponsive", detail, service });
     }
     case "scraped": {
-      const gzip = ReadableStream.from(withDeadline(scrape.gzipChunks, performance.now() + SEND_TIMEOUT_MS));
+      const gzip = ReadableStream.from(
+        yieldChunksUntilDeadline(scrape.gzipChunks, performance.now() + SEND_TIMEOUT_MS),
+      );
       const isCompressed = acceptsGzip(request);
       const headers = {
         "content-type": "text/plain; version=0.0.4; charset=utf-8",
@@ -74,7 +76,7 @@ function isCheapFilter(filter: string): boolean {
   return operators.length <= MAX_FILTER_OPERATORS && !/\{|\\[pPQ]/.test(withoutEscapedPunctuation);
 }
 
-function* withDeadline<T>(chunks: readonly T[], deadlineMs: number): Generator<T> {
+function* yieldChunksUntilDeadline<T>(chunks: readonly T[], deadlineMs: number): Generator<T> {
   for (const chunk of chunks) {
     if (performance.now() > deadlineMs) throw new Error("the client reads too slowly");
     yield chunk;

@@ -17,7 +17,11 @@ export interface OutcomeWaiter {
  * Starts recording supervisor events, so that a restart's outcome is not missed if it occurs before the request id is
  * known. Call it before making the request. With `afterSeq`, buffered events after that number are included.
  */
-export function createOutcomeWaiter(control: Control, gone: AbortSignal, afterSeq?: number): OutcomeWaiter {
+export function createOutcomeWaiter(
+  control: Control,
+  clientDisconnected: AbortSignal,
+  afterSeq?: number,
+): OutcomeWaiter {
   const seen: RecordedFact[] = [];
   const watching = new Set<(record: RecordedFact) => void>();
   const unsubscribe = control.subscribe((record) => {
@@ -28,7 +32,7 @@ export function createOutcomeWaiter(control: Control, gone: AbortSignal, afterSe
     new Promise<Outcome | undefined>((resolve) => {
       const settle = (found: Outcome | undefined) => {
         clearTimeout(timer);
-        gone.removeEventListener("abort", giveUp);
+        clientDisconnected.removeEventListener("abort", giveUp);
         watching.delete(watch);
         resolve(found);
       };
@@ -40,8 +44,8 @@ export function createOutcomeWaiter(control: Control, gone: AbortSignal, afterSe
       };
       const timer = setTimeout(giveUp, timeoutMs);
       if (seen.some(watch)) return;
-      if (gone.aborted) return giveUp();
-      gone.addEventListener("abort", giveUp);
+      if (clientDisconnected.aborted) return giveUp();
+      clientDisconnected.addEventListener("abort", giveUp);
       watching.add(watch);
     });
   return {

@@ -42,12 +42,12 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
 
 function getBinaryLabels(
   { digest, running, current, previous }: StoredBinary,
-  onTrial: string | undefined,
+  unconfirmedDigest: string | undefined,
 ): readonly string[] {
   return [
     ...(running ? ["running"] : []),
     ...(current ? ["current"] : []),
     ...(previous ? ["previous"] : []),
-    ...(digest === onTrial ? ["on trial"] : []),
+    ...(digest === unconfirmedDigest ? ["on trial"] : []),
   ];
 }

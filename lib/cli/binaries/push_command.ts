@@ -99,8 +99,8 @@ export async function rollBackBinaryCommand(
 async function requestBinarySwitch(
   options: SwitchCommandOptions,
   terminal: Terminal,
-  act: (client: Client, service: string) => ReturnType<Client["push"]>,
-  about?: string,
+  sendRequest: (client: Client, service: string) => ReturnType<Client["push"]>,
+  errorPrefix?: string,
 ): Promise<number> {
   const client = createApiClient(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
@@ -113,8 +113,8 @@ async function requestBinarySwitch(
   const events = options.wait === undefined ? undefined : await client.events();
   if (events !== undefined && events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
-    const answer = await act(client, chosen.service);
-    if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json, about);
+    const answer = await sendRequest(client, chosen.service);
+    if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json, errorPrefix);
     return await reportBinarySwitch(answer.value, options, events?.value, terminal);
   } finally {
     events?.value.close();

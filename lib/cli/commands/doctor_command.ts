@@ -60,7 +60,10 @@ async function doctorCommand(command: Command, flags: Flags, terminal: Terminal)
   const examined: ServiceFindings[] = [];
   for (const name of names) {
     if (flags.service !== undefined && name !== flags.service) continue;
-    examined.push({ service: name, findings: await runDoctorChecks(await toCheckedService(name, config!, status)) });
+    examined.push({
+      service: name,
+      findings: await runDoctorChecks(await collectServiceCheckInputs(name, config!, status)),
+    });
   }
   const configFindings: readonly Finding[] = problems.map((problem) => ({
     check: "configuration",
@@ -120,7 +123,7 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
   return { config: checked.config, problems: [], status: status.value };
 }
 
-async function toCheckedService(
+async function collectServiceCheckInputs(
   name: string,
   config: RunConfig,
   status: SupervisorStatus | undefined,

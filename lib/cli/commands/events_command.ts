@@ -50,12 +50,12 @@ export async function eventsCommand(options: EventsOptions, terminal: Terminal):
 
 async function followEvents(
   client: Client,
-  pid: number,
-  first: number,
+  supervisorPid: number,
+  startAfterSeq: number,
   options: EventsOptions,
   terminal: Terminal,
 ): Promise<number> {
-  let afterSeq = first;
+  let afterSeq = startAfterSeq;
   let close = () => {};
   const interrupt = onInterrupt(() => close());
   try {
@@ -77,7 +77,7 @@ async function followEvents(
       if (interrupt.wasReceived || terminal.isPipeClosed === true) break;
       // The server disconnects slow readers, so resume the stream, but only if the same supervisor is still running.
       const status = await client.status();
-      if (status.kind !== "ok" || status.value.pid !== pid) return reportSupervisorExit(terminal);
+      if (status.kind !== "ok" || status.value.pid !== supervisorPid) return reportSupervisorExit(terminal);
       await new Promise((resolve) => setTimeout(resolve, RECONNECT_DELAY_MS));
     }
     return exitCode.ok;

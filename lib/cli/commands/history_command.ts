@@ -142,14 +142,14 @@ function formatHandoffDetails(entry: PastHandoff): string {
  * ended were closed forcibly.
  */
 function formatConnectionCounts(
-  atDrain: number | undefined,
-  atEnd: number | undefined,
-  isOver: boolean,
+  countAtDrainStart: number | undefined,
+  lastCount: number | undefined,
+  hasDrainEnded: boolean,
 ): readonly string[] {
-  if (atDrain === undefined && atEnd === undefined) return [];
-  const held = atDrain === undefined ? "" : `${formatCount(atDrain, "connection")} drained, `;
-  if (atEnd === undefined) return [`${held}cut unknown`];
-  return [isOver ? `${held}${atEnd} cut` : `${held}${atEnd} left`];
+  if (countAtDrainStart === undefined && lastCount === undefined) return [];
+  const held = countAtDrainStart === undefined ? "" : `${formatCount(countAtDrainStart, "connection")} drained, `;
+  if (lastCount === undefined) return [`${held}cut unknown`];
+  return [hasDrainEnded ? `${held}${lastCount} cut` : `${held}${lastCount} left`];
 }
 
 function formatVersionChange(from: string | undefined, to: string | undefined): readonly string[] {

@@ -127,8 +127,8 @@ async function revokeKeyCommand(id: string, flags: KeyFlags, terminal: Terminal)
   return exitCode.ok;
 }
 
-async function rewriteKeysFile(file: string, { text }: KeysFile, next: string): Promise<string | undefined> {
-  const done = await replaceConfigFile(file, next, sha256(text));
+async function rewriteKeysFile(file: string, { text }: KeysFile, newText: string): Promise<string | undefined> {
+  const done = await replaceConfigFile(file, newText, sha256(text));
   if (done.kind === "written") return undefined;
   return done.name === "config_file_changed"
     ? `${file} was modified concurrently: try again`

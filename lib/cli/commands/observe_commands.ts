@@ -27,14 +27,14 @@ interface Flags {
  */
 export async function addObserveCommands(
   program: Command,
-  wants: (name: string) => boolean,
+  isCommandNeeded: (name: string) => boolean,
   terminal: Terminal,
   setExitCode: SetExitCode,
 ): Promise<void> {
   addEventsCommand(program, terminal, setExitCode);
   addHistoryCommand(program, terminal, setExitCode);
   const doctor = program.command("doctor").description("check for problems that would break the next hot restart");
-  if (wants("doctor")) {
+  if (isCommandNeeded("doctor")) {
     const { addDoctorOptions } = await import("./doctor_command.ts");
     addDoctorOptions(doctor, terminal, setExitCode);
   }
@@ -53,7 +53,7 @@ function addEventsCommand(program: Command, terminal: Terminal, setExitCode: Set
     .option("-f, --follow", "keep printing new events until interrupted or the supervisor exits")
     .option("--service <NAME>", "show only this service's events")
     .addOption(sinceOption())
-    .addOption(lastOption("maximum number of past events to show (default 50, or all with --since)"))
+    .addOption(createLastCountOption("maximum number of past events to show (default 50, or all with --since)"))
     .option("--json", "print JSON, one object per line")
     .addOption(apiSocketOption())
     .addHelpText("after", eventsExamples)
@@ -82,7 +82,7 @@ function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: Se
     )
     .option("--service <NAME>", "show only this service's handoffs")
     .addOption(sinceOption())
-    .addOption(lastOption("maximum number of entries to show (default 30, or all with --since)"))
+    .addOption(createLastCountOption("maximum number of entries to show (default 30, or all with --since)"))
     .option("--state-dir <DIR>", "read the handoff history from this state directory instead of a running supervisor")
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
@@ -103,7 +103,7 @@ function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: Se
     });
 }
 
-function lastOption(description: string): Option {
+function createLastCountOption(description: string): Option {
   return new Option("--last <NUMBER>", description).argParser(parseCount);
 }
 

@@ -34,13 +34,13 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   let login: Pick<RemoteAddress, "authority" | "key" | "certificate">;
   let hosts: readonly HostEntry[];
   try {
-    hosts = parseHostsFile(readFlagFile("--hosts", flags.hosts));
-    const pem = (flag: string, path: string) => readFlagFile(flag, path, /^-----BEGIN .+-----$/m, "PEM");
+    hosts = parseHostsFile(readFileNamedByFlag("--hosts", flags.hosts));
+    const pem = (flag: string, path: string) => readFileNamedByFlag(flag, path, /^-----BEGIN .+-----$/m, "PEM");
     login = {
       authority: flags.ca === undefined ? undefined : pem("--ca", flags.ca),
       key: key === undefined
         ? undefined
-        : readFlagFile("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create"),
+        : readFileNamedByFlag("--key", key, /^epochd_\S+$/, "a key as printed by epochd key create"),
       certificate: cert === undefined ? undefined : { cert: pem("--cert", cert), key: pem("--cert-key", certKey!) },
     };
   } catch (error) {
@@ -88,13 +88,13 @@ function parseHostsFile(text: string): readonly HostEntry[] {
   });
 }
 
-function readFlagFile(flag: string, path: string, form = /^/, expected = ""): string {
+function readFileNamedByFlag(flag: string, path: string, contentPattern = /^/, expected = ""): string {
   let text: string;
   try {
     text = readTextSync(path).trim();
   } catch (error) {
     throw new Error(`${flag} ${path}: ${describeError(error)}`);
   }
-  if (!form.test(text)) throw new Error(`${flag} ${path}: expected ${expected}`);
+  if (!contentPattern.test(text)) throw new Error(`${flag} ${path}: expected ${expected}`);
   return text;
 }

@@ -51,11 +51,11 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${formatHandoffCounts(service)}`];
   if (service.note !== undefined) lines.push(`  ${paint("yellow", sanitiseLine(service.note))}`);
   if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
-  if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedSockets(service.keptSockets)}`);
+  if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedHotRestartSockets(service.keptSockets)}`);
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
   if (service.drain !== undefined) lines.push(`  ${formatDrain(service.drain)}`);
-  if (service.verdict !== undefined) lines.push(`  ${formatVerdict(service.verdict, paint)}`);
+  if (service.verdict !== undefined) lines.push(`  ${formatTrafficCheckResult(service.verdict, paint)}`);
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
@@ -95,7 +95,10 @@ function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<Servic
   return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${sanitiseLine(problem)}`}`;
 }
 
-function formatVerdict({ epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus, paint: Paint): string {
+function formatTrafficCheckResult(
+  { epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus,
+  paint: Paint,
+): string {
   if (outcome === "awaited") {
     const when = inMs === undefined ? "once enough requests are counted" : `in ${formatDuration(inMs)}`;
     return `verdict on epoch ${epoch} ${when}`;
@@ -147,8 +150,10 @@ function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, pai
   ];
 }
 
-function formatInheritedSockets(kept: "files" | "abstract"): string {
-  const what = kept === "files" ? "files in the state directory" : "abstract sockets, open to every local process";
+function formatInheritedHotRestartSockets(socketKind: "files" | "abstract"): string {
+  const what = socketKind === "files"
+    ? "files in the state directory"
+    : "abstract sockets, open to every local process";
   return `its hot restart sockets are ${what}, inherited from the joined epoch; epochd restart --drained changes them`;
 }
 
@@ -161,8 +166,8 @@ function formatHandoffCounts({ handoffs, refusals }: ServiceStatus): string {
 }
 
 /** Formats a watched file's state, which is either its digest (shortened here) or the reason why it is unusable. */
-function formatWatchedContent(content: string): string {
-  return /^[0-9a-f]{64}$/.test(content) ? shortDigest(content) : sanitiseLine(content);
+function formatWatchedContent(digestOrError: string): string {
+  return /^[0-9a-f]{64}$/.test(digestOrError) ? shortDigest(digestOrError) : sanitiseLine(digestOrError);
 }
 
 function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCount | undefined): readonly string[] {

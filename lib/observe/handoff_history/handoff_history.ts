@@ -10,7 +10,7 @@ export interface HandoffHistoryOptions {
   readonly getDirectory: (service: string) => string | undefined;
   /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
-  readonly onError: (onError: string) => void;
+  readonly onError: (problem: string) => void;
   /** Called with each completed entry as it is written. */
   readonly onWritten?: (entry: HandoffRecord) => void;
   readonly pollMs?: number;
@@ -64,8 +64,8 @@ export class HandoffHistory {
     }
   };
 
-  recordRequester(request: string, who: string, reason?: string, peer?: string): void {
-    this.#requesters.set(request, { who, reason, peer });
+  recordRequester(requestId: string, who: string, reason?: string, clientProcess?: string): void {
+    this.#requesters.set(requestId, { who, reason, peer: clientProcess });
     if (this.#requesters.size > MAX_REQUESTERS) this.#requesters.delete(this.#requesters.keys().next().value!);
   }
 
@@ -141,8 +141,8 @@ export class HandoffHistory {
     return file;
   }
 
-  #trackWrite(work: Promise<void>): void {
-    this.#writing.add(work);
-    void work.finally(() => this.#writing.delete(work));
+  #trackWrite(pendingWrite: Promise<void>): void {
+    this.#writing.add(pendingWrite);
+    void pendingWrite.finally(() => this.#writing.delete(pendingWrite));
   }
 }

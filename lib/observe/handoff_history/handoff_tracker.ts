@@ -89,25 +89,28 @@ export class HandoffTracker {
         this.#verdicts.set(service, fact.why);
         return [];
       case "handoff_live": {
-        const entry = this.#find(service, fact.handoff);
+        const entry = this.#findOpenEntry(service, fact.handoff);
         if (entry === undefined) return [];
         entry.liveMs = roundToTenths(fact.tookMs);
         return [{ kind: "live", entry }];
       }
       case "handoff_done":
-        return this.#closeEntry(this.#find(service, fact.handoff), {
+        return this.#closeEntry(this.#findOpenEntry(service, fact.handoff), {
           outcome: "done",
           drainMs: roundToTenths(fact.drainedMs),
         });
       case "handoff_failed":
-        return this.#closeEntry(this.#find(service, fact.handoff), { outcome: "failed", refusal: fact.refusal });
+        return this.#closeEntry(this.#findOpenEntry(service, fact.handoff), {
+          outcome: "failed",
+          refusal: fact.refusal,
+        });
       case "ended":
         // The service has stopped, so epochd will not see a draining predecessor exit.
         return this.#entriesFor(service).flatMap((entry) => this.#closeEntry(entry, { outcome: "cut_short" }));
       case "epoch_live":
         return this.#onEpochLive(record, fact);
       default:
-        return this.#applyPeerFact(record) ?? this.#applyPreflightFact(service, fact);
+        return this.#trackCrossSupervisorHandoff(record) ?? this.#applyPreflightFact(service, fact);
     }
   }
 
@@ -124,17 +127,17 @@ export class HandoffTracker {
 
   #openEntry(
     { service, wallMs }: RecordedFact,
-    rest: Pick<OpenHandoffRecord, "from" | "to" | "slot" | "source" | "requests" | "handoff" | "reason">,
+    fields: Pick<OpenHandoffRecord, "from" | "to" | "slot" | "source" | "requests" | "handoff" | "reason">,
   ): RecordUpdate {
     const fromVersion = this.#versions.get(service);
     const entry: OpenHandoffRecord = {
       service,
-      ...rest,
+      ...fields,
       beganAt: new Date(wallMs).toISOString(),
       outcome: "in_progress",
       fromVersion,
     };
-    this.#open.set(entryKey(service, rest.handoff), entry);
+    this.#open.set(entryKey(service, fields.handoff), entry);
     return { kind: "began", entry };
   }
 
@@ -143,7 +146,7 @@ export class HandoffTracker {
     fact: Extract<Fact, { kind: "epoch_live" }>,
   ): readonly RecordUpdate[] {
     const version = envoyVersion(fact.version);
-    const entry = this.#findStarting(service);
+    const entry = this.#findEntryWithStartingSuccessor(service);
     this.#versions.set(service, version);
     if (entry === undefined) return [];
     entry.startMs = roundToTenths(fact.tookMs);
@@ -157,13 +160,13 @@ export class HandoffTracker {
    * Tracks a hot restart from another supervisor's Envoy, which the state machine reports with different events than a
    * local one. Returns undefined for unrelated events.
    */
-  #applyPeerFact(record: RecordedFact): readonly RecordUpdate[] | undefined {
+  #trackCrossSupervisorHandoff(record: RecordedFact): readonly RecordUpdate[] | undefined {
     const { service, fact } = record;
-    const entry = this.#find(service, undefined);
+    const entry = this.#findOpenEntry(service, undefined);
     if (fact.kind === "start_began") {
       const before = this.#closeEntry(entry, { outcome: "cut_short" });
       // A takeover between the two containers of one pod already has a history entry, opened by `handoff_began`.
-      if (fact.cause !== "join" || this.#findStarting(service) !== undefined) return before;
+      if (fact.cause !== "join" || this.#findEntryWithStartingSuccessor(service) !== undefined) return before;
       return [
         ...before,
         this.#openEntry(record, { from: fact.epoch - 1, to: fact.epoch, source: "join", requests: [] }),
@@ -196,7 +199,7 @@ export class HandoffTracker {
   }
 
   #applyPreflightFact(service: string, fact: RecordedFact["fact"]): readonly RecordUpdate[] {
-    const entry = this.#findStarting(service);
+    const entry = this.#findEntryWithStartingSuccessor(service);
     if (entry === undefined) return [];
     if (fact.kind === "preflight_passed") {
       entry.preflightMs = roundToTenths(fact.tookMs);
@@ -206,13 +209,13 @@ export class HandoffTracker {
     return [];
   }
 
-  #closeEntry(entry: OpenHandoffRecord | undefined, end: Partial<HandoffRecord>): readonly RecordUpdate[] {
+  #closeEntry(entry: OpenHandoffRecord | undefined, finalFields: Partial<HandoffRecord>): readonly RecordUpdate[] {
     if (entry === undefined) return [];
     this.#open.delete(entryKey(entry.service, entry.handoff));
-    return [{ kind: "ended", entry: Object.assign(entry, end) }];
+    return [{ kind: "ended", entry: Object.assign(entry, finalFields) }];
   }
 
-  #find(service: string, handoff: number | undefined): OpenHandoffRecord | undefined {
+  #findOpenEntry(service: string, handoff: number | undefined): OpenHandoffRecord | undefined {
     return this.#open.get(entryKey(service, handoff));
   }
 
@@ -221,7 +224,7 @@ export class HandoffTracker {
   }
 
   /** Returns the service's open entry whose successor is not LIVE yet. */
-  #findStarting(service: string): OpenHandoffRecord | undefined {
+  #findEntryWithStartingSuccessor(service: string): OpenHandoffRecord | undefined {
     const newest = this.#entriesFor(service).at(-1);
     return newest?.liveMs === undefined ? newest : undefined;
   }

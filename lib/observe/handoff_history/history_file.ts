@@ -9,7 +9,7 @@ export interface HandoffHistoryFileOptions {
   /** Size at which the file is rotated to `handoffs.1.jsonl`, replacing the previous rotated file. */
   readonly maxBytes?: number;
   /** Called when a write fails. Not called again until a write has succeeded. */
-  readonly onError: (onError: string) => void;
+  readonly onError: (problem: string) => void;
 }
 
 /** Holds about 350 handoffs. Kept small because every history request reads the whole file. */

@@ -17,7 +17,7 @@ export class ContinuedScrape {
 
   /** @param isPartial Whether Envoy omitted series, as it does with `usedonly` or `filter`. */
   constructor(offsets: CounterOffsets, { isPartial = false } = {}) {
-    const findIndex = createIndexFinder(offsets, isPartial);
+    const findIndex = createOffsetIndexLookup(offsets, isPartial);
     this.#parser = new ExpositionParser((bytes, lines) => {
       const added = resolveOffsets(offsets, lines.map((line) => findIndex(bytes, line)), lines);
       for (const [at, { valueAt, end, value }] of lines.entries()) {
@@ -47,7 +47,7 @@ export class ContinuedScrape {
  * Updates the table in place, because a second table for 50,000 series would take 3 MB.
  */
 export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionParser {
-  const numberDuplicate = createDuplicateCounter();
+  const numberDuplicate = createDuplicateSeriesCounter();
   return new ExpositionParser((bytes, lines) => {
     const keys = lines.map(({ start, valueAt }) => seriesKey(bytes, start, valueAt));
     const occurrences = keys.map(numberDuplicate);
@@ -68,7 +68,7 @@ export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionPars
  * Returns a function that counts how often it has seen a key before. Envoy can print different statistics with the same
  * name and labels, such as those of the clusters `x.v-1` and `x.v_1`, and always does so in the same order (1.40.0).
  */
-function createDuplicateCounter(): (key: SeriesKey) => number {
+function createDuplicateSeriesCounter(): (key: SeriesKey) => number {
   const counts = new Map<number, number>();
   return ({ high, low }) => {
     const id = (high >>> 11) * 2 ** 32 + low;
@@ -79,11 +79,11 @@ function createDuplicateCounter(): (key: SeriesKey) => number {
 }
 
 /** Returns a function that maps each line of one scrape to its index in `offsets`, or to -1 if it has no entry. */
-function createIndexFinder(
+function createOffsetIndexLookup(
   offsets: CounterOffsets,
   isPartial: boolean,
 ): (bytes: Uint8Array, line: SampleLine) => number {
-  const numberDuplicate = createDuplicateCounter();
+  const numberDuplicate = createDuplicateSeriesCounter();
   return (bytes, { start, valueAt }) => {
     if (offsets.size === 0) return -1;
     const key = seriesKey(bytes, start, valueAt);
@@ -101,7 +101,7 @@ function createIndexFinder(
  * that. Envoy does not pass on histograms.
  */
 export function createFirstScrapeParser(offsets: CounterOffsets): ExpositionParser {
-  const findIndex = createIndexFinder(offsets, false);
+  const findIndex = createOffsetIndexLookup(offsets, false);
   return new ExpositionParser((bytes, lines, type) => {
     if (type !== "counter") return;
     for (const line of lines) {

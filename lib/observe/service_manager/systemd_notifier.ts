@@ -53,18 +53,18 @@ export class SystemdNotifier {
     this.#startingServices = new Set(Object.keys(options.status().services));
     this.#isMainProcess = options.isMain();
     const { watchdogMs } = options;
-    this.#repeat(EXTEND_EVERY_MS, () => this.#extendTimeout());
-    if (!this.#isMainProcess) this.#repeat(MAIN_PROCESS_POLL_MS, () => this.#checkMainProcess());
+    this.#startInterval(EXTEND_EVERY_MS, () => this.#extendTimeout());
+    if (!this.#isMainProcess) this.#startInterval(MAIN_PROCESS_POLL_MS, () => this.#claimMainPidIfPredecessorExited());
     if (watchdogMs !== undefined) {
       this.#pingWatchdog();
-      this.#repeat(Math.max(1, watchdogMs / 2), () => this.#pingWatchdog());
+      this.#startInterval(Math.max(1, watchdogMs / 2), () => this.#pingWatchdog());
     }
     this.#extendTimeout();
     this.#scheduleUpdate();
   }
 
   readonly observe = ({ service, fact }: RecordedFact): void => {
-    this.#trackRefusal(fact);
+    this.#updateLastRefusal(fact);
     switch (fact.kind) {
       case "epoch_live":
         this.#startingServices.delete(service);
@@ -84,7 +84,7 @@ export class SystemdNotifier {
     this.#scheduleUpdate();
   };
 
-  supervisor(fact: SupervisorFact): void {
+  onSupervisorFact(fact: SupervisorFact): void {
     if (fact.kind === "signal_received" && fact.signal === "SIGHUP") {
       this.#beginReload();
       this.#reloadPending = this.#isReloading;
@@ -108,8 +108,8 @@ export class SystemdNotifier {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
   }
 
-  #repeat(ms: number, act: () => void): void {
-    const timer = setInterval(act, ms);
+  #startInterval(ms: number, callback: () => void): void {
+    const timer = setInterval(callback, ms);
     Deno.unrefTimer(timer as unknown as number);
     this.#timers.push(timer);
   }
@@ -131,7 +131,7 @@ export class SystemdNotifier {
     if (!this.#isReady && !this.#isStopping && this.#haveAllStarted(status)) {
       this.#isReady = true;
       lines.push("READY=1");
-    } else if (this.#isReloading && !this.#reloadPending && isSettled(status)) {
+    } else if (this.#isReloading && !this.#reloadPending && hasNoPendingRestarts(status)) {
       this.#isReloading = false;
       lines.push("READY=1");
     }
@@ -148,7 +148,7 @@ export class SystemdNotifier {
     return [...this.#startingServices].every((name) => !Object.hasOwn(services, name));
   }
 
-  #trackRefusal(fact: RecordedFact["fact"]): void {
+  #updateLastRefusal(fact: RecordedFact["fact"]): void {
     if (fact.kind === "handoff_live") this.#lastRefusal = undefined;
     const isRefusal = fact.kind === "handoff_failed" || fact.kind === "trigger_dropped" ||
       fact.kind === "preflight_refused";
@@ -187,7 +187,7 @@ export class SystemdNotifier {
    * Announces this process as the main process once the previous supervisor is gone, in case it was killed before it
    * could send MAINPID. A service manager that only accepts notifications from the main process ignores this.
    */
-  #checkMainProcess(): void {
+  #claimMainPidIfPredecessorExited(): void {
     if (this.#isMainProcess || !this.options.isMain()) return;
     this.#isMainProcess = true;
     this.#send(`MAINPID=${this.options.pid}`);
@@ -208,7 +208,7 @@ export class SystemdNotifier {
 }
 
 /** Returns whether no service has a hot restart queued or in progress. */
-function isSettled({ services }: ManagedStatus): boolean {
+function hasNoPendingRestarts({ services }: ManagedStatus): boolean {
   return Object.values(services).every(({ phase, waiting }) => waiting === undefined && phase !== "replacing");
 }
 

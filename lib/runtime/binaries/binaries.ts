@@ -57,7 +57,7 @@ export type ListResult = { readonly kind: "listed"; readonly list: BinaryList } 
   readonly refusal: Refusal;
 };
 
-export interface SwitchOptions {
+export interface BinarySwitchRequestOptions {
   /** Switch even if this binary is already running or the control plane is unreachable. */
   readonly force: boolean;
   /** Use a cold restart, for a binary that cannot hot restart from the running one. */
@@ -67,11 +67,15 @@ export interface SwitchOptions {
 
 /** Operations on a service's binary store. Each resolves to undefined if the service does not exist. */
 export interface Binaries {
-  push(service: string, upload: Upload, options: SwitchOptions): Promise<SwitchResult | undefined>;
+  push(service: string, upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined>;
   /**
    * Switches to an earlier binary. `to` is a digest, a digest prefix or `installed`, and defaults to the previous
    * binary.
    */
-  rollBack(service: string, to: string | undefined, options: SwitchOptions): Promise<SwitchResult | undefined>;
+  rollBack(
+    service: string,
+    to: string | undefined,
+    options: BinarySwitchRequestOptions,
+  ): Promise<SwitchResult | undefined>;
   list(service: string): Promise<ListResult | undefined>;
 }

@@ -26,19 +26,19 @@ export type ReceivedBinary =
  * The digests that the `current` and `previous` symlinks in the binary store point to. An absent digest means the Envoy
  * binary at `envoy_path`.
  */
-export interface LinkTargets {
+export interface SymlinkTargets {
   readonly current?: string;
   readonly previous?: string;
 }
 
 export interface PendingSwitch {
   readonly digest?: string;
-  readonly before: LinkTargets;
+  readonly before: SymlinkTargets;
   /**
    * The last known-good symlink targets to roll back to. Set if the binary in `before` had itself not yet run long
    * enough to be trusted.
    */
-  readonly proven?: LinkTargets;
+  readonly proven?: SymlinkTargets;
 }
 
 /** The binary store of one service. Methods resolve to an error message or a refusal on failure, and never reject. */
@@ -56,17 +56,17 @@ export interface BinaryStore {
    */
   lock(): Promise<string | undefined>;
   unlock(): void;
-  readSymlinkTargets(): Promise<LinkTargets>;
+  readSymlinkTargets(): Promise<SymlinkTargets>;
   switchTo(digest: string | undefined): Promise<PendingSwitch | Refusal>;
   /**
    * Restores the `current` and `previous` symlinks to their targets before the switch of binaries. Resolves to false,
    * changing nothing, if another tool has moved `current` since, and to an error message on failure.
    */
-  revertSwitch(trial: PendingSwitch): Promise<boolean | string>;
+  revertSwitch(pendingSwitch: PendingSwitch): Promise<boolean | string>;
   /** Makes the pending switch to a new Envoy binary permanent, so that it is no longer rolled back automatically. */
   commitSwitch(): Promise<string | undefined>;
   /** Points the store's `current` symlink at the Envoy binary that is running from `path`. */
   pointCurrentAt(path: string): Promise<string | undefined>;
   list(runningPath: string | undefined): Promise<readonly StoredBinary[]>;
-  prune(running: readonly string[]): Promise<void>;
+  prune(binariesInUse: readonly string[]): Promise<void>;
 }

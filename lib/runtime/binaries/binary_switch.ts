@@ -2,15 +2,15 @@ import type { Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { BinarySwitch as Switch } from "../../core/model/state.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import type { ListResult, SwitchOptions, SwitchResult, Upload } from "./binaries.ts";
+import type { BinarySwitchRequestOptions, ListResult, SwitchResult, Upload } from "./binaries.ts";
 import type { RestartOptions } from "../control.ts";
 import type { BinaryStore } from "./binary_store.ts";
-import type { SwitchedLinks } from "./switched_links.ts";
+import type { BinarySymlinkManager } from "./switched_links.ts";
 
-export interface BinarySwitchOptions {
+export interface EnvoyBinarySwitcherOptions {
   readonly service: string;
   readonly store: BinaryStore;
-  readonly links: SwitchedLinks;
+  readonly links: BinarySymlinkManager;
   /** Returns the launch plan (binary and bootstrap) of the serving epoch, or of the one that served last. */
   readonly getServingPlan: () => Plan | undefined;
   /**
@@ -20,7 +20,10 @@ export interface BinarySwitchOptions {
   /** Returns the reason why a hot restart cannot be requested now, or undefined if it can. */
   readonly findRestartBlocker: () => string | undefined;
   /** Runs the preflight checks on a binary and returns its version. */
-  readonly check: (path: string, options: SwitchOptions) => Promise<{ readonly version: string } | Refusal>;
+  readonly check: (
+    path: string,
+    options: BinarySwitchRequestOptions,
+  ) => Promise<{ readonly version: string } | Refusal>;
   readonly trigger: (source: "push" | "rollback", options: RestartOptions) => string | undefined;
   readonly log: (fact: SupervisorFact) => void;
 }
@@ -30,19 +33,19 @@ export interface BinarySwitchOptions {
  * restart. Only one switch runs at a time. The state machine later decides whether to keep the new binary, and
  * `BinarySymlinkManager` commits or reverts the symlinks.
  */
-export class BinarySwitch {
+export class EnvoyBinarySwitcher {
   /** The binary upload (push) or rollback in progress. */
   #inProgress: { readonly done: Promise<void>; upload?: AbortController } | undefined;
 
-  constructor(private readonly options: BinarySwitchOptions) {}
+  constructor(private readonly options: EnvoyBinarySwitcherOptions) {}
 
-  async push(upload: Upload, options: SwitchOptions): Promise<SwitchResult> {
+  async push(upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
     const { force } = options;
     const receiving = new AbortController();
     const ends = AbortSignal.any([receiving.signal, options.gone]);
-    return await this.#runExclusively(async () => {
+    return await this.#runWithStoreLock(async () => {
       const { store } = this.options;
-      if (!force && upload.sha256 !== undefined && await this.#isCurrentAndServing(upload.sha256)) {
+      if (!force && upload.sha256 !== undefined && await this.#isBinarySelectedAndServing(upload.sha256)) {
         return { kind: "unchanged", digest: upload.sha256 };
       }
       const received = await store.receive({ ...upload, chunks: untilAborted(upload.chunks, ends) });
@@ -51,12 +54,12 @@ export class BinarySwitch {
       // because the remaining checks have timeouts.
       if (this.#inProgress !== undefined) this.#inProgress.upload = undefined;
       const { digest, path } = received;
-      if (!force && await this.#isCurrentAndServing(digest)) {
+      if (!force && await this.#isBinarySelectedAndServing(digest)) {
         await received.discard();
         return { kind: "unchanged", digest };
       }
       // The service's state may have changed during the upload.
-      const checked = this.#findBlocker() ?? await this.options.check(path, options);
+      const checked = this.#findReasonToRefuseSwitch() ?? await this.options.check(path, options);
       if ("detail" in checked) {
         await received.discard();
         // Hide the temporary path, which no longer exists and means nothing to the client.
@@ -64,24 +67,24 @@ export class BinarySwitch {
       }
       const problem = await store.add(received, checked.version);
       if (problem !== undefined) return refuseSwitch(problem);
-      return await this.#switchTo(digest, "push", options, checked.version);
+      return await this.#repointSymlinksAndRestart(digest, "push", options, checked.version);
     }, receiving);
   }
 
-  async rollBack(to: string | undefined, options: SwitchOptions): Promise<SwitchResult> {
+  async rollBack(targetBinary: string | undefined, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
     const { force } = options;
     await this.#abortUpload();
-    return await this.#runExclusively(async () => {
+    return await this.#runWithStoreLock(async () => {
       const { store } = this.options;
-      const target = await this.#resolveRollbackTarget(to);
+      const target = await this.#resolveRollbackTarget(targetBinary);
       if ("detail" in target) return refuseSwitch(target);
       const { digest } = target;
-      if (!force && await this.#isCurrentAndServing(digest)) return { kind: "unchanged", digest };
+      if (!force && await this.#isBinarySelectedAndServing(digest)) return { kind: "unchanged", digest };
       const problem = digest === undefined ? undefined : await store.verify(digest);
       if (problem !== undefined) return refuseSwitch(problem);
-      const checked = this.#findBlocker() ?? await this.options.check(store.pathOf(digest), options);
+      const checked = this.#findReasonToRefuseSwitch() ?? await this.options.check(store.pathOf(digest), options);
       if ("detail" in checked) return refuseSwitch(checked);
-      return await this.#switchTo(digest, "rollback", options, checked.version);
+      return await this.#repointSymlinksAndRestart(digest, "rollback", options, checked.version);
     });
   }
 
@@ -103,7 +106,7 @@ export class BinarySwitch {
    * Runs `switchBinary` under a lock that excludes other pushes and rollbacks, both in this process and in supervisors
    * that share the binary store.
    */
-  async #runExclusively(act: () => Promise<SwitchResult>, upload?: AbortController): Promise<SwitchResult> {
+  async #runWithStoreLock(switchBinary: () => Promise<SwitchResult>, upload?: AbortController): Promise<SwitchResult> {
     const { links, service, getSwitchState } = this.options;
     const busy = (reason: string) =>
       refuseSwitch(refusal("push_busy", `cannot switch the executable of ${service}: ${reason}`));
@@ -118,11 +121,11 @@ export class BinarySwitch {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#inProgress = { done: promise, upload };
     try {
-      const held = await links.reserve();
-      return held === undefined ? await act() : busy(held);
+      const held = await links.lockStore();
+      return held === undefined ? await switchBinary() : busy(held);
     } finally {
       this.#inProgress = undefined;
-      links.release();
+      links.releaseStoreLock();
       resolve();
     }
   }
@@ -134,18 +137,18 @@ export class BinarySwitch {
     await this.#inProgress.done;
   }
 
-  async #switchTo(
+  async #repointSymlinksAndRestart(
     digest: string | undefined,
     source: "push" | "rollback",
-    { force, drained }: SwitchOptions,
+    { force, drained }: BinarySwitchRequestOptions,
     version: string,
   ): Promise<SwitchResult> {
     const { links, service, store, log, trigger } = this.options;
-    const blocker = this.#findBlocker();
+    const blocker = this.#findReasonToRefuseSwitch();
     if (blocker !== undefined) return refuseSwitch(blocker);
     const request = await links.switchTo(digest, () => {
       // The service's state may have changed while the binary store's symlinks were being updated.
-      const late = this.#findBlocker();
+      const late = this.#findReasonToRefuseSwitch();
       if (late !== undefined) return late;
       log({ kind: "binary_switched", service, to: digest ?? store.pathOf(undefined), version, source });
       return trigger(source, { force, drained, gated: source === "push" }) ??
@@ -155,7 +158,7 @@ export class BinarySwitch {
     return { kind: "switched", digest, version, request };
   }
 
-  #findBlocker(): Refusal | undefined {
+  #findReasonToRefuseSwitch(): Refusal | undefined {
     const reason = this.options.links.revertReason ?? this.options.findRestartBlocker();
     return reason === undefined ? undefined : refusal("push_not_now", `cannot switch the executable: ${reason}`);
   }
@@ -164,28 +167,32 @@ export class BinarySwitch {
    * Returns whether the binary is both the target of the store's `current` symlink and the one that the serving Envoy
    * runs. If only one is true, a switch is still needed.
    */
-  async #isCurrentAndServing(digest: string | undefined): Promise<boolean> {
+  async #isBinarySelectedAndServing(digest: string | undefined): Promise<boolean> {
     const { store, getServingPlan } = this.options;
     return (await store.readSymlinkTargets()).current === digest &&
       getServingPlan()?.binaryPath === store.pathOf(digest);
   }
 
-  async #resolveRollbackTarget(to: string | undefined): Promise<{ readonly digest: string | undefined } | Refusal> {
+  async #resolveRollbackTarget(
+    targetBinary: string | undefined,
+  ): Promise<{ readonly digest: string | undefined } | Refusal> {
     const { store } = this.options;
-    if (to === "installed") return { digest: undefined };
-    if (to === undefined) {
+    if (targetBinary === "installed") return { digest: undefined };
+    if (targetBinary === undefined) {
       const { current, previous } = await store.readSymlinkTargets();
       if (current === undefined && previous === undefined) {
         return refusal("stored_binary_unknown", "cannot roll back the executable: there is no previous one");
       }
       return { digest: previous };
     }
-    const found = (await store.list(undefined)).map(({ digest }) => digest).filter((digest) => digest.startsWith(to));
+    const found = (await store.list(undefined)).map(({ digest }) => digest).filter((digest) =>
+      digest.startsWith(targetBinary)
+    );
     if (found.length === 1) return { digest: found[0]! };
     const what = found.length === 0
       ? "no stored binary has this digest"
       : `${found.length} stored binaries match this prefix`;
-    return refusal("stored_binary_unknown", `cannot roll back the executable to ${to}: ${what}`);
+    return refusal("stored_binary_unknown", `cannot roll back the executable to ${targetBinary}: ${what}`);
   }
 }
 

@@ -1,6 +1,6 @@
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import type { BinaryLinks } from "../service/ports.ts";
+import type { BinarySymlinks } from "../service/ports.ts";
 import type { BinaryStore, PendingSwitch } from "./binary_store.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -8,7 +8,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
  * Manages the binary store's `current` and `previous` symlinks, from a push or rollback of the Envoy binary until the
  * state machine decides to keep or revert the new binary. Writes are serialised.
  */
-export class SwitchedLinks implements BinaryLinks {
+export class BinarySymlinkManager implements BinarySymlinks {
   #trial: PendingSwitch | undefined;
   readonly #queue = new TaskQueue();
   #writes = 0;
@@ -38,16 +38,16 @@ export class SwitchedLinks implements BinaryLinks {
    * Locks the binary store for one push or rollback, across all supervisors that share it. Resolves to an error message
    * on failure.
    */
-  async reserve(): Promise<string | undefined> {
+  async lockStore(): Promise<string | undefined> {
     this.#isReserved = true;
     this.#revertReason = undefined;
     await this.#queue.flush();
     return this.#trial === undefined ? await this.store.lock() : undefined;
   }
 
-  release(): void {
+  releaseStoreLock(): void {
     this.#isReserved = false;
-    this.#unlockIfIdle();
+    this.#unlockStoreIfIdle();
   }
 
   /**
@@ -55,7 +55,7 @@ export class SwitchedLinks implements BinaryLinks {
    * restart is refused.
    */
   switchTo(digest: string | undefined, requestRestart: () => string | Refusal): Promise<string | Refusal> {
-    return this.#write(async () => {
+    return this.#enqueueSymlinkUpdate(async () => {
       const trial = await this.store.switchTo(digest);
       if ("detail" in trial) return trial;
       const before = this.#trial;
@@ -70,78 +70,80 @@ export class SwitchedLinks implements BinaryLinks {
     });
   }
 
-  commit(running: readonly string[]): Promise<void> {
+  commitBinarySwitch(binariesInUse: readonly string[]): Promise<void> {
     const trial = this.#trial;
-    return this.#writeAndLogError(async () => {
+    return this.#enqueueUpdateAndLogError(async () => {
       // Nothing to commit if no switch is pending, or if a later push has already repointed the symlinks.
       if (trial === undefined || trial !== this.#trial) return undefined;
       this.#trial = undefined;
       const problem = await this.store.commitSwitch();
       if (problem === undefined) {
-        this.log({ kind: "binary_proven", service: this.service, digest: this.#displayName(trial.digest) });
+        this.log({ kind: "binary_proven", service: this.service, digest: this.#formatBinaryName(trial.digest) });
       }
       // Do not delete unused binaries during a push. The new binary is already stored, but no symlink protects it yet.
-      if (!this.#isReserved) await this.store.prune(running);
+      if (!this.#isReserved) await this.store.prune(binariesInUse);
       return problem;
     });
   }
 
-  revert(why: string, path: string | undefined, died?: string): Promise<void> {
+  revertBinarySwitch(why: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void> {
     const trial = this.#trial;
     this.#revertReason = why;
-    return this.#writeAndLogError(async () => {
+    return this.#enqueueUpdateAndLogError(async () => {
       const isOpen = trial !== undefined && trial === this.#trial;
       if (isOpen) {
         this.#trial = undefined;
         // Another hot restart has already started the new binary, so keep the switch instead of reverting it.
-        if (path === this.store.pathOf(trial.digest)) return await this.store.commitSwitch();
+        if (servingPath === this.store.pathOf(trial.digest)) return await this.store.commitSwitch();
         const undone = await this.store.revertSwitch(trial);
         if (typeof undone === "string") return undone;
         // An external tool has repointed the `current` symlink since the switch, so leave it alone.
         if (!undone) return undefined;
-        const back = path === undefined ? trial.before.current : this.store.digestOf(path);
-        const [from, to] = [this.#displayName(trial.digest), this.#displayName(back)];
+        const back = servingPath === undefined ? trial.before.current : this.store.digestOf(servingPath);
+        const [from, to] = [this.#formatBinaryName(trial.digest), this.#formatBinaryName(back)];
         this.log({ kind: "binary_rolled_back", service: this.service, from, to, why });
       }
       // Leave the `current` symlink alone if it no longer points to the crashed binary. An external tool may have
       // pointed it at a newer one.
-      const isNewer = !isOpen && died !== undefined &&
-        (await this.store.readSymlinkTargets()).current !== this.store.digestOf(died);
+      const isNewer = !isOpen && crashedBinaryPath !== undefined &&
+        (await this.store.readSymlinkTargets()).current !== this.store.digestOf(crashedBinaryPath);
       if (isNewer) return undefined;
-      return path === undefined ? undefined : await this.store.lock() ?? await this.store.pointCurrentAt(path);
+      return servingPath === undefined
+        ? undefined
+        : await this.store.lock() ?? await this.store.pointCurrentAt(servingPath);
     });
   }
 
   /**
    * Waits for pending symlink updates, then releases the binary store's lock unless a push or rollback is in progress.
    */
-  async close(): Promise<void> {
+  async flushWritesAndUnlock(): Promise<void> {
     await this.#queue.flush();
     if (!this.#isReserved) this.store.unlock();
   }
 
-  #displayName(digest: string | undefined): string {
+  #formatBinaryName(digest: string | undefined): string {
     return digest ?? this.store.pathOf(undefined);
   }
 
-  async #writeAndLogError(act: () => Promise<string | undefined>): Promise<void> {
-    const problem = await this.#write(act).catch(String);
+  async #enqueueUpdateAndLogError(updateSymlinks: () => Promise<string | undefined>): Promise<void> {
+    const problem = await this.#enqueueSymlinkUpdate(updateSymlinks).catch(String);
     if (problem !== undefined) this.log({ kind: "binary_store_failed", service: this.service, problem });
   }
 
-  #write<T>(act: () => Promise<T>): Promise<T> {
+  #enqueueSymlinkUpdate<T>(updateSymlinks: () => Promise<T>): Promise<T> {
     this.#writes++;
     return this.#queue.run(async () => {
       try {
-        return await act();
+        return await updateSymlinks();
       } finally {
         this.#writes--;
-        this.#unlockIfIdle();
+        this.#unlockStoreIfIdle();
       }
     });
   }
 
-  #unlockIfIdle(): void {
+  #unlockStoreIfIdle(): void {
     if (!this.#isReserved && this.#writes === 0 && this.#trial === undefined) this.store.unlock();
   }
 }

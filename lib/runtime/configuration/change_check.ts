@@ -41,7 +41,7 @@ export type CheckedChange =
  * Validates a new configuration and compares it with the running one. Refuses invalid values and changes to settings
  * that need a new supervisor.
  *
- * @param where Names the source of `sections` in error messages.
+ * @param sourceName Names the source of `sections` in error messages.
  * @param isApiEdit True for PUT, PATCH and rollback, which also may not change overridden settings or weaken signature
  *   checks.
  */
@@ -49,10 +49,10 @@ export function checkChange(
   running: RunningConfig,
   sections: Sections,
   origin: ConfigOrigin,
-  where: string | undefined,
+  sourceName: string | undefined,
   isApiEdit: boolean,
 ): CheckedChange {
-  const checked = validateConfigSections(sections, origin, where);
+  const checked = validateConfigSections(sections, origin, sourceName);
   if (checked.kind === "refused") {
     const { problems } = checked;
     return refuseChange("config_invalid", `nothing was changed: ${problems.map(formatProblem).join("; ")}`, {
@@ -74,9 +74,9 @@ export function checkChange(
 function findOverriddenChanges(
   { written, document }: RunningConfig,
   sections: Sections,
-  pinned: ReadonlyMap<string, string>,
+  flagOverrides: ReadonlyMap<string, string>,
 ): readonly StaticField[] {
-  return [...pinned].flatMap(([field, by]) => {
+  return [...flagOverrides].flatMap(([field, by]) => {
     const path = field.split(".");
     const requested = getValueAtPath(sections, path);
     const runs = getValueAtPath(written, path) as Parameters<typeof explainOverriddenChange>[2];

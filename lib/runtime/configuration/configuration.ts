@@ -126,10 +126,10 @@ export class Configuration {
 
   /** Changes the running configuration to the one that `computeConfig` derives from it. */
   edit(
-    next: (document: Sections, written: SerializedConfig) => RequestedConfig,
+    computeConfig: (document: Sections, written: SerializedConfig) => RequestedConfig,
     options: ChangeOptions,
   ): Promise<ChangeOutcome> {
-    return this.#enqueueChange(({ document, written }) => next(document, written), options, false);
+    return this.#enqueueChange(({ document, written }) => computeConfig(document, written), options, false);
   }
 
   /**
@@ -197,14 +197,16 @@ export class Configuration {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }
     if (options.dryRun === true) return await this.#previewChange(diff, requested, restartAll);
-    const file = isApiEdit ? await this.#persist(requested, options.persist ?? requested.config.persist) : undefined;
+    const file = isApiEdit
+      ? await this.#saveToConfigFile(requested, options.persist ?? requested.config.persist)
+      : undefined;
     if (file?.kind === "refused") return file;
     if (given.fileDigest !== undefined) {
       this.#file = { digest: given.fileDigest, written: requested.written };
       this.#refusedFile = undefined;
     }
     this.#logApplied(this.#buildResult(diff, restartAll, {}, false, requested), options);
-    const requests = await this.#apply(requested, file?.document, diff, restartAll, options);
+    const requests = await this.#applyToRunningServices(requested, file?.document, diff, restartAll, options);
     const why = [...(given.why === undefined ? [] : [given.why]), ...summariseDiff(diff)].join(", ");
     if (!isUnchanged(diff)) await this.#addToHistory(options, why);
     return this.#buildResult(diff, restartAll, requests, false);
@@ -227,12 +229,12 @@ export class Configuration {
     return outcome;
   }
 
-  async #persist(
+  async #saveToConfigFile(
     requested: RunningConfig,
-    wanted: boolean,
+    shouldPersist: boolean,
   ): Promise<{ readonly kind: "kept"; readonly document?: Sections } | Extract<ChangeOutcome, { kind: "refused" }>> {
     const { configPath } = this.#origin;
-    if (!wanted) return { kind: "kept" };
+    if (!shouldPersist) return { kind: "kept" };
     if (configPath === undefined || this.#file === undefined) {
       const nothing = isUnchanged(diffConfigs(this.#running.written, requested.written));
       if (nothing) return { kind: "kept" };
@@ -250,7 +252,7 @@ export class Configuration {
     return { kind: "kept", document: written.document };
   }
 
-  async #apply(
+  async #applyToRunningServices(
     requested: RunningConfig,
     document: Sections | undefined,
     diff: ConfigDiff,
@@ -295,11 +297,16 @@ export class Configuration {
   #buildResult(
     diff: ConfigDiff,
     restartAll: boolean,
-    requests: Readonly<Record<string, string>>,
+    restartRequestIds: Readonly<Record<string, string>>,
     dryRun: boolean,
-    then = this.#running,
+    newConfig = this.#running,
   ): ChangeDone {
-    return buildChangeResult(diff, then, { restartAll, requests, dryRun, file: this.#file?.written });
+    return buildChangeResult(diff, newConfig, {
+      restartAll,
+      requests: restartRequestIds,
+      dryRun,
+      file: this.#file?.written,
+    });
   }
 
   /** The most recent refused changes since startup, newest first. */

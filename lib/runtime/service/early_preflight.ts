@@ -27,15 +27,15 @@ export class EarlyPreflight {
    * Handles a change of a watched file. Cancels any preflight of its older content and starts a new one, unless the
    * file is unusable or this is the watcher's initial report.
    */
-  onContent(content: Content): void {
+  onWatchedFileChanged(content: Content): void {
     const isFirst = !this.#hasSeenContent;
     this.#hasSeenContent = true;
     if (isFirst || content.kind === "unusable") this.cancel();
-    else this.check();
+    else this.startPreflight();
   }
 
   /** Starts a preflight of the files as they are now. */
-  check(): void {
+  startPreflight(): void {
     this.cancel();
     const provenKey = this.provenKey();
     if (provenKey === undefined) return;

@@ -3,7 +3,7 @@ import type { EventData } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
 import type {
   Admin,
-  BinaryLinks,
+  BinarySymlinks,
   ChildProcess,
   Clock,
   FleetGate,
@@ -14,11 +14,11 @@ import type {
   Processes,
   ReadyMarker,
   RefusedBootstraps,
-  Segment,
+  SharedMemorySegment,
   StandIn,
   StandIns,
 } from "./ports.ts";
-import { performPersistentEffect } from "./persistent_effects.ts";
+import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
 import { describeError } from "../../base/errors.ts";
 
@@ -26,13 +26,13 @@ export interface ServicePorts {
   readonly processes: Processes;
   readonly admin: Admin;
   readonly preflight: Preflight;
-  readonly segment: Segment;
+  readonly segment: SharedMemorySegment;
   readonly standIns: StandIns;
   readonly heldBy: InspectPredecessor;
   /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
-  readonly links?: BinaryLinks;
+  readonly links?: BinarySymlinks;
   /** Client for the fleet gate, which approves this node's hot restarts. Absent if no gate is configured. */
   readonly gate?: FleetGate;
   readonly refused?: RefusedBootstraps;
@@ -67,7 +67,7 @@ export class EffectRunner {
     readonly onBug: (where: string, error: unknown) => void,
   ) {}
 
-  perform(effect: Effect): void {
+  startEffect(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
         return this.#runPreflight(effect);
@@ -75,15 +75,15 @@ export class EffectRunner {
         this.#preflights.get(effect.attempt)?.abort();
         return;
       case "spawn":
-        return this.#spawn(effect);
+        return this.#spawnEnvoy(effect);
       case "signal":
         this.#children.get(effect.attempt)?.signal(effect.signal);
         return;
       case "query_identity": {
         const { attempt } = effect;
-        return this.#runCoalesced(`identity ${attempt}`, () => {
+        return this.#runOneQueryAtATime(`identity ${attempt}`, () => {
           const askedAtMs = this.clock.nowMs();
-          return this.ports.admin.queryIdentity(effect.admin, this.#pidOf(attempt)).then((answer) => {
+          return this.ports.admin.queryIdentity(effect.admin, this.#getEnvoyPid(attempt)).then((answer) => {
             this.submit({ kind: "identity", attempt, askedAtMs, answer });
           });
         });
@@ -92,12 +92,12 @@ export class EffectRunner {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
         // Run one query for Envoy's listeners and clusters at a time. With thousands of listeners, the response is
         // large and slow.
-        return this.#runCoalesced(`inventory ${attempt}`, async () => {
+        return this.#runOneQueryAtATime(`inventory ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.queryLoadedResources(
             admin,
             controlPlaneClusters,
-            this.#pidOf(attempt),
+            this.#getEnvoyPid(attempt),
             ageMs,
           );
           this.submit({ kind: "inventory", attempt, askedAtMs, inventory });
@@ -105,9 +105,9 @@ export class EffectRunner {
       }
       case "query_remaining_connections": {
         const { attempt, admin, successor, successorAdmin, isDeaf } = effect;
-        return this.#runCoalesced(`held ${attempt}`, async () => {
-          const pid = this.#pidOf(attempt);
-          const by = successor === undefined ? undefined : this.#pidOf(successor);
+        return this.#runOneQueryAtATime(`held ${attempt}`, async () => {
+          const pid = this.#getEnvoyPid(attempt);
+          const by = successor === undefined ? undefined : this.#getEnvoyPid(successor);
           if (pid === undefined || (successor !== undefined && by === undefined)) return;
           this.submit({
             kind: "held",
@@ -118,46 +118,46 @@ export class EffectRunner {
       }
       case "query_traffic": {
         const { attempt, admin } = effect;
-        return this.#runCoalesced(`traffic ${attempt}`, async () => {
+        return this.#runOneQueryAtATime(`traffic ${attempt}`, async () => {
           const askedAtMs = this.clock.nowMs();
-          const traffic = await this.ports.admin.queryTraffic(admin, this.#pidOf(attempt), effect);
+          const traffic = await this.ports.admin.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
           this.submit({ kind: "traffic", attempt, askedAtMs, traffic });
         });
       }
       case "query_connections": {
         const { attempt } = effect;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           effect.kind,
-          this.ports.admin.queryConnections(effect.admin, this.#pidOf(attempt)),
+          this.ports.admin.queryConnections(effect.admin, this.#getEnvoyPid(attempt)),
           (connections) => ({ kind: "connections", attempt, connections }),
         );
       }
       case "query_vitals": {
         const { attempt, epoch, admin } = effect;
-        return this.#runCoalesced(`vitals ${attempt}`, async () => {
-          const pid = this.#pidOf(attempt);
+        return this.#runOneQueryAtATime(`vitals ${attempt}`, async () => {
+          const pid = this.#getEnvoyPid(attempt);
           if (pid === undefined) return;
           this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkProcessHealth(pid, epoch, admin) });
         });
       }
       case "drain": {
         const { attempt } = effect;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           effect.kind,
-          this.ports.admin.drain(effect.admin, effect.form, this.#pidOf(attempt)),
+          this.ports.admin.drain(effect.admin, effect.form, this.#getEnvoyPid(attempt)),
           ({ ok, detail }) => ({ kind: "drain_result", attempt, ok, detail }),
         );
       }
       case "repair_segment": {
         const { attempt } = effect;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           effect.kind,
           this.ports.segment.clearInitializingFlag(),
           (outcome) => ({ kind: "segment_repaired", attempt, outcome }),
         );
       }
       case "stand_in":
-        return this.#startStandIn(effect);
+        return this.#startParentStandInProcess(effect);
       case "end_stand_in":
         return this.#standIns.get(effect.attempt)?.stop();
       case "adopt":
@@ -168,32 +168,36 @@ export class EffectRunner {
       case "observe_peers":
       case "publish":
       case "signal_orphan":
-        return this.#performPeerEffect(effect);
+        return this.#startCrossSupervisorEffect(effect);
       case "write_marker":
         if (this.ports.marker === undefined) return;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           effect.kind,
           this.ports.marker.write(effect.epoch),
           (problem) => ({ kind: "marker", problem }),
         );
       case "remove_marker":
         if (this.ports.marker === undefined) return;
-        return this.#submitResult(effect.kind, this.ports.marker.remove(), (problem) => ({ kind: "marker", problem }));
+        return this.#submitResultAsEvent(
+          effect.kind,
+          this.ports.marker.remove(),
+          (problem) => ({ kind: "marker", problem }),
+        );
       case "prune_snapshots":
         this.ports.preflight.prune(effect.keepDigests).catch((error) => this.onBug(effect.kind, error));
         return;
       case "keep_binary":
-        return this.#keepBinary(effect);
+        return this.#retainBinaryForRollback(effect);
       case "keep_links":
       case "undo_links":
-        return this.#updateLinks(effect);
+        return this.#commitOrRevertBinarySymlinks(effect);
       case "request_approval":
       case "release_fleet_lock":
       case "save_fleet_lock":
       case "save_approved_bootstrap":
       case "save_rolled_back":
       case "read_rolled_back":
-        return performPersistentEffect(effect, this.ports, this.submit, this.onBug);
+        return performPersistentStateEffect(effect, this.ports, this.submit, this.onBug);
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
       case "clear_timer":
@@ -201,7 +205,7 @@ export class EffectRunner {
     }
   }
 
-  #performPeerEffect(
+  #startCrossSupervisorEffect(
     effect: Extract<
       Effect,
       {
@@ -228,7 +232,7 @@ export class EffectRunner {
         return;
       case "take_handoff_lock": {
         const { attempt, waitMs } = effect;
-        return this.#submitResult(effect.kind, pods.takeHandoffLock(waitMs), ({ taken, problem }) => ({
+        return this.#submitResultAsEvent(effect.kind, pods.takeHandoffLock(waitMs), ({ taken, problem }) => ({
           kind: "handoff_lock",
           attempt,
           taken,
@@ -237,7 +241,7 @@ export class EffectRunner {
       }
       case "publish": {
         const { kind, ...state } = effect;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           kind,
           pods.writeHeartbeatAndOwner(state),
           (problem) => ({ kind: "published", problem }),
@@ -246,7 +250,7 @@ export class EffectRunner {
       case "observe_peers": {
         const askedAtMs = this.clock.nowMs();
         const { kind, ...question } = effect;
-        return this.#submitResult(
+        return this.#submitResultAsEvent(
           kind,
           pods.observePeers(question),
           (observation) => ({ kind: "peers_observed", askedAtMs, observation }),
@@ -266,41 +270,41 @@ export class EffectRunner {
    * Returns the PID of the Envoy that was spawned for this start attempt, or undefined if that Envoy is not a child of
    * this supervisor.
    */
-  #pidOf(attempt: number): number | undefined {
-    return this.#children.get(attempt)?.pid;
+  #getEnvoyPid(attemptId: number): number | undefined {
+    return this.#children.get(attemptId)?.pid;
   }
 
   /**
    * Runs at most one query per key at a time, so that polling does not pile up requests on a slow Envoy. Of the queries
    * that arrive in the meantime, only the last one runs.
    */
-  #runCoalesced(query: string, run: () => Promise<void>): void {
-    if (this.#queriesInFlight.has(query)) return void this.#queriesInFlight.set(query, run);
-    this.#queriesInFlight.set(query, undefined);
-    run().catch((error) => this.onBug(query, error)).finally(() => {
-      const next = this.#queriesInFlight.get(query);
-      this.#queriesInFlight.delete(query);
-      if (next !== undefined) this.#runCoalesced(query, next);
+  #runOneQueryAtATime(queryKey: string, run: () => Promise<void>): void {
+    if (this.#queriesInFlight.has(queryKey)) return void this.#queriesInFlight.set(queryKey, run);
+    this.#queriesInFlight.set(queryKey, undefined);
+    run().catch((error) => this.onBug(queryKey, error)).finally(() => {
+      const next = this.#queriesInFlight.get(queryKey);
+      this.#queriesInFlight.delete(queryKey);
+      if (next !== undefined) this.#runOneQueryAtATime(queryKey, next);
     });
   }
 
-  #submitResult<T>(where: string, promise: Promise<T>, toEvent: (value: T) => EventData): void {
-    promise.then((value) => this.submit(toEvent(value)), (error) => this.onBug(where, error));
+  #submitResultAsEvent<T>(effectName: string, promise: Promise<T>, toEvent: (value: T) => EventData): void {
+    promise.then((value) => this.submit(toEvent(value)), (error) => this.onBug(effectName, error));
   }
 
-  #keepBinary({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
-    const pid = this.#pidOf(attempt);
+  #retainBinaryForRollback({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
+    const pid = this.#getEnvoyPid(attempt);
     if (pid === undefined) return;
     const problem = this.ports.processes.keepBinary({ digest, path, pid }, keepDigests);
     if (problem !== undefined) this.submit({ kind: "binary_not_kept", attempt, problem });
   }
 
-  #updateLinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
+  #commitOrRevertBinarySymlinks(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): void {
     const { links } = this.ports;
     const written = effect.kind === "keep_links"
-      ? links?.commit(effect.running)
-      : links?.revert(effect.why, effect.path, effect.died);
-    this.#submitResult(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
+      ? links?.commitBinarySwitch(effect.running)
+      : links?.revertBinarySwitch(effect.why, effect.path, effect.died);
+    this.#submitResultAsEvent(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
   }
 
   #runPreflight(effect: Extract<Effect, { kind: "preflight" }>): void {
@@ -329,7 +333,7 @@ export class EffectRunner {
       });
   }
 
-  #startStandIn({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
+  #startParentStandInProcess({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
     const standIn = this.ports.standIns.begin(asked, () => this.submit({ kind: "stand_in_ready", attempt }));
     this.#standIns.set(attempt, standIn);
     const started = standIn.began.then((pid) => {
@@ -343,7 +347,7 @@ export class EffectRunner {
     }).catch((error) => this.onBug("stand_in", error));
   }
 
-  #spawn(effect: Extract<Effect, { kind: "spawn" }>): void {
+  #spawnEnvoy(effect: Extract<Effect, { kind: "spawn" }>): void {
     const { attempt, epoch, plan, sameBinaryAsPid } = effect;
     const request = { epoch, plan, sameBinaryAsPid };
     const spawned = this.ports.processes.spawn(request);

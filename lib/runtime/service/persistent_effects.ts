@@ -24,10 +24,10 @@ interface PersistentPorts {
  * Performs the effects on state that outlives this supervisor: the fleet lock, and the approved and rolled-back
  * bootstraps.
  */
-export function performPersistentEffect(
+export function performPersistentStateEffect(
   effect: PersistentEffect,
   { gate, refused }: PersistentPorts,
-  submit: (toEvent: EventData) => void,
+  submit: (event: EventData) => void,
   onBug: (where: string, error: unknown) => void,
 ): void {
   const submitResult = <T>(promise: Promise<T> | undefined, toEvent: (value: T) => EventData) => {

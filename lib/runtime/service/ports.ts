@@ -139,7 +139,7 @@ export interface Preflight {
   prune(keepDigests: readonly string[]): Promise<void>;
 }
 
-export interface Segment {
+export interface SharedMemorySegment {
   /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
   clearInitializingFlag(): Promise<RepairOutcome>;
   checkProcessHealth(pid: number, epoch: number, admin: AdminAddress): Promise<ProcessCheckResult>;
@@ -161,7 +161,7 @@ export interface FleetGate {
 /** Records the bootstraps that were rolled back on this node, for all supervisors that use its state directory. */
 export interface RefusedBootstraps {
   /** Saves the list of rolled-back bootstraps, and which bootstrap snapshot is serving instead. */
-  save(refused: readonly RefusedBootstrap[], good: string): Promise<void>;
+  save(refused: readonly RefusedBootstrap[], servingSnapshot: string): Promise<void>;
   readAll(): Promise<readonly RefusedBootstrap[]>;
 }
 
@@ -189,7 +189,7 @@ export interface StandIns {
       readonly isPrecaution?: true;
       readonly awaits?: true;
     },
-    ready?: () => void,
+    onReady?: () => void,
   ): StandIn;
 }
 
@@ -214,17 +214,17 @@ export type InspectPredecessor = (
  * Keeps or reverts the binary store's `current` and `previous` symlinks after a push or rollback of the Envoy binary.
  * Methods resolve once the symlinks are written, and log any errors.
  */
-export interface BinaryLinks {
+export interface BinarySymlinks {
   /**
    * Makes the switch to the new Envoy binary permanent and deletes old binaries. `binariesInUse` lists the binaries of
    * epochs that are running or may be restarted.
    */
-  commit(running: readonly string[]): Promise<void>;
+  commitBinarySwitch(binariesInUse: readonly string[]): Promise<void>;
   /**
    * Points the binary store's symlinks back at the previous Envoy binary. `servingPath` is the binary that serves
    * instead of the failed one.
    */
-  revert(why: string, path: string | undefined, died?: string): Promise<void>;
+  revertBinarySwitch(why: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void>;
 }
 
 export interface ReadyMarker {

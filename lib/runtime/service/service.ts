@@ -63,12 +63,12 @@ export class Service {
       options.clock,
       (name, ticket) => this.#enqueue({ event: { kind: "timer", name }, ticket }),
     );
-    const submit = (data: EventData) => this.submit(data);
+    const submit = (event: EventData) => this.submit(event);
     this.#effects = new EffectRunner(options.ports, options.clock, this.#timers, submit, options.onBug);
   }
 
-  submit(data: EventData): void {
-    this.#enqueue({ event: data });
+  submit(event: EventData): void {
+    this.#enqueue({ event: event });
   }
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
@@ -128,17 +128,17 @@ export class Service {
     if (this.#stepping) return;
     this.#stepping = true;
     try {
-      for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) this.#step(next);
+      for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) this.#processQueueItem(next);
     } finally {
       this.#stepping = false;
     }
   }
 
-  #step({ event: data, ticket, settings, onProcessed }: QueueItem): void {
+  #processQueueItem({ event: data, ticket, settings, onProcessed }: QueueItem): void {
     if (data === undefined) return onProcessed?.();
     if (settings !== undefined) this.#settings = settings;
     const stale = data.kind === "timer" && ticket !== undefined &&
-      !this.#timers.consumeTicket(data.name, ticket);
+      !this.#timers.consumeFiringIfCurrent(data.name, ticket);
     if (stale || this.#state.phase.kind === "ended") return;
     const { clock, record, onBug } = this.#options;
     const event = { ...data, atMs: clock.nowMs() };
@@ -156,7 +156,7 @@ export class Service {
     for (const fact of step.facts) record(mapFactDigests(fact, this.#options.shownDigest));
     for (const effect of step.effects) {
       try {
-        this.#effects.perform(effect);
+        this.#effects.startEffect(effect);
       } catch (error) {
         onBug(`effect ${effect.kind}`, error);
       }

@@ -11,24 +11,28 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 type DigestMapper = ((digest: string) => string) | undefined;
 
 /** Returns the status with every binary digest mapped through `toDisplayDigest`. */
-export function mapStatusDigests(status: ServiceStatus, show: DigestMapper): ServiceStatus {
-  if (show === undefined) return status;
+export function mapStatusDigests(status: ServiceStatus, toDisplayDigest: DigestMapper): ServiceStatus {
+  if (toDisplayDigest === undefined) return status;
   return {
     ...status,
-    epochs: status.epochs.map((epoch) => ({ ...epoch, binaryDigest: show(epoch.binaryDigest) })),
+    epochs: status.epochs.map((epoch) => ({ ...epoch, binaryDigest: toDisplayDigest(epoch.binaryDigest) })),
     refused: status.refused.map((entry) =>
-      entry.binaryDigest === undefined ? entry : { ...entry, binaryDigest: show(entry.binaryDigest) }
+      entry.binaryDigest === undefined ? entry : { ...entry, binaryDigest: toDisplayDigest(entry.binaryDigest) }
     ),
-    watch: status.watch.map((watch) => watch.subject === "binary" ? { ...watch, content: show(watch.content) } : watch),
+    watch: status.watch.map((watch) =>
+      watch.subject === "binary" ? { ...watch, content: toDisplayDigest(watch.content) } : watch
+    ),
   };
 }
 
 /** Returns the fact with its binary digest, if it has one, mapped through `toDisplayDigest`. */
-export function mapFactDigests(fact: Fact, show: DigestMapper): Fact {
-  if (show === undefined) return fact;
+export function mapFactDigests(fact: Fact, toDisplayDigest: DigestMapper): Fact {
+  if (toDisplayDigest === undefined) return fact;
   if ("binaryDigest" in fact && fact.binaryDigest !== undefined) {
-    return { ...fact, binaryDigest: show(fact.binaryDigest) } as Fact;
+    return { ...fact, binaryDigest: toDisplayDigest(fact.binaryDigest) } as Fact;
   }
-  if ("subject" in fact && fact.subject === "binary" && "digest" in fact) return { ...fact, digest: show(fact.digest) };
+  if ("subject" in fact && fact.subject === "binary" && "digest" in fact) {
+    return { ...fact, digest: toDisplayDigest(fact.digest) };
+  }
   return fact;
 }

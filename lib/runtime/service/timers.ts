@@ -25,7 +25,7 @@ export class Timers {
   }
 
   /** Returns true, once, if `ticket` belongs to the timer's latest `set` and the timer has not been cleared since. */
-  consumeTicket(name: TimerName, ticket: number): boolean {
+  consumeFiringIfCurrent(name: TimerName, ticket: number): boolean {
     if (this.#running.get(name)?.ticket !== ticket) return false;
     this.#running.delete(name);
     return true;

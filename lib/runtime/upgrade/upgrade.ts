@@ -87,7 +87,7 @@ export class Upgrade implements UpgradeControl {
     }
     this.#isBusy = true;
     try {
-      const outcome = await this.#begin(executable, dryRun);
+      const outcome = await this.#checkAndSpawnNewSupervisor(executable, dryRun);
       if (outcome.kind === "refused") {
         log({
           kind: "upgrade_refused",
@@ -106,7 +106,7 @@ export class Upgrade implements UpgradeControl {
   }
 
   /** Forwards SIGTERM to the new supervisor, which would otherwise keep running after a stop during an upgrade. */
-  stop(): void {
+  forwardStopToNewSupervisor(): void {
     this.#isStopping = true;
     this.#successor?.signal("SIGTERM");
     this.#partialSuccessor?.signal("SIGTERM");
@@ -116,7 +116,7 @@ export class Upgrade implements UpgradeControl {
    * Called just before this supervisor exits. Hands over to the new supervisor if it has taken over, and terminates it
    * otherwise. After a stop request, waits for it to exit.
    */
-  async finish(isFullyTakenOver: boolean): Promise<void> {
+  async handOverOrTerminateSuccessor(isFullyTakenOver: boolean): Promise<void> {
     const successor = this.#successor;
     if (this.#isStopping) return void await Promise.all([successor?.exit, this.#partialSuccessor?.exit]);
     if (successor === undefined) return;
@@ -126,7 +126,7 @@ export class Upgrade implements UpgradeControl {
     this.ports.log({ kind: "upgrade_handed_over", pid: successor.pid });
   }
 
-  async #begin(executable: string, dryRun: boolean): Promise<UpgradeOutcome> {
+  async #checkAndSpawnNewSupervisor(executable: string, dryRun: boolean): Promise<UpgradeOutcome> {
     const { checkExecutable, checkConfiguration, start } = this.ports;
     const before = await this.#findBlocker() ?? await checkConfiguration();
     if (before !== undefined) return { kind: "refused", refusal: before };
@@ -169,7 +169,7 @@ export class Upgrade implements UpgradeControl {
     for (;;) {
       await Promise.race([ended, new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))]);
       if (this.#successor !== successor) return;
-      if (exit !== undefined) return this.#fail(`the new supervisor exited ${describeExit(exit)}`);
+      if (exit !== undefined) return this.#markFailed(`the new supervisor exited ${describeExit(exit)}`);
       const services = await fetchSuccessorStatus(successor.pid);
       if (services !== undefined) this.#recordSuccessorPhases(services);
       if (services !== undefined && this.#status?.phase === "starting") {
@@ -180,7 +180,7 @@ export class Upgrade implements UpgradeControl {
         } else if (progress.kind === "partly") {
           // Leave the new supervisor running, because terminating it would interrupt the services that it took over.
           this.#partialSuccessor = successor;
-          return this.#fail(
+          return this.#markFailed(
             `${progress.detail}; the new supervisor keeps running the other services: fix this and upgrade again`,
           );
         }
@@ -188,7 +188,7 @@ export class Upgrade implements UpgradeControl {
       if (this.#status?.phase !== "starting" || this.#isStopping) continue;
       if (clock.nowMs() - beganAtMs < timeoutMs) continue;
       await this.#terminate(successor, () => exit !== undefined);
-      return this.#fail(
+      return this.#markFailed(
         `the new supervisor was terminated because not all of its services were LIVE within ${
           Math.round(timeoutMs / 1000)
         } s`,
@@ -203,7 +203,7 @@ export class Upgrade implements UpgradeControl {
     if (!hasEnded()) successor.signal("SIGKILL");
   }
 
-  #fail(detail: string): void {
+  #markFailed(detail: string): void {
     this.#successor = undefined;
     if (this.#status === undefined) return;
     const { pid, version } = this.#status;

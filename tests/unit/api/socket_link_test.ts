@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { SocketLink } from "../../../lib/api/listeners/socket_link.ts";
+import { ApiSocketSymlink } from "../../../lib/api/listeners/socket_link.ts";
 import { parseSocketLocation, parseSocketPid } from "../../../lib/config/api_socket.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
@@ -22,7 +22,7 @@ function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>
   })();
   const logged: SupervisorFact[] = [];
   const log = (fact: SupervisorFact) => void logged.push(fact);
-  const link = new SocketLink({ location: paths, socket, log, pollMs: 20, takeover });
+  const link = new ApiSocketSymlink({ location: paths, socket, log, pollMs: 20, takeover });
   let isStopped = false;
   return {
     logged,

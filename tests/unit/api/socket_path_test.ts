@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import {
   checkSocketUsable,
-  moveLink,
   prepareDirectory,
   removeStaleSockets,
+  repointSymlink,
 } from "../../../lib/api/listeners/socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
@@ -94,9 +94,9 @@ Deno.test("a socket directory that is a regular file is rejected", async () => {
 Deno.test("the socket link is created and can be repointed to another socket", async () => {
   await using dir = tempDir();
   const paths = parseSocketLocation(dir.at("api.sock"));
-  assert.equal(moveLink(paths, dir.at("api-1.sock")), undefined);
+  assert.equal(repointSymlink(paths, dir.at("api-1.sock")), undefined);
   assert.equal(Deno.readLinkSync(paths.link), "api-1.sock");
-  assert.equal(moveLink(paths, dir.at("api-2.sock")), undefined);
+  assert.equal(repointSymlink(paths, dir.at("api-2.sock")), undefined);
   assert.equal(Deno.readLinkSync(paths.link), "api-2.sock");
   assert.deepEqual(listFileNames(dir), ["api.sock"]);
 });
@@ -104,7 +104,7 @@ Deno.test("the socket link is created and can be repointed to another socket", a
 Deno.test("the socket link never replaces a regular file", async () => {
   await using dir = tempDir();
   const paths = parseSocketLocation(dir.write("api.sock", "precious"));
-  assert.match(moveLink(paths, dir.at("api-1.sock")) ?? "", /exists and is not a symlink created by epochd/);
+  assert.match(repointSymlink(paths, dir.at("api-1.sock")) ?? "", /exists and is not a symlink created by epochd/);
   assert.equal(Deno.readTextFileSync(paths.link), "precious");
 });
 

@@ -77,7 +77,7 @@ Deno.test("SIGHUP sends RELOADING=1 immediately and READY=1 once no handoff is q
   using fixture = createNotifyFixture();
   await fixture.emit(live);
   fixture.lines();
-  fixture.notifier.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.notifier.onSupervisorFact({ kind: "signal_received", signal: "SIGHUP" });
   assert.deepEqual(fixture.lines(), ["RELOADING=1", "MONOTONIC_USEC=17"]);
   await Promise.resolve();
   assert.deepEqual(fixture.lines(), [], "READY=1 must not be sent while epochd.yaml is being read");
@@ -94,9 +94,9 @@ Deno.test("SIGHUP sends RELOADING=1 immediately and READY=1 once no handoff is q
 Deno.test("a refused SIGHUP reload still sends READY=1", async () => {
   using fixture = createNotifyFixture();
   await fixture.emit(live);
-  fixture.notifier.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.notifier.onSupervisorFact({ kind: "signal_received", signal: "SIGHUP" });
   fixture.lines();
-  fixture.notifier.supervisor({
+  fixture.notifier.onSupervisorFact({
     kind: "config_refused",
     source: "signal",
     who: "SIGHUP",
@@ -113,8 +113,8 @@ Deno.test("a shutdown sends STOPPING=1 once and no RELOADING=1 or READY=1 afterw
   fixture.lines();
   await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 1 });
   await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 2 });
-  fixture.notifier.supervisor({ kind: "signal_received", signal: "SIGHUP" });
-  fixture.notifier.supervisor({ kind: "supervisor_exited", exitCode: 0 });
+  fixture.notifier.onSupervisorFact({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.notifier.onSupervisorFact({ kind: "supervisor_exited", exitCode: 0 });
   await fixture.emit(live);
   assert.deepEqual(fixture.lines(), ["STOPPING=1"]);
 });
@@ -123,8 +123,8 @@ Deno.test("MAINPID is the last message after handing over to a new epochd", asyn
   using fixture = createNotifyFixture();
   await fixture.emit(live);
   fixture.lines();
-  fixture.notifier.supervisor({ kind: "upgrade_handed_over", pid: 42 });
-  fixture.notifier.supervisor({ kind: "supervisor_exited", exitCode: 0 });
+  fixture.notifier.onSupervisorFact({ kind: "upgrade_handed_over", pid: 42 });
+  fixture.notifier.onSupervisorFact({ kind: "supervisor_exited", exitCode: 0 });
   await fixture.emit({ kind: "stop_requested", source: "SIGTERM", times: 1 });
   assert.deepEqual(fixture.lines(), ["MAINPID=42"]);
 });
@@ -139,7 +139,7 @@ Deno.test("WATCHDOG=1 is not sent while an event queue is stuck", () => {
 Deno.test("a new epochd sends nothing to systemd until it is the main process", async () => {
   using fixture = createNotifyFixture({ isMain: () => false, watchdogMs: 60_000 });
   await fixture.emit(live);
-  fixture.notifier.supervisor({ kind: "signal_received", signal: "SIGHUP" });
+  fixture.notifier.onSupervisorFact({ kind: "signal_received", signal: "SIGHUP" });
   assert.deepEqual(fixture.lines(), []);
 });
 

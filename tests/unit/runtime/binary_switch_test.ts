@@ -3,8 +3,8 @@ import { FileBinaryStore } from "../../../lib/adapters/binary_store/binary_store
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
-import { BinarySwitch } from "../../../lib/runtime/binaries/binary_switch.ts";
-import { SwitchedLinks } from "../../../lib/runtime/binaries/switched_links.ts";
+import { EnvoyBinarySwitcher } from "../../../lib/runtime/binaries/binary_switch.ts";
+import { BinarySymlinkManager } from "../../../lib/runtime/binaries/switched_links.ts";
 import type { SwitchResult, Upload } from "../../../lib/runtime/binaries/binaries.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
@@ -29,7 +29,7 @@ async function createSwitchFixture() {
   );
   await slots.prepare();
   const logged: SupervisorFact[] = [];
-  const links = new SwitchedLinks("envoy", slots, (fact) => void logged.push(fact));
+  const links = new BinarySymlinkManager("envoy", slots, (fact) => void logged.push(fact));
   const world = {
     binaryPath: "/envoy" as string | undefined,
     /** The state of the binary switch that the fake core reports. */
@@ -42,7 +42,7 @@ async function createSwitchFixture() {
     onTrigger: () => {},
   };
   let requests = 0;
-  const change: BinarySwitch = new BinarySwitch({
+  const change: EnvoyBinarySwitcher = new EnvoyBinarySwitcher({
     service: "envoy",
     store: slots,
     links,
@@ -80,8 +80,8 @@ async function createSwitchFixture() {
       world.switched = "on_trial";
       return switched.digest!;
     },
-    keep: () => settle(() => links.commit([])),
-    undo: (path?: string) => settle(() => links.revert("it died", path)),
+    keep: () => settle(() => links.commitBinarySwitch([])),
+    undo: (path?: string) => settle(() => links.revertBinarySwitch("it died", path)),
     /** Blocks the check of a pushed binary until the returned function is called. */
     blockCheck(): () => void {
       const { promise, resolve } = Promise.withResolvers<void>();
@@ -90,7 +90,7 @@ async function createSwitchFixture() {
     },
     loggedKinds: () => logged.map(({ kind }) => kind),
     async [Symbol.asyncDispose]() {
-      await links.close();
+      await links.flushWritesAndUnlock();
       await directory[Symbol.asyncDispose]();
     },
   };
@@ -124,7 +124,7 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
   await using fixture = await createSwitchFixture();
   let undone = Promise.resolve();
-  fixture.world.onTrigger = () => undone = fixture.links.revert("it was dropped", "/envoy");
+  fixture.world.onTrigger = () => undone = fixture.links.revertBinarySwitch("it was dropped", "/envoy");
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
   deepStrictEqual(await fixture.slots.readSymlinkTargets(), {});
@@ -195,7 +195,7 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   void fixture.keep();
-  await fixture.links.close();
+  await fixture.links.flushWritesAndUnlock();
   const later = new FileBinaryStore(
     fixture.slots.directory,
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
@@ -254,8 +254,8 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     if (isNewer) await slots.switchTo(received.digest);
     // The core requests both rollbacks in the same transition.
     await Promise.all([
-      links.revert("superseded_by_crash", slots.pathOf(one)),
-      links.revert("it died", "/envoy", slots.pathOf(one)),
+      links.revertBinarySwitch("superseded_by_crash", slots.pathOf(one)),
+      links.revertBinarySwitch("it died", "/envoy", slots.pathOf(one)),
     ]);
     strictEqual((await slots.readSymlinkTargets()).current, isNewer ? received.digest : undefined);
   }

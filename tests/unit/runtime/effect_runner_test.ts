@@ -20,8 +20,8 @@ for (const kind of ["query_identity", "query_inventory"] as const) {
     );
     const makeRequestEffect = (attempt: number): Effect => ({ kind, attempt, admin: { kind: "unix", path: "/none" } });
     const nextTick = () => new Promise((resolve) => setTimeout(resolve));
-    for (let i = 0; i < 10; i++) performer.perform(makeRequestEffect(1));
-    performer.perform(makeRequestEffect(2));
+    for (let i = 0; i < 10; i++) performer.startEffect(makeRequestEffect(1));
+    performer.startEffect(makeRequestEffect(2));
     assert.equal(responders.length, 2, "each epoch must get one request");
     responders[0]!();
     await nextTick();

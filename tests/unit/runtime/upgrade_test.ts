@@ -108,7 +108,7 @@ Deno.test("a successful upgrade logs each phase and finally hands over to the ne
   fixture.setSuccessorStatus({ envoy: serving });
   await fixture.tick(200);
   assert.equal(fixture.upgrade.status?.phase, "taken_over");
-  await fixture.upgrade.finish(true);
+  await fixture.upgrade.handOverOrTerminateSuccessor(true);
   assert.deepEqual(fixture.loggedKinds(), ["upgrade_began", "upgrade_taken_over", "upgrade_handed_over"]);
   assert.deepEqual(fixture.calls, ["released"]);
 });
@@ -166,7 +166,7 @@ Deno.test("after a partial takeover the new epochd keeps its services and anothe
     /^service b was not taken over \(bootstrap_invalid: x\); the new supervisor keeps running the other services/,
   );
   assert.equal((await fixture.begin()).kind, "started");
-  fixture.upgrade.stop();
+  fixture.upgrade.forwardStopToNewSupervisor();
   // One SIGTERM for each of the two upgrades that this test started.
   assert.deepEqual(fixture.calls, ["SIGTERM", "SIGTERM"]);
 });
@@ -174,10 +174,10 @@ Deno.test("after a partial takeover the new epochd keeps its services and anothe
 Deno.test("a shutdown during an upgrade terminates the new epochd and waits for it to exit", async () => {
   const fixture = createUpgradeFixture();
   await fixture.begin();
-  fixture.upgrade.stop();
+  fixture.upgrade.forwardStopToNewSupervisor();
   assert.deepEqual(fixture.calls, ["SIGTERM"]);
   let isConcluded = false;
-  const concluded = fixture.upgrade.finish(true).then(() => isConcluded = true);
+  const concluded = fixture.upgrade.handOverOrTerminateSuccessor(true).then(() => isConcluded = true);
   await fixture.tick(0);
   assert.equal(isConcluded, false);
   fixture.exitSuccessor({ code: 0 });

@@ -1,7 +1,7 @@
 import type {
   Binaries,
+  BinarySwitchRequestOptions,
   ListResult,
-  SwitchOptions,
   SwitchResult,
   Upload,
 } from "../../../../lib/runtime/binaries/binaries.ts";
@@ -15,7 +15,7 @@ export class FakeBinaries implements Binaries {
   /** If true, `push` returns without reading the body, as the real store does when that digest is already running. */
   skipsBody = false;
 
-  async push(service: string, upload: Upload, _options: SwitchOptions): Promise<SwitchResult | undefined> {
+  async push(service: string, upload: Upload, _options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined> {
     if (service !== "envoy") return undefined;
     if (this.skipsBody) return this.result;
     const pieces: Uint8Array[] = [];
