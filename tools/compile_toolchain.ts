@@ -22,11 +22,11 @@ export interface Toolchain {
 export interface Runtime {
   /** Deno's version, such as `2.9.8`. */
   readonly version: string;
-  /** The PyPI package that the substitute runtime was extracted from, as `name==version`. Absent for Deno's own. */
+  /** If Deno's own denort is not used, the PyPI package that the substitute was extracted from, as `name==version`. */
   readonly substitutePin?: string;
 }
 
-/** The flag that lets a release or an image contain the substitute runtime. */
+/** The flag that lets a release or an image contain a denort extracted from a PyPI package instead of Deno's own. */
 export const ALLOW_SUBSTITUTE_FLAG = "--allow-substitute-runtime";
 
 export const LIBRARY = "libgcc_s.so.1";

@@ -50,15 +50,21 @@ function onLogEvent(event: LogEvent, observed: Observed): void {
   } else if (event.level === "warn" || event.level === "error") printStep(`  epochd: ${event.level}: ${msg}`);
 }
 
-async function runHandoff(what: string, epochd: Epochd, traffic: Traffic, handoff: number, act: () => unknown) {
+async function runHandoff(
+  description: string,
+  epochd: Epochd,
+  traffic: Traffic,
+  handoffNumber: number,
+  triggerHandoff: () => unknown,
+) {
   const held = traffic.hold(STREAM);
   await held.opened;
-  printStep(what);
-  await act();
-  await epochd.waitForEvent("handoff_live", (event) => event.handoff === handoff);
+  printStep(description);
+  await triggerHandoff();
+  await epochd.waitForEvent("handoff_live", (event) => event.handoff === handoffNumber);
   const outcome = await held.outcome;
   printStep(`  stream opened before the handoff: ${outcome.kind}, ${STREAM.chunks} chunks in order`);
-  await epochd.waitForEvent("handoff_done", (event) => event.handoff === handoff);
+  await epochd.waitForEvent("handoff_done", (event) => event.handoff === handoffNumber);
   const { requests, failed } = traffic.snapshot();
   printStep(`  so far ${requests} requests, ${failed} failed`);
 }

@@ -57,7 +57,8 @@ async function installFile(from: string, to: string, mode: number): Promise<void
 }
 
 if (import.meta.main) {
-  // A build image may bring its own toolchain, so setup.py's check has not necessarily run.
+  // Check here that the runtime is Deno's own, because a build image may bring a toolchain that setup.py has not
+  // checked.
   const { substitutePin } = (await findToolchain(OWN_PROCESSOR)).runtime;
   if (substitutePin !== undefined && !Deno.args.includes(ALLOW_SUBSTITUTE_FLAG)) {
     const message =

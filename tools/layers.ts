@@ -51,8 +51,9 @@ function buildLayerRules(folder: string, layers: Layers): Rule[] {
         to: { path: `^${folder}/`, pathNot: pattern([name, ...layers.slice(0, index).flat()]) },
       }))
     ),
-    // A rule about imports cannot match a file that has none, so this is a rule about modules. Such a rule needs a
-    // limit on dependents; 100 is the highest that dependency-cruiser accepts.
+    // Report files that are missing from LAYERS. This is a module rule, because an import rule cannot match a file
+    // without imports. A module rule needs a limit on dependents, and 100 is the highest that dependency-cruiser
+    // accepts.
     {
       name: `not listed among the layers of ${folder} in tools/layers.ts`,
       from: {},

@@ -31,7 +31,7 @@ const USAGE = `usage: make test ARGS='[GROUP | SUITE | FOLDER | FILE]... [--filt
 groups: default (make test), system (make test-system)
 suites: ${[CHECK, ...SUITES.map(({ name }) => name)].join(", ")}`;
 
-interface Plan {
+interface TestSelection {
   readonly runsChecks: boolean;
   readonly files: readonly TestFile[];
   readonly filter: string | undefined;
@@ -42,15 +42,15 @@ if (import.meta.main) Deno.exit(await main(Deno.args));
 
 async function main(args: readonly string[]): Promise<number> {
   Deno.chdir(projectDir);
-  let plan: Plan;
+  let plan: TestSelection;
   try {
-    plan = parsePlan(args);
+    plan = parseTestSelection(args);
   } catch (error) {
     print(`${describeError(error)}\n${USAGE}`);
     return 2;
   }
   const startMs = performance.now();
-  const { outcomes, failedSteps } = await runPlan(plan);
+  const { outcomes, failedSteps } = await runSelectedTests(plan);
   print("");
   const { passed, failed, skipped } = printSummary(outcomes, failedSteps, print);
   const isEmpty = passed + failed === 0 && plan.files.length > 0;
@@ -65,7 +65,7 @@ async function main(args: readonly string[]): Promise<number> {
  *
  * @throws For an unknown flag, and for a target that selects no test file.
  */
-function parsePlan(args: readonly string[]): Plan {
+function parseTestSelection(args: readonly string[]): TestSelection {
   const { values, positionals } = parseArgs({
     args: [...args],
     options: { "filter": { type: "string" }, "install-packages": { type: "boolean" } },
@@ -83,7 +83,9 @@ function parsePlan(args: readonly string[]): Plan {
   };
 }
 
-async function runPlan(plan: Plan): Promise<{ outcomes: readonly FileOutcome[]; failedSteps: readonly string[] }> {
+async function runSelectedTests(
+  plan: TestSelection,
+): Promise<{ outcomes: readonly FileOutcome[]; failedSteps: readonly string[] }> {
   const { files } = plan;
   const cpuBound = files.filter(({ suite }) => suite.isCpuBound);
   const onKubernetes = files.filter(({ suite }) => suite.needs?.kubernetes);
@@ -149,7 +151,11 @@ async function reportRequirements(needs: readonly Requirements[], mayInstall: bo
  * Runs each file in its own process, `parallel` at a time. The threads of `deno test --parallel` would share the umask,
  * the environment, signals and descriptors, so one test could fail another.
  */
-async function runFiles(files: readonly TestFile[], parallel: number, plan: Plan): Promise<readonly FileOutcome[]> {
+async function runFiles(
+  files: readonly TestFile[],
+  parallel: number,
+  plan: TestSelection,
+): Promise<readonly FileOutcome[]> {
   const outcomes: FileOutcome[] = [];
   const queue = files.entries();
   const work = async () => {
@@ -159,19 +165,19 @@ async function runFiles(files: readonly TestFile[], parallel: number, plan: Plan
   return outcomes;
 }
 
-async function runFile(file: TestFile, { files, filter }: Plan): Promise<FileOutcome> {
+async function runFile(file: TestFile, { files, filter }: TestSelection): Promise<FileOutcome> {
   const run = file.suite.needs?.root && Deno.uid() !== 0
     ? skippedRun(`${file.path} (needs root)`)
-    : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : write });
+    : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : writeOutput });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
   const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
   return { path: file.path, suite: file.suite.name, ...(maySkip ? run : failSkippedTests(run)) };
 }
 
 function print(line: string): void {
-  write(new TextEncoder().encode(`${line}\n`));
+  writeOutput(new TextEncoder().encode(`${line}\n`));
 }
 
-function write(text: Uint8Array): void {
+function writeOutput(text: Uint8Array): void {
   for (let sent = 0; sent < text.length;) sent += Deno.stdout.writeSync(text.subarray(sent));
 }

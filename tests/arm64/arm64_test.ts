@@ -6,13 +6,13 @@
 import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
-import { readStoreLink, startWithBinaryStore } from "../integration/push/helpers.ts";
+import { readBinaryStoreSymlink, startWithBinaryStore } from "../integration/push/helpers.ts";
 import { assertNoFailures, createFixture, findEvents, installByRename } from "../integration/fixture.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { arm64SkipReason, type Machine, startMachine } from "./machine.ts";
+import { arm64SkipReason, type Machine, startArm64Machine } from "./machine.ts";
 
 const skipReason = await arm64SkipReason();
 const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
@@ -20,7 +20,7 @@ const test = (name: string, fn: (machine: Machine) => Promise<void>) =>
     name: `arm64: ${name}${skipReason === undefined ? "" : ` (skipped: ${skipReason})`}`,
     ignore: skipReason !== undefined,
     async fn() {
-      await using machine = await startMachine();
+      await using machine = await startArm64Machine();
       await fn(machine);
     },
   });
@@ -80,7 +80,7 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   const push = ["push", pushed, "--wait=live", "--api-socket", epochd.apiSocket];
   const { code, stderr } = await runEpochd(push, machine.program("epochd"), SLOW.timeoutMs);
   assert.equal(code, 0, stderr);
-  assert.ok(readStoreLink(here, "current"));
+  assert.ok(readBinaryStoreSymlink(here, "current"));
 
   // Kill the predecessor. epochd-stand-in must then respond in its place, or the serving epoch would abort.
   const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;

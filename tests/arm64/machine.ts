@@ -33,7 +33,7 @@ export async function arm64SkipReason(): Promise<string | undefined> {
   }
 }
 
-export async function startMachine(): Promise<Machine> {
+export async function startArm64Machine(): Promise<Machine> {
   await compile("aarch64");
   if (OWN_PROCESSOR !== "aarch64") return await startEmulator();
   return {

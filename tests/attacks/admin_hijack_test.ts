@@ -41,7 +41,7 @@ Deno.test("a process that hijacks the admin port during a handoff is not mistake
   const epochd = await fixture.start();
   const traffic = fixture.startTraffic();
   const port = (fixture.admin as { port: number }).port;
-  // If the new Envoy wins the race for the port, try again with the next handoff.
+  // If the new Envoy binds the admin port before the attacker does, try again with the next handoff.
   for (let epoch = 1;; epoch++) {
     assert.ok(epoch < 10, "the attacker never got the port");
     await using thief = runAsOtherUser(HIJACK_ADMIN_SCRIPT, [String(port), String(epoch)]);

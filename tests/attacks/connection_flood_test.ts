@@ -13,11 +13,11 @@ import { openFileCount } from "../support/system/procfs.ts";
 import { sendRequest, startWithApiKeys, startWithMtlsApi } from "./api_fixture.ts";
 
 /** Opens `count` connections that send `payload` and then stay idle. */
-function openIdleConnections(port: number, count: number, said = ""): { open(): number; close(): void } {
+function openIdleConnections(port: number, count: number, payload = ""): { open(): number; close(): void } {
   const sockets = Array.from({ length: count }, () => {
     const socket = net.connect({ host: "127.0.0.1", port });
     socket.on("error", () => {});
-    socket.on("connect", () => said !== "" && socket.write(said));
+    socket.on("connect", () => payload !== "" && socket.write(payload));
     return socket;
   });
   return {
@@ -84,8 +84,8 @@ Deno.test("a connection flood leaves enough file descriptors for a handoff", asy
  * Returns true if the server has accepted a connection on the unix socket. /proc/net/unix shows state 2 before accept()
  * and 3 after it.
  */
-function isAccepted(link: string): boolean {
-  const path = Deno.realPathSync(link);
+function hasAcceptedConnection(socketLinkPath: string): boolean {
+  const path = Deno.realPathSync(socketLinkPath);
   const lines = Deno.readTextFileSync("/proc/net/unix").split("\n").map((line) => line.trim().split(/\s+/));
   return lines.some(([, , , , , state, , socketPath]) => socketPath === path && state === "03");
 }
@@ -97,7 +97,7 @@ async function connectWithoutDescriptors(epochd: Epochd, port: number): Promise<
     assert.ok(new Deno.Command("prlimit", { args, stdout: "null", stderr: "null" }).outputSync().success);
   };
   const early = net.connect({ path: epochd.apiSocket });
-  await until("epochd has accepted the first connection", () => isAccepted(epochd.apiSocket));
+  await until("epochd has accepted the first connection", () => hasAcceptedConnection(epochd.apiSocket));
   // From here on, every accept() fails with EMFILE.
   setDescriptorLimit(3);
   const lost = openIdleConnections(port, 3);

@@ -16,7 +16,7 @@ Deno.test("an epochd.yaml with thousands of keys is rejected in linear time, lis
   const wide = fixture.directory.write("wide.yaml", `services:\n  a: {${"k".repeat(200_000)}: 1}\n`);
   const large = fixture.directory.write("large.yaml", `# ${"x".repeat(300_000)}\n`);
   const validateConfig = async (file: string) => {
-    // The CPU limit is 12 times the normal cost. A quadratic implementation took 25 s.
+    // Limit `config validate` to 20 s of CPU, 12 times its normal cost. A quadratic implementation took 25 s.
     const limited = withWrapper(["sh", "-c", 'ulimit -t 20; exec "$@"', "sh"], epochdCommand());
     const { code, stdout, stderr } = await runEpochd(["config", "validate", file], limited);
     assert.notEqual(code, 0);

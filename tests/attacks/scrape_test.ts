@@ -54,7 +54,8 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
       stalled.push(clients.use(await sendWithoutReading(metrics.port, `${method} ${SCRAPE}`)));
     }
     assert.ok(await countScrapedSeries() > 100_000);
-    // If the stalled clients had blocked that scrape, epochd would have disconnected them before it completed.
+    // A client that read nothing must still be connected. Had it blocked the other scrape, epochd would have dropped
+    // it.
     const rest = await new Response(stalled[1]!.readable).text();
     assert.ok(rest.endsWith("\r\n0\r\n\r\n"), "the stalled client still gets its whole response");
   });

@@ -15,13 +15,11 @@ const mayMount = Deno.uid() === 0 &&
   new Deno.Command("unshare", { args: ["-m", "mount", "-t", "tmpfs", "-o", "size=16k", "tmpfs", "/dev/shm"] })
     .outputSync().success;
 
-/**
- * Runs the shell command `prepare` and then epochd in a new mount namespace. Appends a listing of /dev/shm to stderr.
- */
-async function runInMountNamespace(prepare: string) {
+/** Runs `setupShellCommand` and then epochd in a new mount namespace. Appends a listing of /dev/shm to stderr. */
+async function runEpochdInMountNamespace(setupShellCommand: string) {
   await using dir = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
-  const script = `${prepare}; "$@"; code=$?; ls /dev/shm >&2; exit $code`;
+  const script = `${setupShellCommand}; "$@"; code=$?; ls /dev/shm >&2; exit $code`;
   return await runEpochd([
     ...["run", "--envoy-path", envoyPath(), "--envoy-config"],
     dir.write("envoy.yaml", bootstrapText({ listenPort, adminPort })),
@@ -33,7 +31,7 @@ async function runInMountNamespace(prepare: string) {
 Deno.test("a full /dev/shm is reported and no partial segment is left behind", {
   ignore: !mayMount,
 }, async () => {
-  const { code, stderr } = await runInMountNamespace(
+  const { code, stderr } = await runEpochdInMountNamespace(
     "mount -t tmpfs -o size=16k tmpfs /dev/shm; head -c 20000 /dev/zero > /dev/shm/other 2> /dev/null",
   );
   assert.equal(code, 3, stderr);
@@ -43,7 +41,7 @@ Deno.test("a full /dev/shm is reported and no partial segment is left behind", {
 });
 
 Deno.test("a read-only /dev/shm is reported before Envoy can abort", { ignore: !mayMount }, async () => {
-  const { code, stderr } = await runInMountNamespace("mount -t tmpfs -o ro tmpfs /dev/shm");
+  const { code, stderr } = await runEpochdInMountNamespace("mount -t tmpfs -o ro tmpfs /dev/shm");
   assert.equal(code, 3, stderr);
   assert.match(stderr, /shared_memory_unusable.*cannot create a file in \/dev\/shm.*read-only file system/);
   assert.doesNotMatch(stderr, /SIGABRT/);

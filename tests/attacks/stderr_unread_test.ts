@@ -44,7 +44,8 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
       restart.stdout + restart.stderr,
       /process \d+ is blocked writing to its stderr, which nothing is reading/,
     );
-    // The serving epoch's admin has also been unresponsive for longer than the watchdog timeout.
+    // The service must stay ready, although its Envoy's admin has been unresponsive for longer than the watchdog
+    // timeout.
     const { ready, lastRefusal } = await fetchServiceStatus();
     assert.equal(ready, true, JSON.stringify(lastRefusal));
     assert.equal((await runProbe({ readyMarker })).code, 0);

@@ -29,14 +29,20 @@ interface MetricDescription {
   readonly labelNames: readonly string[];
 }
 
-function test(name: string, skipReason: string | undefined, run: () => Promise<void>): void {
+function testUnlessSkipped(name: string, skipReason: string | undefined, run: () => Promise<void>): void {
   Deno.test(skipReason === undefined ? name : `${name} (${skipReason})`, { ignore: skipReason !== undefined }, run);
 }
 
 // deno-lint-ignore no-explicit-any
-async function renderManifest(values: string, manifest: string, ...set: string[]): Promise<any> {
-  const path = join(import.meta.dirname!, `values/${values}.yaml`);
-  const { code, stdout, stderr } = await renderChart("-f", path, "--show-only", `templates/${manifest}.yaml`, ...set);
+async function renderManifest(valuesName: string, manifest: string, ...helmArgs: string[]): Promise<any> {
+  const path = join(import.meta.dirname!, `values/${valuesName}.yaml`);
+  const { code, stdout, stderr } = await renderChart(
+    "-f",
+    path,
+    "--show-only",
+    `templates/${manifest}.yaml`,
+    ...helmArgs,
+  );
   assert.equal(code, 0, stderr);
   return parse(stdout);
 }
@@ -45,16 +51,16 @@ async function renderManifest(values: string, manifest: string, ...set: string[]
 const WITH_OPERATOR = ["--set", "operator.enabled=true,operator.api.serverName=edge,operator.api.key.secretName=edge"];
 
 // deno-lint-ignore no-explicit-any
-async function renderRules(...set: string[]): Promise<any> {
-  return (await renderManifest("prometheus_rule", "prometheusrule", ...WITH_OPERATOR, ...set)).spec;
+async function renderRules(...helmArgs: string[]): Promise<any> {
+  return (await renderManifest("prometheus_rule", "prometheusrule", ...WITH_OPERATOR, ...helmArgs)).spec;
 }
 
-async function renderAlerts(...set: string[]): Promise<readonly Alert[]> {
-  const { groups } = await renderRules(...set);
+async function renderAlerts(...helmArgs: string[]): Promise<readonly Alert[]> {
+  const { groups } = await renderRules(...helmArgs);
   return groups.flatMap(({ rules }: { rules: Alert[] }) => rules);
 }
 
-async function dashboardExpressions(): Promise<readonly string[]> {
+async function readDashboardQueries(): Promise<readonly string[]> {
   const map = await renderManifest("dashboard", "dashboard");
   assert.equal(map.metadata.labels.grafana_dashboard, "1");
   const { panels } = JSON.parse(map.data["epochd.json"]);
@@ -102,8 +108,8 @@ async function runPromtool(...args: string[]): Promise<string> {
   return `${code} ${decoder.decode(stdout)}${decoder.decode(stderr)}`;
 }
 
-test("alerts and dashboard use only metrics and labels that epochd exports", helmSkipReason, async () => {
-  const expressions = [...(await renderAlerts()).map(({ expr }) => expr), ...await dashboardExpressions()];
+testUnlessSkipped("alerts and dashboard use only metrics and labels that epochd exports", helmSkipReason, async () => {
+  const expressions = [...(await renderAlerts()).map(({ expr }) => expr), ...await readDashboardQueries()];
   assert.ok(expressions.length > 25);
   for (const expr of expressions) assert.deepEqual(findUnknownMetrics(expr), [], expr);
 });
@@ -117,7 +123,7 @@ Deno.test("the metric check detects an unknown metric or label", () => {
   assert.deepEqual(findUnknownMetrics("rate(epochd_drain_seconds{}[1h])"), ["epochd_drain_seconds"]);
 });
 
-test("each alert has a severity, a description and a runbook section", helmSkipReason, async () => {
+testUnlessSkipped("each alert has a severity, a description and a runbook section", helmSkipReason, async () => {
   const runbook = await Deno.readTextFile(join(projectDir, "docs/operations.md"));
   const chapters = [...runbook.matchAll(/^### (Epochd\w+)$/gm)].map(([, name]) => name);
   const alerts = await renderAlerts();
@@ -129,17 +135,21 @@ test("each alert has a severity, a description and a runbook section", helmSkipR
   }
 });
 
-test("promtool accepts the alerts and the dashboard queries", helmSkipReason ?? promtool.skipReason, async () => {
-  await using directory = tempDir();
-  const alerts = directory.write("alerts.yaml", stringify(await renderRules()));
-  assert.match(await runPromtool("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
-  const rules = (await dashboardExpressions()).map((expr, index) => ({
-    record: `panel:${index}`,
-    expr: expr.replaceAll("$__rate_interval", "5m"),
-  }));
-  const panels = directory.write("panels.yaml", stringify({ groups: [{ name: "panels", rules }] }));
-  assert.match(await runPromtool("check", "rules", panels), /^0 .*SUCCESS/s);
-});
+testUnlessSkipped(
+  "promtool accepts the alerts and the dashboard queries",
+  helmSkipReason ?? promtool.skipReason,
+  async () => {
+    await using directory = tempDir();
+    const alerts = directory.write("alerts.yaml", stringify(await renderRules()));
+    assert.match(await runPromtool("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
+    const rules = (await readDashboardQueries()).map((expr, index) => ({
+      record: `panel:${index}`,
+      expr: expr.replaceAll("$__rate_interval", "5m"),
+    }));
+    const panels = directory.write("panels.yaml", stringify({ groups: [{ name: "panels", rules }] }));
+    assert.match(await runPromtool("check", "rules", panels), /^0 .*SUCCESS/s);
+  },
+);
 
 const own = 'namespace="gateways",pod="edge-epochd-x7k2p"';
 const edge = `${own},service="edge"`;
@@ -162,7 +172,8 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdRestarted", `process_start_time_seconds{${own}}`, "100x10 700x20"],
   ["EpochdEnvoyFleetStopped", `epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x15 1x20"],
   ["EpochdEnvoyFleetUnjudged", nodes(`${old},phase="moving",verdict="none"`), "1x30"],
-  // This node differs from the up-to-date node that every test case also includes.
+  // The drift alert needs nodes that differ. Every test case also includes an up-to-date node, which this one differs
+  // from.
   ["EpochdEnvoyFleetDrifts", nodes(`${updated},phase="behind",verdict="good"`), "1x30"],
 ];
 const quiet: readonly (readonly [series: string, values: string])[] = [
@@ -184,7 +195,7 @@ const quiet: readonly (readonly [series: string, values: string])[] = [
 const parseLabels = (series: string) =>
   Object.fromEntries([...series.matchAll(/([a-z_]+)="([^"]*)"/g)].map(([, name, value]) => [name!, value!]));
 
-test(
+testUnlessSkipped(
   "each alert fires only on its own condition and ignores pods of other releases",
   helmSkipReason ?? promtool.skipReason,
   async () => {
@@ -227,7 +238,7 @@ function withoutAnnotations(group: any) {
   return { ...group, rules: group.rules.map((rule: Alert) => ({ ...rule, annotations: {} })) };
 }
 
-test(
+testUnlessSkipped(
   "EpochdRestarted tolerates one restart with crossPod or slots",
   helmSkipReason,
   async () => {
@@ -264,7 +275,7 @@ function resolveScrapeAddresses(endpoint: any, container: string, ip: string): r
   );
 }
 
-test("each slot of a pod is scraped on its own metrics port", helmSkipReason, async () => {
+testUnlessSkipped("each slot of a pod is scraped on its own metrics port", helmSkipReason, async () => {
   const { spec } = await renderManifest("slots_metrics", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
   const { containers } = (await renderManifest("slots_metrics", "daemonset")).spec.template.spec;
@@ -282,7 +293,7 @@ test("each slot of a pod is scraped on its own metrics port", helmSkipReason, as
   ]);
 });
 
-test("the operator is scraped on the port that it listens on", helmSkipReason, async () => {
+testUnlessSkipped("the operator is scraped on the port that it listens on", helmSkipReason, async () => {
   const set = ["--set", "metrics.podMonitor.enabled=true,metrics.podMonitor.authorization.secretName=edge"];
   set.push("--set", "metrics.podMonitor.tlsConfig.serverName=edge");
   const monitor = (await renderManifest("operator", "operator/podmonitor", ...set)).spec;
@@ -294,7 +305,7 @@ test("the operator is scraped on the port that it listens on", helmSkipReason, a
   assert.equal(containerPort, 9903);
 });
 
-test("the PodMonitor builds scrape addresses for IPv4 and IPv6 pods", helmSkipReason, async () => {
+testUnlessSkipped("the PodMonitor builds scrape addresses for IPv4 and IPv6 pods", helmSkipReason, async () => {
   const { spec } = await renderManifest("pod_monitor", "podmonitor");
   const [endpoint] = spec.podMetricsEndpoints;
   assert.deepEqual(resolveScrapeAddresses(endpoint, "envoy", "10.0.0.7"), ["10.0.0.7:9910"]);

@@ -98,14 +98,14 @@ Deno.test({
         ...show,
       );
       assert.equal(code, 0, stderr);
-      await assertGolden(join(here, `golden/notes_${name}.golden`), parse(stdout)[0].notes);
+      await assertGolden(join(here, `golden/notes_${name}.golden`), parseYamlDocuments(stdout)[0].notes);
     }
   },
 });
 
 Deno.test("the chart and the image tags have epochd's version", async () => {
   const { version } = JSON.parse(await Deno.readTextFile(join(projectDir, "deno.json")));
-  const chart = parse(await Deno.readTextFile(join(chartDir, "Chart.yaml")))[0];
+  const chart = parseYamlDocuments(await Deno.readTextFile(join(chartDir, "Chart.yaml")))[0];
   assert.deepEqual([chart.version, chart.appVersion], [version, version]);
   const workload = await Deno.readTextFile(join(projectDir, "deploy/kustomize/epochd/workload.yaml"));
   assert.ok(workload.includes(`image: epochd:${version}`));
@@ -116,7 +116,7 @@ Deno.test({
   ignore,
   async fn() {
     await using directory = tempDir();
-    const documents = parse((await renderChart()).stdout);
+    const documents = parseYamlDocuments((await renderChart()).stdout);
     const map = documents.find(({ kind }) => kind === "ConfigMap");
     const path = directory.write("envoy.yaml", map.data["envoy.yaml"]);
     const args = ["--mode", "validate", "-c", path];
@@ -138,7 +138,7 @@ async function copyChartWithNotes(path: string): Promise<string> {
 }
 
 // deno-lint-ignore no-explicit-any
-function parse(text: string): any[] {
+function parseYamlDocuments(text: string): any[] {
   return parseAllDocuments(text).map((document) => {
     assert.deepEqual(document.errors, []);
     return document.toJS();
@@ -153,7 +153,7 @@ const CLUSTER_WIDE = [
 
 /** Asserts the properties that the rendered chart must have for any values. */
 function assertChartInvariants(text: string): void {
-  const documents = parse(text);
+  const documents = parseYamlDocuments(text);
   for (const { kind, metadata } of documents) {
     if (CLUSTER_WIDE.includes(kind)) continue;
     assert.ok(metadata.name.startsWith("edge"), `${kind} ${metadata.name}`);
@@ -198,7 +198,8 @@ function assertChartInvariants(text: string): void {
   for (const [what, flag] of [["bootstrap", "--no-watch-config"], ["settings", "--no-watch-epochd-yaml"]] as const) {
     assert.equal(`checksum/${what}` in spec.template.metadata.annotations, container.args.includes(flag), flag);
   }
-  // A slot's container restarts while the pod serves, so a separate container must carry the readiness probe.
+  // With two Envoy containers (slots), either may restart while the other serves, so a third container must carry the
+  // readiness probe.
   assert.deepEqual(
     [container, ...others].filter(({ readinessProbe }) => readinessProbe),
     hasSlots ? others.slice(1) : [container],
@@ -218,7 +219,7 @@ function findWorkload(documents: readonly any[]): any {
  * at runtime.
  */
 async function assertSettingsValid(text: string): Promise<void> {
-  const documents = parse(text);
+  const documents = parseYamlDocuments(text);
   const { args, command } = findWorkload(documents).spec.template.spec.containers[0];
   const settings = documents.find(({ metadata }) => metadata.name.endsWith("-settings"));
   assert.equal(settings !== undefined, command[0] === "/opt/epochd/epochd");
@@ -294,7 +295,7 @@ for (
     async fn() {
       const { code, stdout, stderr } = await renderChart("--values", join(here, `values/${name}.yaml`));
       assert.equal(code, 0, stderr);
-      const daemonSet = parse(stdout).find(({ kind }) => kind === "DaemonSet");
+      const daemonSet = parseYamlDocuments(stdout).find(({ kind }) => kind === "DaemonSet");
       assert.deepEqual(listRestrictedViolations(daemonSet.spec.template.spec), beyond);
     },
   });

@@ -11,7 +11,7 @@ import { until } from "../support/until.ts";
 import { processesOfPod } from "./support/node.ts";
 import { USER_CONTAINER, userBootstrapConfigMap, writeUserWorkload } from "./support/user_workload.ts";
 import { listPods, onlyPod, PodHistory } from "./support/pods.ts";
-import { chartDir, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
+import { buildChartBootstrap, chartDir, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 
@@ -22,11 +22,11 @@ await clusterTest(
   "the chart hot restarts in place on Kubernetes",
   { level: "restricted" },
   async ({ cluster, directory, step }) => {
-    const release = new Release(cluster, NAMESPACE, "epochd");
+    const release = new HelmRelease(cluster, NAMESPACE, "epochd");
     const pod = () => onlyPod(cluster, NAMESPACE, "epochd");
     const epochs = async (name: string) =>
       // deno-lint-ignore no-explicit-any
-      (await release.status(name)).epochs.map(({ epoch, role }: any) => `${epoch} ${role}`).join();
+      (await release.fetchEpochdStatus(name)).epochs.map(({ epoch, role }: any) => `${epoch} ${role}`).join();
 
     await step("the API server accepts every manifest that the chart renders", async () => {
       for (const values of globSync(join(import.meta.dirname!, "../chart/values/*.yaml"))) {
@@ -64,19 +64,19 @@ await clusterTest(
       });
       const pollOptions = { timeoutMs: 120_000, everyMs: 250 };
       await release.upgrade({ generation: "second", envoyVersion: "1.40.0", set: binaryStoreValues });
-      await traffic.hold({ chunks: 60, everyMs: 100 });
+      await traffic.holdStream({ chunks: 60, everyMs: 100 });
       await until("the second epoch serves", async () => (await epochs(before.name)).includes("1 newest"), pollOptions);
 
       // Envoy rejects this bootstrap, so the serving epoch stays.
-      await release.editBootstrap(releaseBootstrap("third").replace("static_resources", "static_resource"));
-      const refused = async () => (await release.status(before.name)).refused[0];
+      await release.editBootstrap(buildChartBootstrap("third").replace("static_resources", "static_resource"));
+      const refused = async () => (await release.fetchEpochdStatus(before.name)).refused[0];
       const { refusal } = await until("the bootstrap is refused", refused, pollOptions);
       assert.equal(refusal.name, "bootstrap_invalid");
       assert.match(refusal.detail, /static_resource/);
       assert.equal((await pod()).ready, true);
 
       // The next valid bootstrap is applied.
-      await release.editBootstrap(releaseBootstrap("fourth"));
+      await release.editBootstrap(buildChartBootstrap("fourth"));
       await until("the third epoch serves alone", async () => (await epochs(before.name)) === "2 newest", pollOptions);
 
       const report = await traffic.stop();
@@ -118,8 +118,8 @@ await clusterTest(
     await step("an Envoy binary can be pushed through kubectl exec and rolled back in the same pod", async () => {
       const before = await pod();
       const run = (from: string, ...command: string[]) =>
-        cluster.kubectlFrom(from, "-n", NAMESPACE, "exec", "-i", before.name, "-c", "envoy", "--", ...command);
-      const newest = async () => (await release.status(before.name)).epochs[0];
+        cluster.kubectlWithStdinFile(from, "-n", NAMESPACE, "exec", "-i", before.name, "-c", "envoy", "--", ...command);
+      const newest = async () => (await release.fetchEpochdStatus(before.name)).epochs[0];
       await using traffic = await RemoteTraffic.start(cluster, {
         hostname: before.ip,
         port: LISTEN_PORT,
@@ -208,7 +208,14 @@ await clusterTest(
       await release.uninstall();
       const isClean = async () => {
         const kinds = "daemonsets,pods,configmaps,serviceaccounts,secrets";
-        const { items } = await cluster.json("-n", NAMESPACE, "get", kinds, "-l", "app.kubernetes.io/instance=epochd");
+        const { items } = await cluster.kubectlJson(
+          "-n",
+          NAMESPACE,
+          "get",
+          kinds,
+          "-l",
+          "app.kubernetes.io/instance=epochd",
+        );
         return items.length === 0 && processesOfPod(uid).length === 0;
       };
       await until("the release's resources are deleted", isClean, { timeoutMs: 120_000 });
@@ -216,7 +223,7 @@ await clusterTest(
 
     await step("the Kustomize component adds epochd to an existing DaemonSet", async () => {
       const { plain, withEpochd } = writeUserWorkload(directory);
-      const own = new Release(cluster, NAMESPACE, "own", USER_CONTAINER);
+      const own = new HelmRelease(cluster, NAMESPACE, "own", USER_CONTAINER);
       const ownPod = () => onlyPod(cluster, NAMESPACE, "own");
       await cluster.kubectl("-n", NAMESPACE, "apply", "-k", plain);
       await own.waitForRollout();
@@ -228,7 +235,7 @@ await clusterTest(
         return others.length === 0 && only?.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
       await cluster.apply(userBootstrapConfigMap("second"), NAMESPACE);
-      const served = async () => (await own.status(after!.name)).epochs.at(-1).epoch === 1;
+      const served = async () => (await own.fetchEpochdStatus(after!.name)).epochs.at(-1).epoch === 1;
       await until("the bootstrap edit has started a second epoch", served, { timeoutMs: 120_000, everyMs: 250 });
     });
   },

@@ -11,11 +11,11 @@ import { ENVOY_VERSIONS } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { clusterDir, nodeDir } from "./support/binaries.ts";
 import { Cluster, clusterSkipReason } from "./support/cluster.ts";
-import { chartImages } from "./support/release.ts";
+import { writeChartImages } from "./support/release.ts";
 
 const print = (text: string) => void Deno.stdout.writeSync(new TextEncoder().encode(text));
 
-async function up(args: readonly string[]): Promise<number> {
+async function startLocalCluster(args: readonly string[]): Promise<number> {
   const nodes = parseNodeCount(args);
   if (nodes === undefined) {
     print(`cluster-up takes --nodes N, from 1 to 9, not ${JSON.stringify(args.join(" "))}\n`);
@@ -27,7 +27,7 @@ async function up(args: readonly string[]): Promise<number> {
     return 1;
   }
   await using directory = tempDir();
-  const cluster = await Cluster.up(await chartImages(ENVOY_VERSIONS, directory.path), nodes);
+  const cluster = await Cluster.up(await writeChartImages(ENVOY_VERSIONS, directory.path), nodes);
   await cluster.keepRunning();
   const images = ENVOY_VERSIONS.map((version) => `localhost/envoy:${version}`).join(", ");
   print(`${nodes === 1 ? "A node is" : `${nodes} nodes are`} up, with the images ${images}
@@ -50,7 +50,7 @@ function parseNodeCount(args: readonly string[]): number | undefined {
   return count === undefined ? undefined : Number(count);
 }
 
-async function down(): Promise<number> {
+async function stopLocalCluster(): Promise<number> {
   const { code } = await new Deno.Command("bash", {
     args: [join(nodeDir, "down.sh")],
     env: { CLUSTER_DIR: clusterDir },
@@ -60,7 +60,10 @@ async function down(): Promise<number> {
 }
 
 const [name = "", ...args] = Deno.args;
-const commands: Readonly<Record<string, (args: readonly string[]) => Promise<number>>> = { up, down };
+const commands: Readonly<Record<string, (args: readonly string[]) => Promise<number>>> = {
+  up: startLocalCluster,
+  down: stopLocalCluster,
+};
 const command = commands[name];
 if (command === undefined) print("usage: local.ts up [--nodes N] | down\n");
 Deno.exit(command === undefined ? 2 : await command(args));

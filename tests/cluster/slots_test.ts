@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { until } from "../support/until.ts";
 import { PodHistory } from "./support/pods.ts";
-import { LISTEN_PORT, releaseBootstrap } from "./support/release.ts";
+import { buildChartBootstrap, LISTEN_PORT } from "./support/release.ts";
 import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "./support/slots_pod.ts";
 
@@ -30,7 +30,7 @@ await clusterTest(
       const image = "--image=localhost/envoy:1.40.0";
       await slots.kubectl("debug", before.name, "--profile=restricted", image, "--", "envoy", "--version");
       await until("the debug container has exited successfully", async () => {
-        const { status } = await cluster.json("-n", NAMESPACE, "get", "pod", before.name);
+        const { status } = await cluster.kubectlJson("-n", NAMESPACE, "get", "pod", before.name);
         return status.ephemeralContainerStatuses?.at(-1)?.state.terminated?.exitCode === 0;
       }, POLL_OPTIONS);
       const { uid, restarts, ready } = await slots.pod();
@@ -46,9 +46,9 @@ await clusterTest(
         slot = otherSlot(slot);
         await slots.setImage(slot, version);
         await slots.untilCanTakeOver(slot);
-        for (let held = 0; held < 2; held++) await flow.hold({ chunks: 30, everyMs: 100 });
+        for (let held = 0; held < 2; held++) await flow.holdStream({ chunks: 30, everyMs: 100 });
         await slots.setActiveSlot(slot);
-        await slots.untilSteady(slot);
+        await slots.waitForServingAndStandby(slot);
         const newest = await slots.servingEpoch(slot);
         assert.deepEqual([newest?.epoch, newest?.version], [epoch, version]);
       }
@@ -60,7 +60,7 @@ await clusterTest(
     });
 
     await step("only the serving slot applies a bootstrap edit", async () => {
-      await slots.releases.a.editBootstrap(releaseBootstrap("second"));
+      await slots.releases.a.editBootstrap(buildChartBootstrap("second"));
       // Annotating the pod makes kubelet refresh its volumes immediately.
       await slots.kubectl("annotate", "pod", (await slots.pod()).name, "looked-at=now");
       await until(
@@ -76,7 +76,7 @@ await clusterTest(
       await slots.setImage("b", "none");
       await until("the pod is not Ready", async () => !(await slots.pod()).ready, POLL_OPTIONS);
       await slots.setImage("b", "1.40.0");
-      await slots.untilSteady("a");
+      await slots.waitForServingAndStandby("a");
       const report = await flow.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
     });
@@ -84,13 +84,13 @@ await clusterTest(
     await step(
       "after kill -9 of the serving container, the other slot takes over with the latest bootstrap",
       async () => {
-        await slots.kill("a");
-        await slots.untilSteady("b");
+        await slots.killSlotEpochd("a");
+        await slots.waitForServingAndStandby("b");
         assert.equal((await slots.servingEpoch("b"))?.version, "1.40.0");
         const url = `http://${(await slots.pod()).ip}:${LISTEN_PORT}/direct`;
         assert.match((await cluster.runOnNode("curl", ["--silent", "-i", url])).stdout, /x-generation: second/i);
-        await Promise.all([slots.kill("a"), slots.kill("b")]);
-        await slots.untilSteady();
+        await Promise.all([slots.killSlotEpochd("a"), slots.killSlotEpochd("b")]);
+        await slots.waitForServingAndStandby();
       },
     );
 
@@ -102,7 +102,7 @@ await clusterTest(
       await history.untilCaughtUp();
       assert.deepEqual(history.exitCodes, [0]);
       await until("a replacement pod exists", async () => (await slots.pod()).uid !== before.uid, POLL_OPTIONS);
-      await slots.untilSteady("a");
+      await slots.waitForServingAndStandby("a");
     });
   },
 );

@@ -10,7 +10,7 @@ import { until } from "../support/until.ts";
 import { NODE_ADDRESS } from "./support/cluster.ts";
 import { listOnNode, processesOfPod } from "./support/node.ts";
 import { listPods, onlyPod, PodHistory, type PodView } from "./support/pods.ts";
-import { ADMIN_PORT, LISTEN_PORT, Release, releaseBootstrap, UPSTREAM_PORT } from "./support/release.ts";
+import { ADMIN_PORT, buildChartBootstrap, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
 import { clusterTest, NAMESPACE } from "./support/fixture.ts";
 
@@ -29,7 +29,7 @@ await clusterTest(
   "the chart rolls pods on Kubernetes without a failed request",
   { level: "privileged" },
   async ({ cluster, step }) => {
-    const release = new Release(cluster, NAMESPACE, "epochd");
+    const release = new HelmRelease(cluster, NAMESPACE, "epochd");
     const pod = () => onlyPod(cluster, NAMESPACE, "epochd");
     /** Waits until a single Ready pod has replaced `before`, and returns it. */
     const waitForReplacement = (before: PodView) =>
@@ -37,7 +37,7 @@ await clusterTest(
         const [only, ...others] = await listPods(cluster, NAMESPACE, "epochd");
         return others.length === 0 && only?.ready && only.uid !== before.uid ? only : undefined;
       }, POLL_OPTIONS);
-    const newestEpoch = async (name: string) => (await release.status(name)).epochs.at(-1)!.epoch as number;
+    const newestEpoch = async (name: string) => (await release.fetchEpochdStatus(name)).epochs.at(-1)!.epoch as number;
 
     /** Runs `act` under traffic, and asserts that no request fails and that some pod is Ready at all times. */
     const assertNoDowntime = async (act: () => Promise<void>) => {
@@ -117,7 +117,7 @@ await clusterTest(
     await step("a bootstrap edit causes a handoff within the pod", async () => {
       const before = await pod();
       const { report } = await assertNoDowntime(async () => {
-        await release.editBootstrap(releaseBootstrap("second"));
+        await release.editBootstrap(buildChartBootstrap("second"));
         await until("the next epoch serves", async () => await newestEpoch(before.name) === ROLLS + 1, POLL_OPTIONS);
       });
       assert.deepEqual(report.generations, ["first", "second"]);
@@ -129,10 +129,11 @@ await clusterTest(
       const { report } = await assertNoDowntime(async () => {
         await release.upgrade({ generation: "third", envoyVersion: "1.40.0", set: SURGE });
         const after = await waitForReplacement(before);
-        // The old pod may or may not have applied the edit with its own handoff first.
+        // Do not check the epoch number: the old pod may have hot restarted into the new bootstrap before it was
+        // replaced.
         await until(
           "only one epoch is running",
-          async () => (await release.status(after.name)).epochs.length === 1,
+          async () => (await release.fetchEpochdStatus(after.name)).epochs.length === 1,
           POLL_OPTIONS,
         );
       });
@@ -150,7 +151,7 @@ await clusterTest(
         const bad = await until("the new pod has failed", failing, POLL_OPTIONS);
         assert.equal(bad.ready, false);
         // Poll, because the log is unavailable while kubelet restarts the container.
-        const hasLoggedReason = async () => /no-such-flag/.test(await release.log(bad.name));
+        const hasLoggedReason = async () => /no-such-flag/.test(await release.readPodLog(bad.name));
         await until("the new pod has logged the reason", hasLoggedReason, POLL_OPTIONS);
         await cluster.helm("rollback", "epochd", "-n", NAMESPACE);
         await release.waitForRollout();
@@ -189,7 +190,14 @@ await clusterTest(
       await release.uninstall();
       await until("the release's resources are deleted", async () => {
         const kinds = "daemonsets,pods,configmaps,serviceaccounts,secrets";
-        const { items } = await cluster.json("-n", NAMESPACE, "get", kinds, "-l", "app.kubernetes.io/instance=epochd");
+        const { items } = await cluster.kubectlJson(
+          "-n",
+          NAMESPACE,
+          "get",
+          kinds,
+          "-l",
+          "app.kubernetes.io/instance=epochd",
+        );
         return items.length === 0 && processesOfPod(uid).length === 0;
       }, POLL_OPTIONS);
       assert.deepEqual(listOnNode("/run/epochd"), [`${NAMESPACE}-epochd`]);

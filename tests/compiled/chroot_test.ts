@@ -17,7 +17,8 @@ interface CommandOutput {
 }
 
 const GLIBC = /\s(\/\S+\/(?:ld-linux-x86-64|lib(?:c|m|dl|rt|pthread))\.so\.\d)\s/g;
-// The mounts disappear with the mount namespace, however its last process exits.
+// Shell commands that enter the read-only chroot. Their mounts need no cleanup: they disappear with the mount
+// namespace.
 const ENTER = [
   'PATH="$PATH:/usr/sbin:/sbin"',
   'mount --bind "$0" "$0"',
@@ -70,9 +71,9 @@ Deno.test({
     try {
       await Deno.copyFile(join(distDir, "epochd-probe"), join(root, "probe"));
       await Deno.writeTextFile(join(root, "ready"), "");
-      const ready = await run("chroot", root, "/probe", "--ready-marker", "/ready");
+      const ready = await runAndCapture("chroot", root, "/probe", "--ready-marker", "/ready");
       assert.deepEqual(ready, { code: 0, stdout: "", stderr: "" });
-      const absent = await run("chroot", root, "/probe", "--ready-marker", "/none");
+      const absent = await runAndCapture("chroot", root, "/probe", "--ready-marker", "/none");
       assert.deepEqual(absent, { code: 1, stdout: "not ready: /none does not exist\n", stderr: "" });
     } finally {
       await Deno.remove(root, { recursive: true });
@@ -82,12 +83,12 @@ Deno.test({
 
 async function findSkipReason(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "chroot needs root";
-  const { code, stderr } = await run("unshare", "--mount", "true");
+  const { code, stderr } = await runAndCapture("unshare", "--mount", "true");
   return code === 0 ? undefined : `mount namespaces are unavailable: ${stderr.trim()}`;
 }
 
 async function populateChroot(root: string): Promise<void> {
-  const libraries = Array.from((await run("ldd", envoyPath())).stdout.matchAll(GLIBC), (match) => match[1]!);
+  const libraries = Array.from((await runAndCapture("ldd", envoyPath())).stdout.matchAll(GLIBC), (match) => match[1]!);
   const files: [from: string, to: string][] = [
     ...libraries.map((path): [string, string] => [path, path]),
     [envoyPath(), "/usr/local/bin/envoy"],
@@ -103,10 +104,10 @@ async function populateChroot(root: string): Promise<void> {
 }
 
 async function runInChroot(root: string, ...command: string[]): Promise<CommandOutput> {
-  return await run("unshare", "--mount", "sh", "-c", ENTER, root, ...command);
+  return await runAndCapture("unshare", "--mount", "sh", "-c", ENTER, root, ...command);
 }
 
-async function run(command: string, ...args: string[]): Promise<CommandOutput> {
+async function runAndCapture(command: string, ...args: string[]): Promise<CommandOutput> {
   const { code, stdout, stderr } = await new Deno.Command(command, { args, stdin: "null" }).output();
   return { code, stdout: new TextDecoder().decode(stdout), stderr: new TextDecoder().decode(stderr) };
 }

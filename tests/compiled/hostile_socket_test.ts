@@ -15,7 +15,7 @@ import { type TempDir, tempDir } from "../support/tempdir.ts";
 
 await compile();
 
-function serveSocket(dir: TempDir, respond: (pathname: string) => unknown) {
+function serveFakeApiSocket(dir: TempDir, respond: (pathname: string) => unknown) {
   Deno.mkdirSync(dir.at("run"), { mode: 0o700 });
   const path = dir.at("run/api.sock");
   const server = Deno.serve({ path, onListen() {} }, ({ url }) => Response.json(respond(new URL(url).pathname)));
@@ -28,7 +28,7 @@ Deno.test("upgrade does not replace the file that the socket reports as the supe
   const victim = dir.write("etc/shadow", "secret");
   Deno.chmodSync(victim, 0o600);
   let pid = 100;
-  await using socket = serveSocket(dir, (pathname) => {
+  await using socket = serveFakeApiSocket(dir, (pathname) => {
     if (pathname === "/v1/upgrade") pid++;
     return { pid, version: "1", executable: victim, services: {} };
   });
@@ -67,7 +67,7 @@ async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
   );
   for (const path of [bootstrap, dir.at("envoy")]) Deno.chmodSync(path, 0o755);
   const envoy = { envoy_path: dir.at("envoy"), envoy_config: bootstrap, state_dir: dir.at("state") };
-  await using socket = serveSocket(
+  await using socket = serveFakeApiSocket(
     dir,
     (pathname) => pathname === "/v1/config" ? { services: { envoy } } : { pid: Deno.pid, version: "1", services: {} },
   );

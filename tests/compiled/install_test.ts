@@ -18,7 +18,7 @@ const suffix = needsRoot ? " (needs root)" : "";
 const epochd = join(distDir, "epochd");
 const names = [...programFiles, manifestName].sort();
 
-async function run(command: string, ...args: string[]) {
+async function runAndCapture(command: string, ...args: string[]) {
   const { code, stdout, stderr } = await new Deno.Command(command, { args, stdin: "null" }).output();
   const decoder = new TextDecoder();
   return { code, stdout: decoder.decode(stdout), stderr: decoder.decode(stderr) };
@@ -30,22 +30,22 @@ Deno.test("an installed copy runs, passes sha256sum and can install itself again
   await compile();
   await using directory = tempDir();
   const [first, second] = [directory.at("first"), directory.at("second")];
-  assert.equal((await run(epochd, "install", "--to", first)).code, 0);
+  assert.equal((await runAndCapture(epochd, "install", "--to", first)).code, 0);
   assert.deepEqual(listDirectory(first), names);
-  assert.equal((await run("sh", "-c", `cd ${first} && sha256sum --check --quiet ${manifestName}`)).code, 0);
-  const { code, stdout } = await run(`${first}/epochd`, "install", "--to", second, "--json");
+  assert.equal((await runAndCapture("sh", "-c", `cd ${first} && sha256sum --check --quiet ${manifestName}`)).code, 0);
+  const { code, stdout } = await runAndCapture(`${first}/epochd`, "install", "--to", second, "--json");
   assert.equal(code, 0);
   const { to, files } = JSON.parse(stdout);
   assert.deepEqual([to, files.length], [second, names.length]);
-  assert.match((await run(`${second}/epochd`, "--version")).stdout, /^epochd \d/);
-  assert.match((await run(`${second}/epochd-probe`, "--version")).stdout, /^epochd-probe \d/);
+  assert.match((await runAndCapture(`${second}/epochd`, "--version")).stdout, /^epochd \d/);
+  assert.match((await runAndCapture(`${second}/epochd-probe`, "--version")).stdout, /^epochd-probe \d/);
 });
 
 Deno.test("install replaces a running epochd without disturbing it", async () => {
   await compile();
   await using directory = tempDir();
   const target = directory.at("to");
-  await run(epochd, "install", "--to", target);
+  await runAndCapture(epochd, "install", "--to", target);
   // Simulate another version by changing an unused padding byte in the ELF header.
   const file = await Deno.open(`${target}/epochd`, { write: true });
   await file.seek(15, Deno.SeekMode.Start);
@@ -59,7 +59,7 @@ Deno.test("install replaces a running epochd without disturbing it", async () =>
     directory,
   });
   await running.waitForEvent("epoch_live");
-  const { code, stdout, stderr } = await run(epochd, "install", "--to", target);
+  const { code, stdout, stderr } = await runAndCapture(epochd, "install", "--to", target);
   assert.equal(code, 0, stderr);
   assert.match(stdout, /1 file written, checksums verified/);
   assert.equal((await running.command("status")).code, 0);
@@ -70,7 +70,16 @@ Deno.test("install replaces a running epochd without disturbing it", async () =>
 
 Deno.test("install fails when epochd runs from source", async () => {
   const main = join(distDir, "../main.ts");
-  const { code, stderr } = await run(Deno.execPath(), "run", "-A", "--quiet", main, "install", "--to", "/nonexistent");
+  const { code, stderr } = await runAndCapture(
+    Deno.execPath(),
+    "run",
+    "-A",
+    "--quiet",
+    main,
+    "install",
+    "--to",
+    "/nonexistent",
+  );
   assert.equal(code, 1);
   assert.equal(
     stderr,
@@ -94,7 +103,16 @@ Deno.test({
       'cat "$1/epochd"',
       'ls -A "$1"',
     ].join("\n");
-    const { stdout, stderr } = await run("unshare", "--mount", "sh", "-c", script, "sh", directory.at("small"), epochd);
+    const { stdout, stderr } = await runAndCapture(
+      "unshare",
+      "--mount",
+      "sh",
+      "-c",
+      script,
+      "sh",
+      directory.at("small"),
+      epochd,
+    );
     const [report, ...rest] = stdout.trim().split("\n");
     const problem = /^cannot write \S+\/small\/epochd\.epochd-install\.tmp \(\d+ bytes\): no space left on device$/;
     assert.match(JSON.parse(report!).detail, problem);
@@ -113,7 +131,7 @@ Deno.test({
     Deno.mkdirSync(directory.at("to"));
     const setpriv = ["setpriv", "--reuid", "65532", "--regid", "65532", "--clear-groups"];
     const installUnprivileged = async (...args: string[]) =>
-      await run(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
+      await runAndCapture(setpriv[0]!, ...setpriv.slice(1), epochd, "install", ...args);
     const reachable = await installUnprivileged("--help");
     // Skip the rest if the checkout is in a directory that other users cannot enter.
     if (reachable.code !== 0) return;

@@ -35,13 +35,14 @@ for (const { name, compiler, args } of builds) {
       await compileProbe(compiler, [...args, "-lm"], path);
       await fc.assert(
         fc.asyncProperty(arbitraryArguments(dir.at("marker")), marker, async (words, state) => {
-          await createMarker(dir.at("marker"), state);
+          await createReadyMarker(dir.at("marker"), state);
           const before = runProbe(words, Date.now());
           const { code, signal, stdout, stderr } = await new Deno.Command(path, { args: words, stdin: "null" })
             .output();
           const after = runProbe(words, Date.now());
           const found = { exitCode: signal ?? code, stdout: decodeUtf8(stdout), stderr: decodeUtf8(stderr) };
-          // The marker can expire while the C probe runs, so accept the expected result from before or after.
+          // The ready marker can expire while the C probe runs, so accept the TypeScript probe's result from before or
+          // after that run.
           const isAsBefore = isDeepStrictEqual(maskTimings(found), maskTimings(before));
           assert.deepEqual(maskTimings(found), maskTimings(isAsBefore ? before : after));
         }),
@@ -80,7 +81,7 @@ function arbitraryArguments(path: string): fc.Arbitrary<string[]> {
   return fc.oneof(likely, fc.array(word, { maxLength: 6 }));
 }
 
-async function createMarker(path: string, marker: Marker): Promise<void> {
+async function createReadyMarker(path: string, marker: Marker): Promise<void> {
   await Deno.remove(path, { recursive: true }).catch(() => {});
   if (marker.kind === "directory") await Deno.mkdir(path);
   if (marker.kind === "link") await Deno.symlink("nowhere", path);

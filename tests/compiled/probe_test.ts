@@ -23,7 +23,7 @@ for (const form of forms) {
     await using table = createProbeCases();
     for (const probeCase of table.cases) {
       const { name, exitCode, line, isNativeOnly } = probeCase;
-      const isSkipped = needsMissingRoot(probeCase);
+      const isSkipped = needsRootButIsUnprivileged(probeCase);
       await test.step({
         name: `${name}${isSkipped ? " (needs root)" : ""}`,
         ignore: isSkipped,
@@ -51,7 +51,7 @@ Deno.test("both probes print the same output, apart from timings and the runtime
   await using copy = await copyProbesToPublicDir();
   await using table = createProbeCases();
   for (const probeCase of table.cases) {
-    if (probeCase.isNativeOnly || needsMissingRoot(probeCase)) continue;
+    if (probeCase.isNativeOnly || needsRootButIsUnprivileged(probeCase)) continue;
     table.refresh();
     const native = await runProbe(copy.at("epochd-probe"), probeCase);
     const portable = await runProbe(copy.at("epochd-probe-portable"), probeCase);
@@ -85,7 +85,7 @@ async function copyProbesToPublicDir() {
   };
 }
 
-function needsMissingRoot({ process }: ProbeCase): boolean {
+function needsRootButIsUnprivileged({ process }: ProbeCase): boolean {
   return process?.uid !== undefined && Deno.uid() !== 0;
 }
 

@@ -14,16 +14,16 @@ async function buildInTempDir(): Promise<string> {
   await using directory = tempDir();
   for (const input of [...INPUTS, "tools/toolchain.ts"]) {
     await Deno.mkdir(dirname(directory.at(input)), { recursive: true });
-    await run("cp", ["-r", join(projectDir, input), directory.at(input)]);
+    await runOrThrow("cp", ["-r", join(projectDir, input), directory.at(input)]);
   }
-  await run(Deno.execPath(), ["run", "-A", "--quiet", directory.at("tools/compile.ts")], {
+  await runOrThrow(Deno.execPath(), ["run", "-A", "--quiet", directory.at("tools/compile.ts")], {
     TOOLS_DIR: toolsDir,
     EPOCHD_COMMIT: "one",
   });
   return await Deno.readTextFile(directory.at("dist", manifestName));
 }
 
-async function run(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<void> {
+async function runOrThrow(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<void> {
   const { success, stderr } = await new Deno.Command(command, { args: [...args], env, stdin: "null" }).output();
   assert.ok(success, new TextDecoder().decode(stderr));
 }

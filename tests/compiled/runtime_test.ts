@@ -34,7 +34,7 @@ except setup.Failure as failure:
 `;
 
 /** A copy of setup.py with its own checksum file and toolchain folder, and a local download site. */
-async function setupFixture() {
+async function createSetupScriptFixture() {
   const directory = tempDir();
   for (const name of ["setup.py", "denort.sha256"]) {
     await cp(join(projectDir, "tools", name), directory.at("tools", name));
@@ -76,7 +76,7 @@ async function setupFixture() {
 }
 
 Deno.test("setup installs Deno's runtime when the download matches the recorded checksum", async () => {
-  await using fixture = await setupFixture();
+  await using fixture = await createSetupScriptFixture();
   const { code, usedSubstitute } = await fixture.setup("--compile");
   assert.deepEqual([code, usedSubstitute], [0, false]);
   assert.deepEqual(fixture.runtime(), { version: Deno.version.deno, compiler: "bin/deno" });
@@ -86,7 +86,7 @@ Deno.test("setup installs Deno's runtime when the download matches the recorded 
 });
 
 Deno.test("a wrong checksum is an error, even when the substitute runtime is allowed", async () => {
-  await using fixture = await setupFixture();
+  await using fixture = await createSetupScriptFixture();
   fixture.site.respond = () => new Response("tampered");
   const { code, usedSubstitute, stderr } = await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
   assert.deepEqual([code, usedSubstitute, fixture.hasDenort()], [1, false, false]);
@@ -97,7 +97,7 @@ Deno.test("a wrong checksum is an error, even when the substitute runtime is all
 });
 
 Deno.test("a failed download selects the substitute runtime only with the flag, and only until it succeeds", async () => {
-  await using fixture = await setupFixture();
+  await using fixture = await createSetupScriptFixture();
   const { respond } = fixture.site;
   fixture.site.respond = () => new Response("", { status: 503 });
   const allowed = await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
@@ -112,7 +112,7 @@ Deno.test("a failed download selects the substitute runtime only with the flag, 
 });
 
 Deno.test("setup downloads Deno's runtime only after a checksum was recorded for this version", async () => {
-  await using fixture = await setupFixture();
+  await using fixture = await createSetupScriptFixture();
   fixture.recordChecksums(`# a comment\n${fixture.checksum}  ${ARCHIVE_NAME.replace(/^v[\d.]+/, "v1.0.0")}\n`);
   const { code, stderr } = await fixture.setup("--compile");
   assert.deepEqual([code, fixture.site.requests], [1, 0]);

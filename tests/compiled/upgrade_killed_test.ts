@@ -162,7 +162,8 @@ Deno.test("if the upgrade command is killed, the new supervisor serves and later
   const { code, stderr } = await fixture.upgrade(fixture.other, "--json");
   assert.equal(code, 0, stderr);
   assert.equal((await fetchStatus(epochd)).executable, fixture.installed);
-  // The previous upgrade could not delete the staged binary, which was still running. This one does.
+  // The previous upgrade could not delete its temporary copy of epochd, which was still running. This upgrade deletes
+  // it.
   const third = await fixture.upgrade(fixture.previous);
   assert.equal(third.code, 0, third.stderr);
   const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();

@@ -148,7 +148,7 @@ Deno.test("the new supervisor refuses another upgrade until the old one has exit
   const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
   const first = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_taken_over");
-  // A stopped supervisor cannot exit, however long the second command takes.
+  // Pause the old supervisor, so that it cannot exit before the second `epochd upgrade` has been refused.
   epochd.signal("SIGSTOP");
   try {
     await until("the API socket leads to the new supervisor", async () => (await fetchStatus(epochd)).pid === pid);

@@ -20,8 +20,8 @@ export async function installSchemathesis(): Promise<{ readonly path: string } |
   const log = dir.at("pip.log");
   try {
     await Deno.remove(home, { recursive: true }).catch(() => {});
-    await run(Deno.env.get("PYTHON") ?? "python3", ["-m", "venv", home]);
-    await run(`${home}/bin/python`, [
+    await runOrThrow(Deno.env.get("PYTHON") ?? "python3", ["-m", "venv", home]);
+    await runOrThrow(`${home}/bin/python`, [
       "-m",
       "pip",
       "install",
@@ -49,7 +49,7 @@ async function installedVersion(path: string): Promise<string | undefined> {
   }
 }
 
-async function run(path: string, args: readonly string[]): Promise<void> {
+async function runOrThrow(path: string, args: readonly string[]): Promise<void> {
   const signal = AbortSignal.timeout(INSTALL_TIMEOUT_MS);
   const command = new Deno.Command(path, { args: [...args], stdin: "null", stdout: "null", stderr: "piped", signal });
   const { success, stderr } = await command.output();

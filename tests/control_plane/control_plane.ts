@@ -62,11 +62,11 @@ export class ControlPlane implements AsyncDisposable {
       stdout: "null",
       stderr: "inherit",
     }).spawn();
-    await until("the control plane responds", async () => (await this.streams()).length >= 0);
-    await this.serve(version, resources);
+    await until("the control plane responds", async () => (await this.listXdsStreams()).length >= 0);
+    await this.serveSnapshot(version, resources);
   }
 
-  async serve(version: string, resources: readonly Json[]): Promise<void> {
+  async serveSnapshot(version: string, resources: readonly Json[]): Promise<void> {
     await this.#request("PUT", `/snapshot?version=${version}`, JSON.stringify(resources));
   }
 
@@ -74,7 +74,7 @@ export class ControlPlane implements AsyncDisposable {
     await this.#request("PUT", `/behaviour?delay=${delay}&answers=${answers}`);
   }
 
-  async streams(): Promise<readonly Stream[]> {
+  async listXdsStreams(): Promise<readonly Stream[]> {
     return JSON.parse(await this.#request("GET", "/streams")) ?? [];
   }
 

@@ -13,7 +13,7 @@ import { startTraffic } from "../support/traffic/traffic.ts";
 import { pause, until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { ControlPlane, controlPlaneSkipReason } from "./control_plane.ts";
-import { edgeResources, listenerAddress, useControlPlane } from "./resources.ts";
+import { buildEdgeProxyResources, listenerAddress, useControlPlane } from "./resources.ts";
 
 const skipReason = hasOpenssl ? await controlPlaneSkipReason() : "openssl is missing";
 const [LISTENERS, CLUSTERS] = [200, 1_000];
@@ -49,7 +49,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       const certificate = { chain: Deno.readTextFileSync(own.certPath), key: Deno.readTextFileSync(own.keyPath) };
       const options = { listeners: LISTENERS, clusters: CLUSTERS, port, upstreamPort, certificate };
       await using xds = new ControlPlane(xdsPort, own, authority);
-      await xds.start("1", edgeResources(options, "1"));
+      await xds.start("1", buildEdgeProxyResources(options, "1"));
 
       const epochd = await here.start(RUN);
       /** Reads an Envoy stat, retrying because a busy Envoy may not respond immediately. */
@@ -70,14 +70,14 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         await epochd.waitForEvent("handoff_live", (event) => event.to === epoch, LONG_TIMEOUT);
         assert.equal(await listening(), LISTENERS);
         await epochd.waitForEvent("handoff_done", (event) => event.to === epoch);
-        assert.deepEqual((await xds.streams()).flatMap(({ nacks }) => nacks), []);
+        assert.deepEqual((await xds.listXdsStreams()).flatMap(({ nacks }) => nacks), []);
       };
 
       await t.step("the control plane pushes updates continuously", async () => {
         let isOver = false;
         const push = async () => {
           for (let version = 2; !isOver; version++) {
-            await xds.serve(String(version), edgeResources(options, String(version)));
+            await xds.serveSnapshot(String(version), buildEdgeProxyResources(options, String(version)));
             const served = async () => {
               const { headers } = await fetchOnce({ hostname: listenerAddress(0), port }, { path: "/0" });
               return headers.get("x-generation") === String(version);
@@ -97,7 +97,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         await xds.setBehaviour({ answers: "oldest" });
         await handoff(async () => {
           const hasSentRequest = async () =>
-            (await xds.streams()).some((one) => one.epoch === String(epoch) && one.requests > 0);
+            (await xds.listXdsStreams()).some((one) => one.epoch === String(epoch) && one.requests > 0);
           await until("the new epoch has sent a discovery request", hasSentRequest);
           await xds.setBehaviour({});
         });
@@ -107,13 +107,15 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         await until("Envoy has noticed the disconnect", async () => await stat("control_plane.connected_state") === 0);
         await handoff(async () => {
           await epochd.waitForEvent("control_plane_awaited");
-          await xds.start("after", edgeResources(options, "after"));
+          await xds.start("after", buildEdgeProxyResources(options, "after"));
         });
       });
       await t.step("the control plane can tell the epochs' streams apart by their header", async () => {
         const expected = [`test-node ${epoch - 1} closed`, `test-node ${epoch} open`].join();
         await until(`the control plane has seen ${expected}`, async () => {
-          const seen = (await xds.streams()).map((one) => `${one.node} ${one.epoch} ${one.open ? "open" : "closed"}`);
+          const seen = (await xds.listXdsStreams()).map((one) =>
+            `${one.node} ${one.epoch} ${one.open ? "open" : "closed"}`
+          );
           return seen.sort().join() === expected;
         });
       });

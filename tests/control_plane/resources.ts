@@ -26,14 +26,14 @@ export function listenerAddress(listener: number): string {
  * Returns all resources of the edge proxy. The last listener uses TLS with an SDS secret. An ECDS filter returns
  * `generation` in the `x-generation` response header.
  */
-export function edgeResources(
+export function buildEdgeProxyResources(
   { listeners, clusters, port, upstreamPort, certificate }: EdgeOptions,
   generation: string,
 ): Json[] {
   const numbers = (count: number) => Array.from({ length: count }, (_, number) => number);
   return [
-    ...numbers(listeners).map((number) => listener(number, port, number === listeners - 1)),
-    ...numbers(clusters).flatMap((number) => cluster(number, upstreamPort)),
+    ...numbers(listeners).map((number) => buildListener(number, port, number === listeners - 1)),
+    ...numbers(clusters).flatMap((number) => buildClusterResources(number, upstreamPort)),
     {
       "@type": `${API}.config.route.v3.RouteConfiguration`,
       name: "routes",
@@ -68,7 +68,7 @@ export function edgeResources(
   ];
 }
 
-function listener(number: number, port: number, isTls: boolean): Json {
+function buildListener(number: number, port: number, isTls: boolean): Json {
   const router = { "@type": `${API}.extensions.filters.http.router.v3.Router` };
   const mutation = `${API}.extensions.filters.http.header_mutation.v3.HeaderMutation`;
   const secret = { name: "server", sds_config: ADS };
@@ -104,7 +104,7 @@ function listener(number: number, port: number, isTls: boolean): Json {
   };
 }
 
-function cluster(number: number, upstreamPort: number): Json[] {
+function buildClusterResources(number: number, upstreamPort: number): Json[] {
   const name = `cluster-${number}`;
   const address = { socket_address: { address: "127.0.0.1", port_value: upstreamPort } };
   return [

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { parse, stringify } from "yaml";
-import { releaseBootstrap } from "../cluster/support/release.ts";
+import { buildChartBootstrap } from "../cluster/support/release.ts";
 import type { ImageSpec } from "../support/image.ts";
 import { envoyImage } from "../support/images.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
@@ -18,7 +18,7 @@ const RUNTIME = { root: "/usr/local/runtime", folder: "envoy", key: "fleet.bad" 
 
 /** Returns a bootstrap that responds with 503 on the bad image or, if `isBad` is set, on every image. */
 export function fleetBootstrap(generation: string, isBad = false): string {
-  const bootstrap = parse(releaseBootstrap(generation));
+  const bootstrap = parse(buildChartBootstrap(generation));
   const [{ filter_chains: [{ filters: [{ typed_config }] }] }] = bootstrap.static_resources.listeners;
   const [{ routes }] = typed_config.route_config.virtual_hosts;
   const share = { default_value: { numerator: isBad ? 100 : 0 }, runtime_key: RUNTIME.key };

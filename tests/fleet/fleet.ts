@@ -10,7 +10,7 @@ import { kubectlPath } from "../cluster/support/binaries.ts";
 import { Cluster } from "../cluster/support/cluster.ts";
 import { processesOfPod } from "../cluster/support/node.ts";
 import { listPods, type PodView } from "../cluster/support/pods.ts";
-import { chartImages, Release } from "../cluster/support/release.ts";
+import { HelmRelease, writeChartImages } from "../cluster/support/release.ts";
 import { operatorImage, writeImages } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
@@ -51,10 +51,10 @@ export interface ChangedPod {
 }
 
 export class Fleet implements AsyncDisposable {
-  readonly #release: Release;
+  readonly #release: HelmRelease;
 
   private constructor(readonly cluster: Cluster) {
-    this.#release = new Release(cluster, NAMESPACE, NAME, "envoy-a");
+    this.#release = new HelmRelease(cluster, NAMESPACE, NAME, "envoy-a");
   }
 
   /**
@@ -65,12 +65,12 @@ export class Fleet implements AsyncDisposable {
     await using directory = tempDir();
     const more = [await operatorImage("localhost/epochd-operator:test"), await badImage(`${ENVOY}:bad`)];
     const archives = [
-      ...await chartImages(["1.39.3", "1.40.0"], directory.path),
+      ...await writeChartImages(["1.39.3", "1.40.0"], directory.path),
       ...await writeImages(more, directory.path),
     ];
     const fleet = new Fleet(await Cluster.up(archives, NODES.length));
     try {
-      await fleet.#install(directory.write("first.yaml", fleetBootstrap("first")));
+      await fleet.#installChartAndFleet(directory.write("first.yaml", fleetBootstrap("first")));
       return fleet;
     } catch (error) {
       await fleet[Symbol.asyncDispose]();
@@ -78,11 +78,11 @@ export class Fleet implements AsyncDisposable {
     }
   }
 
-  async #install(readBootstrap: string): Promise<void> {
+  async #installChartAndFleet(bootstrapPath: string): Promise<void> {
     await this.cluster.kubectl("create", "namespace", NAMESPACE);
     const set = { ...VALUES, ...await createApiSecrets(this.cluster, NAMESPACE) };
     const values = { generation: "first", envoyVersion: "1.39.3", set } as const;
-    const { code, stderr } = await this.#release.tryUpgrade(values, "--set-file", `envoy.bootstrap=${readBootstrap}`);
+    const { code, stderr } = await this.#release.tryUpgrade(values, "--set-file", `envoy.bootstrap=${bootstrapPath}`);
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name: NAME }, spec: SPEC };
     await this.cluster.apply(object, NAMESPACE);
@@ -100,17 +100,15 @@ export class Fleet implements AsyncDisposable {
 
   /** Deletes a node's pod and waits until its replacement is Ready. The new pod inherits no state, as on a new node. */
   async replacePod(node: string): Promise<void> {
-    const { name } = (await this.pods()).find((waitForPod) => waitForPod.node === node)!;
+    const { name } = (await this.pods()).find((pod) => pod.node === node)!;
     await this.#kubectl("delete", "pod", name);
     await until(`a new pod on ${node} is Ready`, async () => {
-      return (await this.pods()).some((waitForPod) =>
-        waitForPod.node === node && waitForPod.name !== name && waitForPod.ready
-      );
+      return (await this.pods()).some((pod) => pod.node === node && pod.name !== name && pod.ready);
     }, WAIT_OPTIONS);
   }
 
   /** Waits until the pod on `node` satisfies `where`. */
-  async waitForPod(what: string, node: string, where: (waitForPod: ChangedPod) => boolean): Promise<void> {
+  async waitForPod(what: string, node: string, where: (pod: ChangedPod) => boolean): Promise<void> {
     await until(`${what} on ${node}`, async () => {
       const { items } = await this.#getJson("pods", "-l", LABEL);
       // deno-lint-ignore no-explicit-any
@@ -125,20 +123,22 @@ export class Fleet implements AsyncDisposable {
 
   /** Waits until the EnvoyFleet is in `phase` and satisfies `where`, and returns its status. */
   // deno-lint-ignore no-explicit-any
-  async waitForPhase(waitForPhase: string, where: (status: any) => boolean = () => true): Promise<any> {
-    return await until(`the fleet is ${waitForPhase}`, async () => {
+  async waitForPhase(phase: string, where: (status: any) => boolean = () => true): Promise<any> {
+    return await until(`the fleet is ${phase}`, async () => {
       const { status } = await this.#getJson("envoyfleet", NAME);
-      return status?.phase === waitForPhase && where(status) ? status : undefined;
+      return status?.phase === phase && where(status) ? status : undefined;
     }, WAIT_OPTIONS);
   }
 
-  /** Waits until the bootstrap has reached all nodes and is recorded as proven. */
-  async waitForBootstrap(readBootstrap: string): Promise<void> {
-    const digest = sha256(readBootstrap);
+  /**
+   * Waits until the bootstrap has reached all nodes and the EnvoyFleet's status records it as known good (`proven`).
+   */
+  async waitForBootstrapRollout(bootstrap: string): Promise<void> {
+    const digest = sha256(bootstrap);
     await this.waitForPhase("Current", ({ proven }) => proven.bootstrap === digest);
   }
 
-  async waitForImage(tag: string): Promise<void> {
+  async waitForImageRollout(tag: string): Promise<void> {
     await this.waitForPhase(
       "Current",
       ({ proven: { images } }) => images.a === envoyImageName(tag) && images.b === envoyImageName(tag),
@@ -149,11 +149,11 @@ export class Fleet implements AsyncDisposable {
     return (await this.#getJson("configmap", `${NAME}-bootstrap`)).data["envoy.yaml"];
   }
 
-  async editBootstrap(readBootstrap: string): Promise<void> {
-    await this.#release.editBootstrap(readBootstrap);
+  async editBootstrap(bootstrap: string): Promise<void> {
+    await this.#release.editBootstrap(bootstrap);
   }
 
-  async editImage(tag: string): Promise<void> {
+  async setEnvoyImageTag(tag: string): Promise<void> {
     await this.#kubectl(
       "set",
       "image",
@@ -168,7 +168,7 @@ export class Fleet implements AsyncDisposable {
     return spec.template.spec.containers[0].image === envoyImageName("1.39.3") ? "1.40.0" : "1.39.3";
   }
 
-  async undoImage(): Promise<void> {
+  async undoDaemonSetRollout(): Promise<void> {
     await this.#kubectl("rollout", "undo", `ds/${NAME}`);
   }
 
@@ -177,7 +177,7 @@ export class Fleet implements AsyncDisposable {
     await this.#kubectl("patch", "envoyfleet", NAME, "--type=merge", "-p", JSON.stringify({ spec }));
   }
 
-  async resume(): Promise<void> {
+  async resumeRollout(): Promise<void> {
     const command = [`PATH=${dirname(kubectlPath)}`, join(distDir, "epochd"), "fleet", "resume", NAME, "-n", NAMESPACE];
     const { code, stderr } = await this.cluster.runOnNode("env", command);
     if (code !== 0) throw new Error(`epochd fleet resume exited with code ${code}: ${stderr}`);
@@ -221,9 +221,9 @@ export class Fleet implements AsyncDisposable {
   async collectDiagnostics(): Promise<string> {
     const ask = (...args: string[]) => this.cluster.kubectl("-n", NAMESPACE, ...args).catch(String);
     const parts = [await ask("get", "envoyfleet", NAME, "-o", "yaml"), await ask("get", "pods", "-o", "wide")];
-    for (const waitForPod of (await ask("get", "pods", "-o", "name")).trim().split("\n")) {
-      const lines = (await ask("logs", waitForPod, "--all-containers")).split("\n");
-      parts.push(waitForPod, ...lines.filter((line) => line.includes('"event":')).slice(-60));
+    for (const pod of (await ask("get", "pods", "-o", "name")).trim().split("\n")) {
+      const lines = (await ask("logs", pod, "--all-containers")).split("\n");
+      parts.push(pod, ...lines.filter((line) => line.includes('"event":')).slice(-60));
     }
     return parts.join("\n");
   }
@@ -239,7 +239,7 @@ export class Fleet implements AsyncDisposable {
 
   // deno-lint-ignore no-explicit-any
   async #getJson(...what: string[]): Promise<any> {
-    return await this.cluster.json("-n", NAMESPACE, "get", ...what);
+    return await this.cluster.kubectlJson("-n", NAMESPACE, "get", ...what);
   }
 
   async #kubectl(...args: string[]): Promise<void> {

@@ -42,11 +42,11 @@ function fleetTest(name: string, act: () => Promise<void>): void {
 }
 
 /** Applies a bad change and asserts that it reaches only one node, causes only its own 503s, and is rolled back. */
-async function assertStoppedAtCanary(begin: () => Promise<void>): Promise<void> {
+async function assertStoppedAtCanary(applyBadChange: () => Promise<void>): Promise<void> {
   const reports = await fleet.runUnderTraffic(async (traffic) => {
-    // Send traffic first, because the verdict needs a baseline window from before the change.
+    // Send traffic first, because epochd judges a change by comparing its error rate with the rate before the change.
     await traffic.waitForRequests(1_200);
-    await begin();
+    await applyBadChange();
     const { failures } = await fleet.waitForPhase("Stopped");
     assert.equal(failures.at(-1).reason, "VerdictBad", JSON.stringify(failures));
     await traffic.waitForRecovery();
@@ -58,7 +58,7 @@ fleetTest("a good bootstrap rolls out to all nodes", async () => {
   const good = fleetBootstrap("good");
   const reports = await fleet.runUnderTraffic(async () => {
     await fleet.editBootstrap(good);
-    await fleet.waitForBootstrap(good);
+    await fleet.waitForBootstrapRollout(good);
   });
   assertNoFailedRequests(reports, NODES);
   for (const [node, { generations }] of reports) assert.equal(generations.at(-1), "good", node);
@@ -70,7 +70,7 @@ fleetTest("a bootstrap that returns 503 is rolled back on the canary, and new po
   await fleet.replacePod("node3");
   assertNoFailedRequests(await fleet.runUnderTraffic((traffic) => traffic.waitForRequests(300)), NODES);
   await fleet.editBootstrap(before);
-  await fleet.waitForBootstrap(before);
+  await fleet.waitForBootstrapRollout(before);
 });
 
 fleetTest("a good image rolls out to all nodes without replacing pods", async () => {
@@ -78,25 +78,25 @@ fleetTest("a good image rolls out to all nodes without replacing pods", async ()
   const before = await identities();
   const tag = await fleet.getUnusedImageTag();
   const reports = await fleet.runUnderTraffic(async () => {
-    await fleet.editImage(tag);
-    await fleet.waitForImage(tag);
+    await fleet.setEnvoyImageTag(tag);
+    await fleet.waitForImageRollout(tag);
   });
   assertNoFailedRequests(reports, NODES);
   assert.deepEqual(await identities(), before);
 });
 
 fleetTest("an image that returns 503 is rolled back on the canary", async () => {
-  await assertStoppedAtCanary(() => fleet.editImage("bad"));
-  await fleet.undoImage();
+  await assertStoppedAtCanary(() => fleet.setEnvoyImageTag("bad"));
+  await fleet.undoDaemonSetRollout();
   await fleet.waitForPhase("Current");
 });
 
 fleetTest("an image that cannot be pulled stops the rollout before any slot uses it", async () => {
   const reports = await fleet.runUnderTraffic(async () => {
-    await fleet.editImage("nowhere");
+    await fleet.setEnvoyImageTag("nowhere");
     const { failures } = await fleet.waitForPhase("Stopped");
     assert.equal(failures.at(-1).reason, "ImageNotPulled", JSON.stringify(failures));
-    await fleet.undoImage();
+    await fleet.undoDaemonSetRollout();
     await fleet.waitForPhase("Current");
   });
   assertNoFailedRequests(reports, NODES);
@@ -106,7 +106,7 @@ fleetTest("an image rollout completes although the leader is killed at each step
   const tag = await fleet.getUnusedImageTag();
   const image = envoyImageName(tag);
   const reports = await fleet.runUnderTraffic(async () => {
-    await fleet.editImage(tag);
+    await fleet.setEnvoyImageTag(tag);
     await fleet.waitForPod("the image is pulled", "node1", ({ pulled }) => pulled.includes(image));
     await fleet.killLeader();
     await fleet.waitForPod("a slot has the image", "node2", ({ images }) => Object.values(images).includes(image));
@@ -115,7 +115,7 @@ fleetTest("an image rollout completes although the leader is killed at each step
       return images[`envoy-${activeSlot}`] === image;
     });
     await fleet.killLeader();
-    await fleet.waitForImage(tag);
+    await fleet.waitForImageRollout(tag);
   });
   assertNoFailedRequests(reports, NODES);
 });
@@ -127,12 +127,12 @@ fleetTest(
     const reports = await fleet.runUnderTraffic(async (traffic) => {
       await fleet.editBootstrap(good);
       await traffic.waitForGeneration("late", ["node1"]);
-      await fleet.cluster.withoutApiServer(async () => {
+      await fleet.cluster.withApiServerPaused(async () => {
         await traffic.waitForRequests(6_000);
         const { generations } = (await traffic.snapshot()).get("node3")!;
         assert.ok(!generations.includes("late"));
       });
-      await fleet.waitForBootstrap(good);
+      await fleet.waitForBootstrapRollout(good);
     });
     assertNoFailedRequests(reports, NODES);
   },
@@ -153,8 +153,8 @@ fleetTest(
       const { failures } = await fleet.waitForPhase("Stopped");
       assert.deepEqual([failures.at(-1).node, failures.at(-1).reason], [gone, "DeadlineExceeded"]);
       await fleet.patchSpec({ deadline: "4m" });
-      await fleet.resume();
-      await fleet.waitForBootstrap(good);
+      await fleet.resumeRollout();
+      await fleet.waitForBootstrapRollout(good);
     });
     const left = NODES.filter((node) => node !== gone);
     assertNoFailedRequests(reports, left);

@@ -31,7 +31,7 @@ Deno.test({
   async fn(t) {
     await using directory = tempDir();
     const images = [
-      program.image(`ghcr.io/projectcontour/contour:${program.version}`),
+      program.buildImageSpec(`ghcr.io/projectcontour/contour:${program.version}`),
       await envoyImage("1.39.3", "localhost/envoy:1.39.3"),
       await envoyImage("1.40.0", "localhost/envoy:1.40.0"),
       await epochdImage(`docker.io/library/epochd:${version}`),
@@ -91,7 +91,7 @@ Deno.test({
         ...["envoy", "envoy-b"].map((name) => ({ name, env })),
       ]);
       await until("the DaemonSet controller has observed the two-slot template", async () => {
-        const { metadata, status } = await cluster.json("-n", NAMESPACE, "get", "daemonset", "envoy");
+        const { metadata, status } = await cluster.kubectlJson("-n", NAMESPACE, "get", "daemonset", "envoy");
         return status.observedGeneration === metadata.generation;
       }, POLL_OPTIONS);
       await slots.kubectl("delete", "pod", old.name);
@@ -100,16 +100,16 @@ Deno.test({
         async () => (await slots.pod()).uid !== old.uid,
         POLL_OPTIONS,
       );
-      await slots.untilSteady("a");
+      await slots.waitForServingAndStandby("a");
 
       const before = await slots.pod();
       await using history = new PodHistory(cluster, NAMESPACE, SELECTOR);
       await using flow = await startSteadyTraffic(cluster, INGRESS_ADDRESS);
       await slots.setImage("b", "1.40.0");
       await slots.untilCanTakeOver("b");
-      await flow.hold({ chunks: 30, everyMs: 100 });
+      await flow.holdStream({ chunks: 30, everyMs: 100 });
       await slots.takeover("b");
-      await slots.untilSteady("b");
+      await slots.waitForServingAndStandby("b");
       assert.equal((await slots.servingEpoch("b"))?.version, "1.40.0");
       const report = await flow.stop();
       assert.equal(report.failed, 0, JSON.stringify(report.failures));
@@ -121,7 +121,7 @@ Deno.test({
         newConnectionClients: 0,
         keepAliveClients: 0,
       });
-      await last.hold({ chunks: 30, everyMs: 100 });
+      await last.holdStream({ chunks: 30, everyMs: 100 });
       await slots.kubectl("delete", "pod", before.name);
       const { streamsComplete, streamsBroken, failures } = await last.stop();
       assert.deepEqual([streamsComplete, streamsBroken], [1, 0], JSON.stringify(failures));

@@ -28,7 +28,7 @@ export class GatewayController {
     return JSON.parse(await runGo(["mod", "download", "-json", `${this.module}@${this.version}`])).Dir;
   }
 
-  image(name: string): ImageSpec {
+  buildImageSpec(name: string): ImageSpec {
     const path = `/bin/${this.name}`;
     return {
       name,

@@ -28,7 +28,7 @@ Deno.test({
   async fn(t) {
     await using directory = tempDir();
     const images = [
-      program.image(IMAGE),
+      program.buildImageSpec(IMAGE),
       await envoyImage("1.39.3", ENVOY),
       await epochdImage(`docker.io/library/epochd:${version}`),
     ];

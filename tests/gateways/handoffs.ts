@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { type Cluster, NODE_ADDRESS } from "../cluster/support/cluster.ts";
 import { listPods, onlyPod, PodHistory } from "../cluster/support/pods.ts";
-import { Release, UPSTREAM_PORT } from "../cluster/support/release.ts";
+import { HelmRelease, UPSTREAM_PORT } from "../cluster/support/release.ts";
 import { RemoteTraffic } from "../cluster/support/remote_traffic.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import type { TrafficOptions } from "../support/traffic/traffic.ts";
@@ -68,7 +68,7 @@ export async function startSteadyTraffic(
 export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gateway: GatewayPods): Promise<void> {
   const { namespace, selector, port } = gateway;
   const pod = () => onlyPod(cluster, namespace, selector);
-  const release = new Release(cluster, namespace, selector);
+  const release = new HelmRelease(cluster, namespace, selector);
   const hostname = async () => gateway.hostname ?? (await pod()).ip;
   const traffic = async (clients?: Clients) =>
     await startSteadyTraffic(cluster, { hostname: await hostname(), port }, clients);
@@ -93,7 +93,7 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
       async () => await hasRoute("/steady") && await hasRoute("/stream"),
       WAIT_OPTIONS,
     );
-    const { epochs: [newest] } = await release.status((await pod()).name);
+    const { epochs: [newest] } = await release.fetchEpochdStatus((await pod()).name);
     assert.deepEqual([newest.epoch, newest.version], [0, "1.39.3"]);
   });
 
@@ -101,15 +101,15 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
     const before = await pod();
     await using history = new PodHistory(cluster, namespace, selector);
     await using flow = await traffic();
-    await flow.hold({ chunks: 30, everyMs: 100 });
+    await flow.holdStream({ chunks: 30, everyMs: 100 });
     assert.equal(await hasRoute("/added"), false);
     await Promise.all([exec("epochd", "restart", "--wait"), gateway.addRoute("/added")]);
     await until("the added route is configured", () => hasRoute("/added"), WAIT_OPTIONS);
-    await flow.hold({ chunks: 30, everyMs: 100 });
+    await flow.holdStream({ chunks: 30, everyMs: 100 });
     const push = ["exec", "-i", before.name, "-c", "envoy", "--", "epochd", "push", "-", "--wait"];
-    const pushed = await cluster.kubectlFrom(envoyPath("1.40.0"), "-n", namespace, ...push);
+    const pushed = await cluster.kubectlWithStdinFile(envoyPath("1.40.0"), "-n", namespace, ...push);
     assert.equal(pushed.code, 0, pushed.stdout);
-    const { epochs: [newest] } = await release.status(before.name);
+    const { epochs: [newest] } = await release.fetchEpochdStatus(before.name);
     assert.deepEqual([newest.epoch, newest.version], [2, "1.40.0"]);
     assert.ok(await hasRoute("/added"));
     const report = await flow.stop();
@@ -126,7 +126,7 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
       const before = await pod();
       await using history = new PodHistory(cluster, namespace, selector);
       await using flow = await traffic({ newConnectionClients: 0, keepAliveClients: 0 });
-      await flow.hold({ chunks: 50, everyMs: 100 });
+      await flow.holdStream({ chunks: 50, everyMs: 100 });
       await cluster.kubectl("-n", namespace, "delete", "pod", before.name, "--wait=false");
       const isGone = async () => (await listPods(cluster, namespace, selector)).every(({ uid }) => uid !== before.uid);
       await until("the pod is deleted", isGone, WAIT_OPTIONS);

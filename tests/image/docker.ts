@@ -18,7 +18,7 @@ export interface CommandOutput {
 /** Returns why no Docker daemon can run on this machine, or undefined if one can. */
 export async function dockerSkipReason(): Promise<string | undefined> {
   if (Deno.uid() !== 0) return "a Docker daemon needs root";
-  const namespaces = await run("unshare", ["--mount", "--pid", "--net", "--fork", "true"]);
+  const namespaces = await runAndCapture("unshare", ["--mount", "--pid", "--net", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
   const missing = await findMissingPackages(["docker.io", "busybox-static"]);
   return missing.length === 0 ? undefined : `missing Debian packages: ${missing.join(" ")}`;
@@ -64,14 +64,14 @@ export class Docker implements AsyncDisposable {
   }
 
   async tryRun(...args: string[]): Promise<CommandOutput> {
-    return await run("/usr/bin/docker", args, this.#environment());
+    return await runAndCapture("/usr/bin/docker", args, this.#environment());
   }
 
   /** Runs a shell command line with the Docker client pointed at this daemon. */
   async shell(line: string, cwd: string, env: Readonly<Record<string, string>> = {}): Promise<CommandOutput> {
     // Put Debian's Docker client first, in case another one is on the PATH.
     const path = `/usr/bin:${Deno.env.get("PATH") ?? "/bin"}`;
-    return await run("sh", ["-c", line], { ...this.#environment(), PATH: path, ...env }, cwd);
+    return await runAndCapture("sh", ["-c", line], { ...this.#environment(), PATH: path, ...env }, cwd);
   }
 
   #environment(): Record<string, string> {
@@ -102,7 +102,7 @@ export class Docker implements AsyncDisposable {
   }
 }
 
-async function run(
+async function runAndCapture(
   command: string,
   args: readonly string[],
   env: Record<string, string> = {},

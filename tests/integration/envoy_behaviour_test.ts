@@ -78,7 +78,8 @@ Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag im
     await using scratch = tempDir();
     const [listenPort, adminPort, holePort] = freePorts(3) as [number, number, number];
     const baseId = freeBaseId();
-    // The unresponsive control plane delays each start, so a premature "LIVE" conclusion would be caught.
+    // An unresponsive control plane delays each start, so the test would notice if it took an initialising Envoy for
+    // LIVE.
     await using _silent = startBlackHole(holePort);
     const xds = { kind: "ads", port: holePort, initialFetchTimeoutMs: 1_000 } as const;
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort, xds });

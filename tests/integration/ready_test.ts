@@ -12,12 +12,12 @@ Deno.test("the ready marker appears at LIVE, survives a handoff and is removed w
   await using fixture = createFixture();
   const epochd = await fixture.start();
   await until("the probe reports ready", async () => (await runProbe(epochd)).code === 0);
-  const [writtenMs, epoch, pid] = readMarker(epochd.readyMarker);
+  const [writtenMs, epoch, pid] = parseReadyMarker(epochd.readyMarker);
   assert.deepEqual([epoch, pid], [0, epochd.pid]);
-  await until("the marker is refreshed", () => readMarker(epochd.readyMarker)[0]! > writtenMs!);
+  await until("the marker is refreshed", () => parseReadyMarker(epochd.readyMarker)[0]! > writtenMs!);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  await until("the marker names the new epoch", () => readMarker(epochd.readyMarker)[1] === 1);
+  await until("the marker names the new epoch", () => parseReadyMarker(epochd.readyMarker)[1] === 1);
   assert.deepEqual(await runProbe(epochd), { code: 0, stdout: "", stderr: "" });
   await waitForHandoff(epochd, 1, "done");
 
@@ -93,6 +93,6 @@ Deno.test("epochd-probe exits with 2 and explains an invalid argument", async ()
 });
 
 /** Parses a ready marker into its Unix time in milliseconds, epoch and pid. */
-function readMarker(path: string): number[] {
+function parseReadyMarker(path: string): number[] {
   return Deno.readTextFileSync(path).trimEnd().split(" ").map(Number);
 }

@@ -26,7 +26,7 @@ export class ApiServer implements AsyncDisposable {
     const serving = makeCertificate(directory, "server", { altNames: "IP:127.0.0.1" });
     const tokens = makeCertificate(directory, "tokens");
     const admin = makeCertificate(directory, "admin", { subject: "/O=system:masters/CN=admin" });
-    const etcd = spawn(directory, "etcd", [
+    const etcd = spawnWithLogFile(directory, "etcd", [
       ...["--name", "e", "--data-dir", directory.at("etcd"), "--unsafe-no-fsync", "--log-level", "error"],
       ...[
         "--listen-client-urls",
@@ -42,7 +42,7 @@ export class ApiServer implements AsyncDisposable {
       ],
       ...["--initial-cluster", `e=http://127.0.0.1:${peerPort}`],
     ]);
-    const server = spawn(directory, "kube-apiserver", [
+    const server = spawnWithLogFile(directory, "kube-apiserver", [
       `--etcd-servers=http://127.0.0.1:${etcdPort}`,
       ...["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", `--secure-port=${port}`],
       ...[`--tls-cert-file=${serving.certPath}`, `--tls-private-key-file=${serving.keyPath}`, `--client-ca-file=${ca}`],
@@ -155,7 +155,7 @@ function createHttpClient(directory: TempDir, { certPath, keyPath }: Certificate
   return Deno.createHttpClient({ caCerts: [Deno.readTextFileSync(directory.at("ca.crt"))], cert, key });
 }
 
-function spawn(directory: TempDir, name: string, args: readonly string[]): Deno.ChildProcess {
+function spawnWithLogFile(directory: TempDir, name: string, args: readonly string[]): Deno.ChildProcess {
   const log = directory.at(`${name}.log`);
   return new Deno.Command("sh", {
     args: ["-c", `exec "$0" "$@" > ${log} 2>&1`, `${bin}/${name}`, ...args],

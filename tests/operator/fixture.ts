@@ -175,10 +175,10 @@ export class OperatorFixture implements AsyncDisposable {
   }
 
   // deno-lint-ignore no-explicit-any
-  async waitForPhase(waitForPhase: string, where: (status: any) => boolean = () => true, options = WAIT_OPTIONS) {
-    return await until(`the fleet is ${waitForPhase}`, async () => {
+  async waitForPhase(phase: string, where: (status: any) => boolean = () => true, options = WAIT_OPTIONS) {
+    return await until(`the fleet is ${phase}`, async () => {
       const status = await this.status();
-      return status.phase === waitForPhase && where(status) ? status : undefined;
+      return status.phase === phase && where(status) ? status : undefined;
     }, options);
   }
 

@@ -41,7 +41,7 @@ export class SimulatedNodes implements AsyncDisposable {
     const pair = { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
     this.#listeners = (["a", "b"] as const).map((slot, at) => {
       const listener = Deno.listenTls({ hostname: "0.0.0.0", port: port + at, ...pair });
-      void this.#serve(listener, slot);
+      void this.#serveFakeEpochdApi(listener, slot);
       return listener;
     });
   }
@@ -64,26 +64,26 @@ export class SimulatedNodes implements AsyncDisposable {
     return nodes;
   }
 
-  async #makePod(at: number, template: V1PodTemplateSpec): Promise<void> {
-    const { name } = this.world.nodes[at]!;
+  async #makePod(nodeIndex: number, template: V1PodTemplateSpec): Promise<void> {
+    const { name } = this.world.nodes[nodeIndex]!;
     const { apiVersion, kind, metadata: owner } = await this.api.request("GET", DAEMON_SET);
     const ownerReferences = [{ apiVersion, kind, name: owner.name, uid: owner.uid, controller: true }];
     const metadata = { name: `pod-${name}`, labels: template.metadata!.labels, ownerReferences };
     await this.api.request("POST", PODS, { metadata, spec: { ...template.spec, nodeName: name } });
-    const status = { phase: "Running", podIP: nodeAddress(at), conditions: [{ type: "Ready", status: "True" }] };
+    const status = { phase: "Running", podIP: nodeAddress(nodeIndex), conditions: [{ type: "Ready", status: "True" }] };
     await this.api.request("PATCH", `${PODS}/${metadata.name}/status`, { status }, "application/merge-patch+json");
   }
 
   /**
    * Creates a replacement pod from the current template, with the bootstrap that the operator published for new pods.
    */
-  async #makeReplacementPod(at: number): Promise<void> {
+  async #makeReplacementPod(nodeIndex: number): Promise<void> {
     const { spec } = await this.api.request("GET", DAEMON_SET);
     const { data } = await this.api.request("GET", "/api/v1/namespaces/edge/configmaps/edge-epochd-approved");
     const text = data?.["envoy.yaml"];
     if (text !== undefined) this.world.forNewPods = sha256(text);
-    this.world.recreatePod(at);
-    await this.#makePod(at, spec.template);
+    this.world.recreatePod(nodeIndex);
+    await this.#makePod(nodeIndex, spec.template);
   }
 
   /** The IP address of the first node's pod. */
@@ -169,7 +169,7 @@ export class SimulatedNodes implements AsyncDisposable {
     await this.api.request("PATCH", path, { status: { ephemeralContainerStatuses } }, "application/merge-patch+json");
   }
 
-  async #serve(listener: Deno.TlsListener, slot: Slot): Promise<void> {
+  async #serveFakeEpochdApi(listener: Deno.TlsListener, slot: Slot): Promise<void> {
     while (!this.#ended) {
       const connection = await listener.accept().catch(() => undefined);
       if (connection !== undefined) void this.#handleRequest(connection, slot).catch(() => {});

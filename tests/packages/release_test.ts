@@ -24,7 +24,7 @@ Deno.test({
     await using first = tempDir();
     await using second = tempDir();
     await using keys = tempDir();
-    await run("minisign", "-G", "-W", "-p", keys.at("public"), "-s", keys.at("secret"));
+    await runOrThrow("minisign", "-G", "-W", "-p", keys.at("public"), "-s", keys.at("secret"));
     const secret = Deno.readTextFileSync(keys.at("secret"));
     for (const folder of [first, second]) await buildReleaseIn(folder, secret);
     const [one, other] = [first, second].map((folder) => folder.at("dist/release")) as [string, string];
@@ -32,8 +32,8 @@ Deno.test({
       assert.equal(Deno.readTextFileSync(join(one, name)), Deno.readTextFileSync(join(other, name)));
     }
 
-    await run("sh", "-c", 'cd "$0" && sha256sum --check --strict --quiet SHA256SUMS', one);
-    await run("minisign", "-V", "-q", "-p", keys.at("public"), "-m", join(one, "SHA256SUMS"));
+    await runOrThrow("sh", "-c", 'cd "$0" && sha256sum --check --strict --quiet SHA256SUMS', one);
+    await runOrThrow("minisign", "-V", "-q", "-p", keys.at("public"), "-m", join(one, "SHA256SUMS"));
     const names = Array.from(Deno.readDirSync(one), ({ name }) => name).sort();
     assert.deepEqual(names, [
       "SHA256SUMS",
@@ -54,32 +54,39 @@ Deno.test({
     // The SBOM must list a dependency of epochd and one of the operator.
     for (const name of ["hono", "@kubernetes/client-node"]) assert.ok(parts.includes(name), `${name} in ${parts}`);
     for (const [deb, rpm, image] of [["amd64", "x86_64", "amd64"], ["arm64", "aarch64", "arm64"]] as const) {
-      const debian = await run("dpkg-deb", "--field", join(one, `epochd_${version}-1_${deb}.deb`), "Architecture");
+      const debian = await runOrThrow(
+        "dpkg-deb",
+        "--field",
+        join(one, `epochd_${version}-1_${deb}.deb`),
+        "Architecture",
+      );
       assert.equal(debian.trim(), deb);
-      const listed = await run("rpm", "-qpl", join(one, `epochd-${version}-1.${rpm}.rpm`));
+      const listed = await runOrThrow("rpm", "-qpl", join(one, `epochd-${version}-1.${rpm}.rpm`));
       assert.ok(listed.includes("/usr/lib/epochd/epochd.minisig\n"), listed);
       for (const program of ["epochd", "epochd-operator"]) {
         const archive = `oci-archive:${join(one, `${program}-${version}-image.tar`)}`;
-        const inspected = JSON.parse(await run("skopeo", `--override-arch=${image}`, "inspect", "--config", archive));
+        const inspected = JSON.parse(
+          await runOrThrow("skopeo", `--override-arch=${image}`, "inspect", "--config", archive),
+        );
         assert.equal(inspected.architecture, image);
         assert.deepEqual(inspected.config.Entrypoint, [`${imageHome}/${program}`]);
       }
       const folder = `epochd-${version}-linux-${image}`;
-      await run("tar", "-xzf", join(one, `${folder}.tar.gz`), "-C", keys.path);
-      await run("minisign", "-V", "-q", "-p", keys.at("public"), "-m", keys.at(folder, "epochd"));
-      await run("sh", "-c", 'cd "$0" && sha256sum --check --strict --quiet SHA256SUMS', keys.at(folder));
+      await runOrThrow("tar", "-xzf", join(one, `${folder}.tar.gz`), "-C", keys.path);
+      await runOrThrow("minisign", "-V", "-q", "-p", keys.at("public"), "-m", keys.at(folder, "epochd"));
+      await runOrThrow("sh", "-c", 'cd "$0" && sha256sum --check --strict --quiet SHA256SUMS', keys.at(folder));
     }
   },
 });
 
 /** Copies the sources into `folder` without .git, as in a source archive, and builds the release there. */
 async function buildReleaseIn(folder: TempDir, secretKey: string): Promise<void> {
-  const list = await run("git", "-C", projectDir, "ls-files", "--cached", "--others", "--exclude-standard");
+  const list = await runOrThrow("git", "-C", projectDir, "ls-files", "--cached", "--others", "--exclude-standard");
   for (const path of list.trim().split("\n")) {
     await Deno.mkdir(dirname(folder.at(path)), { recursive: true });
     await Deno.copyFile(join(projectDir, path), folder.at(path));
   }
-  await run(Deno.execPath(), "run", "-A", "--quiet", folder.at("tools/release.ts"), ALLOW_SUBSTITUTE_FLAG, {
+  await runOrThrow(Deno.execPath(), "run", "-A", "--quiet", folder.at("tools/release.ts"), ALLOW_SUBSTITUTE_FLAG, {
     TOOLS_DIR: toolsDir,
     EPOCHD_COMMIT: "one",
     SOURCE_DATE_EPOCH: "1750000000",
@@ -87,7 +94,7 @@ async function buildReleaseIn(folder: TempDir, secretKey: string): Promise<void>
   });
 }
 
-async function run(command: string, ...rest: readonly (string | Record<string, string>)[]): Promise<string> {
+async function runOrThrow(command: string, ...rest: readonly (string | Record<string, string>)[]): Promise<string> {
   const args = rest.filter((one) => typeof one === "string");
   const env = rest.find((one) => typeof one !== "string") ?? {};
   const { success, stdout, stderr } = await new Deno.Command(command, { args, env, stdin: "null" }).output();

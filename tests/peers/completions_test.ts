@@ -30,7 +30,7 @@ const cases: readonly Case[] = [
 
 type Complete = (script: string, words: readonly string[], cwd: string) => Promise<readonly string[]>;
 
-async function run(command: string, args: readonly string[], cwd: string): Promise<string> {
+async function runOrThrow(command: string, args: readonly string[], cwd: string): Promise<string> {
   const { code, stdout, stderr } = await new Deno.Command(command, { args: [...args], cwd, stdin: "null" }).output();
   assert.equal(code, 0, new TextDecoder().decode(stderr));
   return new TextDecoder().decode(stdout);
@@ -41,13 +41,17 @@ const bash: Complete = async (script, words, cwd) => {
   const program = `source "$1"; shift
     COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); "$(complete -p epochd | sed 's/.*-F \\([^ ]*\\).*/\\1/')" 2>/dev/null
     printf '%s\\n' "\${COMPREPLY[@]}"`;
-  return lines(await run("/bin/bash", ["-c", program, "bash", script, ...words], cwd));
+  return splitNonEmptyLines(await runOrThrow("/bin/bash", ["-c", program, "bash", script, ...words], cwd));
 };
 
 const fish: Complete = async (script, words, cwd) => {
   const line = words.map((word) => word === "" ? "" : word).join(" ");
-  const found = await run("/usr/bin/fish", ["--no-config", "-c", `source ${script}; complete -C '${line}'`], cwd);
-  return lines(found).map((text) => text.split("\t")[0]!);
+  const found = await runOrThrow(
+    "/usr/bin/fish",
+    ["--no-config", "-c", `source ${script}; complete -C '${line}'`],
+    cwd,
+  );
+  return splitNonEmptyLines(found).map((text) => text.split("\t")[0]!);
 };
 
 /** Runs an interactive zsh on a pseudo-terminal and presses a key that lists the completions. */
@@ -60,12 +64,12 @@ const zsh: Complete = async (script, words, cwd) => {
     zpty -w -n shell $'${words.join(" ").replaceAll("'", "")}\\C-X'
     zpty -r -m shell seen '*listed*'
     print -r -- "$seen"`;
-  const found = await run("/usr/bin/zsh", ["-f", "-c", program], cwd);
+  const found = await runOrThrow("/usr/bin/zsh", ["-f", "-c", program], cwd);
   // deno-lint-ignore no-control-regex
   return found.replaceAll(/\x1b\[[0-9;?]*[a-zA-Z]/g, " ").split(/[\s\r]+/);
 };
 
-function lines(text: string): readonly string[] {
+function splitNonEmptyLines(text: string): readonly string[] {
   return text.split("\n").map((line) => line.trim()).filter((line) => line !== "");
 }
 

@@ -16,11 +16,11 @@ const skipReason = chromiumSkipReason();
 /** Optional directory in which to save screenshots of the page. */
 const screenshotDir = Deno.env.get("EPOCHD_TEST_SCREENSHOTS");
 
-function test(name: string, run: () => Promise<void>): void {
+function testUnlessSkipped(name: string, run: () => Promise<void>): void {
   Deno.test(skipReason === undefined ? name : `${name} (${skipReason})`, { ignore: skipReason !== undefined }, run);
 }
 
-test("the status page shows epochs, connections, a drain and a refusal as they happen", async () => {
+testUnlessSkipped("the status page shows epochs, connections, a drain and a refusal as they happen", async () => {
   await using here = createFixture();
   const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 60_000 });
   using forward = forwardPortToSocket(epochd.apiSocket);
@@ -67,7 +67,7 @@ test("the status page shows epochs, connections, a drain and a refusal as they h
   await untilPageShows(/disconnected, retrying/);
 });
 
-test("the status page escapes HTML, and the API rejects cross-origin requests", async () => {
+testUnlessSkipped("the status page escapes HTML, and the API rejects cross-origin requests", async () => {
   await using here = createFixture();
   const epochd = await here.start({ extraArguments: ["--no-watch-config"] });
   using forward = forwardPortToSocket(epochd.apiSocket);
@@ -101,7 +101,7 @@ test("the status page escapes HTML, and the API rejects cross-origin requests", 
   assert.equal(status, 200, "clients other than browsers are still accepted");
 });
 
-test("over TCP the status page shows nothing and stops polling until an API key is entered", async () => {
+testUnlessSkipped("over TCP the status page shows nothing and stops polling until an API key is entered", async () => {
   await using here = createFixture();
   const [port] = freePorts(1) as [number];
   const keys = here.directory.at("keys");

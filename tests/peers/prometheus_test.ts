@@ -67,8 +67,8 @@ Deno.test(
       // Avoid evaluating at a sample's timestamp, because Prometheus versions treat the edge of a range differently.
       for (let atMs = samples[1]!.atMs + 137; atMs < samples.at(-1)!.atMs; atMs += 211) {
         const range = `${FROM_ENVOY}[${rangeMs}ms]`;
-        assertSame(increase(samples, atMs, rangeMs), await server.query(`increase(${range})`, atMs));
-        assertSame(rate(samples, atMs, rangeMs), await server.query(`rate(${range})`, atMs));
+        assertApproximatelyEqual(increase(samples, atMs, rangeMs), await server.query(`increase(${range})`, atMs));
+        assertApproximatelyEqual(rate(samples, atMs, rangeMs), await server.query(`rate(${range})`, atMs));
         compared++;
       }
     }
@@ -82,9 +82,12 @@ Deno.test(
   },
 );
 
-function assertSame(own: number | undefined, theirs: number | undefined): void {
-  if (own === undefined || theirs === undefined) return assert.equal(own, theirs);
-  assert.ok(Math.abs(own - theirs) <= 1e-6 * Math.abs(theirs), `computed ${own}, but Prometheus returned ${theirs}`);
+function assertApproximatelyEqual(computed: number | undefined, fromPrometheus: number | undefined): void {
+  if (computed === undefined || fromPrometheus === undefined) return assert.equal(computed, fromPrometheus);
+  assert.ok(
+    Math.abs(computed - fromPrometheus) <= 1e-6 * Math.abs(fromPrometheus),
+    `computed ${computed}, but Prometheus returned ${fromPrometheus}`,
+  );
 }
 
 function startPrometheus(directory: TempDir, adminPort: number, metricsPort: number) {

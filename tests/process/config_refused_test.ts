@@ -50,7 +50,7 @@ Deno.test("with --no-watch-epochd-yaml, a change of epochd.yaml is applied only 
     baseId,
     extraArguments: ["--log-level", "debug", "--no-watch-epochd-yaml"],
   });
-  // A watch would have started before this event.
+  // If epochd watched epochd.yaml, the watch would have started before this log event.
   await epochd.waitForEvent("api_listening");
   Deno.writeTextFileSync(configPath, `${text}    base_id: ${baseId}\n    watchdog: 5s\n`);
   const { code, stderr } = await epochd.command("reload");

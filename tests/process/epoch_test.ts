@@ -103,7 +103,7 @@ Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", 
 });
 
 Deno.test("a predecessor that ignores its successor's Terminate request is killed once it is overdue", async () => {
-  // The test pauses the predecessor with SIGSTOP, so that it cannot act on the request.
+  // The test pauses the predecessor with SIGSTOP, so that it cannot act on its successor's Terminate request.
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   await epochd.waitForEvent("epoch_live");

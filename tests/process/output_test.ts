@@ -28,7 +28,10 @@ for (const [description, redirection] of Object.entries(OUTPUTS)) {
     using pipe = await openPipe(pipes.at("stderr"));
     if (description.includes("full and never")) await pipe.fill();
     await using fixture = createFakeEnvoyFixture();
-    const epochd = fixture.start({ program: withOutput(redirection, pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+    const epochd = fixture.start({
+      program: epochdWithRedirectedOutput(redirection, pipe.path),
+      envoyPath: writeQuietEnvoy(fixture),
+    });
     await fixture.envoy.untilRecord("live", 0);
     if (description.includes("has gone")) pipe.close();
     // Poll the API, because epochd's log is unavailable.
@@ -62,7 +65,10 @@ Deno.test("a blocked stderr does not keep epochd from exiting with 1 after Envoy
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
-  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  const epochd = fixture.start({
+    program: epochdWithRedirectedOutput('"$@" 2>"$0"', pipe.path),
+    envoyPath: writeQuietEnvoy(fixture),
+  });
   const [{ pid = 0 } = {}] = await fixture.envoy.untilRecord("live", 0);
   await waitForServingEpoch(epochd.apiSocket, 0);
   Deno.kill(pid, "SIGKILL");
@@ -74,7 +80,10 @@ Deno.test("signals do not change the exit code while epochd waits to flush its l
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
-  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  const epochd = fixture.start({
+    program: epochdWithRedirectedOutput('"$@" 2>"$0"', pipe.path),
+    envoyPath: writeQuietEnvoy(fixture),
+  });
   await fixture.envoy.untilRecord("live", 0);
   await waitForServingEpoch(epochd.apiSocket, 0);
   epochd.signal("SIGTERM");
@@ -90,7 +99,10 @@ Deno.test("buffered log lines are written in order once a blocked stderr is read
   using pipe = await openPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
-  const epochd = fixture.start({ program: withOutput('"$@" 2>"$0"', pipe.path), envoyPath: writeQuietEnvoy(fixture) });
+  const epochd = fixture.start({
+    program: epochdWithRedirectedOutput('"$@" 2>"$0"', pipe.path),
+    envoyPath: writeQuietEnvoy(fixture),
+  });
   await waitForServingEpoch(epochd.apiSocket, 0);
   epochd.signal("SIGHUP");
   await waitForServingEpoch(epochd.apiSocket, 1);
@@ -109,7 +121,7 @@ Deno.test("buffered log lines are written in order once a blocked stderr is read
   assert.ok(!events.includes("log_lines_dropped"));
 });
 
-function withOutput(redirection: string, path: string): Program {
+function epochdWithRedirectedOutput(redirection: string, path: string): Program {
   return ["sh", "-c", `exec ${redirection}`, path, ...epochdCommand("dist")];
 }
 

@@ -75,7 +75,7 @@ Deno.test("a second supervisor takes over a shared API socket path when the firs
   assert.deepEqual([held.path, held.pid], [first.apiSocket, first.pid]);
   await second.waitForEvent("epoch_live");
   assert.equal(await fetchApiOwnerPid(first), first.pid);
-  // Until then, the second supervisor is reachable on its own socket.
+  // While the first supervisor holds the shared API socket path, the second is reachable on its own socket.
   const own = await runEpochd(["status", "--json", "--api-socket", String(held.socket)]);
   assert.equal(JSON.parse(own.stdout).pid, second.pid, own.stderr);
 

@@ -59,9 +59,9 @@ await clusterTest(
           slot = otherSlot(slot);
           await slots.setImage(slot, upgrade % 2 === 1 ? "1.40.0" : "1.39.3");
           await slots.untilCanTakeOver(slot);
-          for (let held = 0; held < STREAMS; held++) await flow.hold({ chunks: 30, everyMs: 100 });
+          for (let held = 0; held < STREAMS; held++) await flow.holdStream({ chunks: 30, everyMs: 100 });
           await slots.setActiveSlot(slot);
-          await slots.untilSteady(slot);
+          await slots.waitForServingAndStandby(slot);
         }
         const report = await flow.stop();
         assert.equal(report.failed, 0, JSON.stringify(report.failures));
@@ -71,7 +71,7 @@ await clusterTest(
     );
 
     await step("if the new image's Envoy crashes after LIVE, the previous slot serves again", async () => {
-      await cluster.load(
+      await cluster.loadImages(
         ...await writeImages([await crashingImage("localhost/envoy:crashes", directory)], directory.path),
       );
       await slots.setImage("b", "crashes");
@@ -93,7 +93,7 @@ await clusterTest(
 
     await step("a drained takeover works in both directions between incompatible hot restart versions", async () => {
       const image = await incompatibleImage("localhost/envoy:later", directory);
-      await cluster.load(...await writeImages([image], directory.path));
+      await cluster.loadImages(...await writeImages([image], directory.path));
       await slots.setImage("b", "later");
       await until(
         "slot b reports that it cannot take over by hot restart",
@@ -110,19 +110,19 @@ await clusterTest(
 
     await step("the standby recovers once its image is compatible again", async () => {
       await slots.setImage("b", "1.40.0");
-      await slots.untilSteady("a");
+      await slots.waitForServingAndStandby("a");
     });
 
     for (const [moment, reach] of Object.entries(MOMENTS)) {
       for (const victim of ["the serving slot", "the new slot"]) {
         await step(`the pod recovers from kill -9 of ${victim} when ${moment}`, async () => {
-          const from = await slots.untilSteady();
+          const from = await slots.waitForServingAndStandby();
           const to = otherSlot(from);
-          const image = (await slots.images(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
+          const image = (await slots.fetchSlotImages(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
           await slots.setImage(to, image);
           await reach(slots, to);
-          await slots.kill(victim === "the serving slot" ? from : to);
-          await slots.untilSteady();
+          await slots.killSlotEpochd(victim === "the serving slot" ? from : to);
+          await slots.waitForServingAndStandby();
           assert.equal((await slots.pod()).uid, uid);
         });
       }
@@ -133,11 +133,11 @@ await clusterTest(
       const own = new SlotsPod(cluster, NAMESPACE, "own", { a: USER_CONTAINER, b: "epochd-slot-b" });
       await slots.kubectl("apply", "-k", withEpochd);
       await until("the DaemonSet's pod exists", () => own.pod(), POLL_OPTIONS);
-      await own.untilSteady("a");
+      await own.waitForServingAndStandby("a");
       await own.setImage("b", "1.39.3");
       await own.untilCanTakeOver("b");
       await own.setActiveSlot("b");
-      await own.untilSteady("b");
+      await own.waitForServingAndStandby("b");
     });
   },
 );

@@ -57,7 +57,7 @@ export interface SystemdInstance extends AsyncDisposable {
   pids(name: string): number[];
 }
 
-export async function startHost({ outlives = false, bootstrap }: HostOptions): Promise<Host> {
+export async function startSystemdHost({ outlives = false, bootstrap }: HostOptions): Promise<Host> {
   await compile();
   const directory = tempDir();
   // The unit's user must be able to reach the executables in this directory.
@@ -120,7 +120,7 @@ export async function bootSystemd(script: string, directory: TempDir, baseId: nu
 async function writeHostFiles(
   dir: TempDir,
   baseId: number,
-  outlives: boolean,
+  envoyOutlivesEpochd: boolean,
   bootstrap: BootstrapOptions,
 ): Promise<void> {
   for (const path of ["units/epochd.service.d", "bin", "new", "etc/epochd", "etc/envoy", "etc/sysusers.d"]) {
@@ -136,11 +136,13 @@ async function writeHostFiles(
   const output = ["Output", "Error"].map((stream) => `Standard${stream}=append:${dir.at("epochd.log")}`);
   dir.write("units/epochd.service.d/10-host.conf", `${[...here, ...output].join("\n")}\n`);
   const example = await Deno.readTextFile(join(unitDir, "epochd.yaml"));
-  if (outlives) {
+  if (envoyOutlivesEpochd) {
     await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
   }
   // The 10 m parent shutdown time is never reached, because with until_empty the old Envoy exits once it is idle.
-  const [drain, parentShutdownTime] = outlives ? ["on_supervisor_death: serve", "4s"] : ["drain: until_empty", "10m"];
+  const [drain, parentShutdownTime] = envoyOutlivesEpochd
+    ? ["on_supervisor_death: serve", "4s"]
+    : ["drain: until_empty", "10m"];
   const times =
     `drain_time: 2s\n    parent_shutdown_time: ${parentShutdownTime}\n    concurrency: 1\n    watch_config: false`;
   dir.write(

@@ -12,18 +12,20 @@ import { startTraffic } from "../support/traffic/traffic.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until } from "../support/until.ts";
 import { startBlackHole } from "../support/xds/xds.ts";
-import { type Host, startHost, systemdSkipReason, unitDir } from "./host.ts";
+import { type Host, startSystemdHost, systemdSkipReason, unitDir } from "./host.ts";
 
 const skipReason = systemdSkipReason();
 const suffix = skipReason === undefined ? "" : ` (skipped: ${skipReason})`;
 const test = (name: string, fn: () => Promise<void>) =>
   Deno.test({ name: `${name}${suffix}`, ignore: skipReason !== undefined, fn });
 
-async function startHostWithUpstream(outlives = false): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
+async function startHostWithUpstream(
+  envoyOutlivesEpochd = false,
+): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const ports = { listenPort, adminPort, upstreamPort };
-  const here = await startHost({ outlives, bootstrap: ports });
+  const here = await startSystemdHost({ outlives: envoyOutlivesEpochd, bootstrap: ports });
   return {
     ports,
     here: {
@@ -43,10 +45,10 @@ const EPOCHD = "/usr/local/bin/epochd";
  * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
  * machine.
  */
-async function freezeEpochd(here: Host, pid: number): Promise<void> {
+async function freezeEpochd(host: Host, pid: number): Promise<void> {
   Deno.kill(pid, "SIGSTOP");
-  const asMain = ["systemd-notify", `--pid=${await here.show("MainPID")}`, "WATCHDOG_USEC=1000000"];
-  const { code, stderr } = await here.run("env", "NOTIFY_SOCKET=/run/systemd/notify", ...asMain);
+  const asMain = ["systemd-notify", `--pid=${await host.show("MainPID")}`, "WATCHDOG_USEC=1000000"];
+  const { code, stderr } = await host.run("env", "NOTIFY_SOCKET=/run/systemd/notify", ...asMain);
   assert.equal(code, 0, stderr);
 }
 

@@ -25,7 +25,7 @@ interface Soak {
   readonly byTrigger: readonly { readonly asked: number; readonly done: number }[];
 }
 
-/** The figures to show, by name. Each pattern must match at least one figure in the report. */
+/** The benchmark results to show in the README, by name. Each pattern must match at least one result in the report. */
 const CLAIMS: readonly RegExp[] = [
   /^dropped in /,
   /^failed of .* held open/,
@@ -48,7 +48,9 @@ export function generateFiguresTable(): string {
     if (found.length === 0) throw new Error(`bench/report.json has no figure ${claim}: run make bench`);
     return found;
   });
-  const rows = [...claimed, ...findMissedFigures(figures, claimed)].map(({ name, value, unit, bound, passed }) => [
+  const rows = [...claimed, ...findFiguresThatMissedLimit(figures, claimed)].map((
+    { name, value, unit, bound, passed },
+  ) => [
     name.replace(COMPILED, ""),
     `${Number(value.toFixed(2))} ${unit}`,
     passed ? bound : `${bound}: **missed**`,
@@ -56,10 +58,13 @@ export function generateFiguresTable(): string {
   return renderTable(["figure", "measured", "bound"], [buildSoakRow(readJson<Soak>("bench/soak.json")), ...rows]);
 }
 
-/** Returns the other figures that missed their limit. If a figure has a compiled variant, only that one counts. */
-function findMissedFigures(figures: readonly Figure[], claimed: readonly Figure[]): readonly Figure[] {
+/**
+ * Returns the benchmark results that missed their limit, except those already selected for the README. If a result was
+ * also measured with the compiled binary, only that one counts.
+ */
+function findFiguresThatMissedLimit(figures: readonly Figure[], alreadyShown: readonly Figure[]): readonly Figure[] {
   const hasCompiled = ({ name }: Figure) => figures.some((other) => other.name === name + COMPILED);
-  return figures.filter((figure) => !figure.passed && !claimed.includes(figure) && !hasCompiled(figure));
+  return figures.filter((figure) => !figure.passed && !alreadyShown.includes(figure) && !hasCompiled(figure));
 }
 
 function buildSoakRow({ load, byTrigger }: Soak): string[] {
@@ -71,8 +76,8 @@ function buildSoakRow({ load, byTrigger }: Soak): string[] {
   return [what, `${failed} requests, streams and handoffs`, "0"];
 }
 
-function formatCount(of: number): string {
-  return of.toLocaleString("en");
+function formatCount(count: number): string {
+  return count.toLocaleString("en");
 }
 
 function readJson<T>(path: string): T {

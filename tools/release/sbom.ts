@@ -68,7 +68,10 @@ export async function generateSbom(runtime: Runtime, timeSeconds: number): Promi
   return `${serializer.serialize(bom, { sortLists: true, space: 2 })}\n`;
 }
 
-/** Lists the package that supplied the substitute runtime, so that scanners match advisories against it. */
+/**
+ * Lists the PyPI package that denort was extracted from, if it is not Deno's own, so that scanners match advisories
+ * against it.
+ */
 function listSubstituteRuntimeParts({ substitutePin }: Runtime): readonly Part[] {
   if (substitutePin === undefined) return [];
   const [name, version] = substitutePin.split("==") as [string, string];

@@ -2,7 +2,7 @@ import type { ConfigDiff } from "../rules/lifecycle.ts";
 import type { Sections } from "../load.ts";
 
 export interface Edit {
-  readonly path: readonly string[];
+  readonly dottedKey: readonly string[];
   /** The new value. If undefined, the key is deleted so that its default applies. */
   readonly value?: unknown;
 }
@@ -17,11 +17,11 @@ export function computeEdits(diff: ConfigDiff, document: Sections): readonly Edi
   const fields = diff.changes.map(({ field, service }): Edit => {
     const path = splitFieldPath(field, service);
     const given = getValueAtPath(document, path);
-    return { path, ...(given === undefined ? {} : { value: given }) };
+    return { dottedKey: path, ...(given === undefined ? {} : { value: given }) };
   });
-  const removed = diff.removed.map((name): Edit => ({ path: ["services", name] }));
+  const removed = diff.removed.map((name): Edit => ({ dottedKey: ["services", name] }));
   const added = diff.added.map((name): Edit => ({
-    path: ["services", name],
+    dottedKey: ["services", name],
     value: getValueAtPath(document, ["services", name]) ?? {},
   }));
   return [...removed, ...fields, ...added];

@@ -27,7 +27,7 @@ export function editYaml(text: string, edits: readonly Edit[]): { readonly text:
   if (document.errors.length > 0) return { why: document.errors[0]!.message.split("\n", 1)[0]! };
   const spliced = spliceEdits(document, text, edits);
   try {
-    for (const { path, value } of edits) {
+    for (const { dottedKey: path, value } of edits) {
       if (value === undefined) document.deleteIn(path);
       else setIn(document, path, value);
     }
@@ -51,7 +51,7 @@ interface Replacement {
  */
 function spliceEdits(document: Document, text: string, edits: readonly Edit[]): string | undefined {
   const cuts: Replacement[] = [];
-  for (const { path, value } of edits) {
+  for (const { dottedKey: path, value } of edits) {
     const cut = findReplacement(document, text, path, value);
     if (cut === undefined) return undefined;
     cuts.push(cut);

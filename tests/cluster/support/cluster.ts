@@ -32,7 +32,7 @@ export async function clusterSkipReason(): Promise<string | undefined> {
   }
   const missing = await findMissingPackages(CLUSTER_PACKAGES);
   if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
-  const namespaces = await run("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
+  const namespaces = await runWithClusterEnv("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
   const binaries = await binariesSkipReason();
   if (binaries !== undefined) return binaries;
@@ -83,13 +83,13 @@ export class Cluster implements AsyncDisposable {
     this.lock.close();
   }
 
-  async load(...archives: string[]): Promise<void> {
+  async loadImages(...archives: string[]): Promise<void> {
     await runNodeScript("load.sh", archives);
   }
 
   /** Runs a command in node1's network namespace. Does not throw on a non-zero exit code. */
   async runOnNode(command: string, args: readonly string[]): Promise<CommandResult> {
-    return await run("nsenter", [`--net=${NETNS}`, command, ...args]);
+    return await runWithClusterEnv("nsenter", [`--net=${NETNS}`, command, ...args]);
   }
 
   /** Spawns a long-running command in node1's network namespace. */
@@ -97,7 +97,7 @@ export class Cluster implements AsyncDisposable {
     return new Deno.Command("nsenter", {
       args: [`--net=${NETNS}`, command, ...args],
       cwd: "/",
-      env: environment(),
+      env: buildClusterEnv(),
       stdin: "piped",
       stdout: "piped",
       stderr: "inherit",
@@ -113,7 +113,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   // deno-lint-ignore no-explicit-any
-  async json(...args: string[]): Promise<any> {
+  async kubectlJson(...args: string[]): Promise<any> {
     return JSON.parse(await this.kubectl(...args, "-o", "json"));
   }
 
@@ -137,7 +137,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Runs kubectl with a file as its stdin, like `kubectl ... < FILE`. */
-  async kubectlFrom(path: string, ...args: string[]): Promise<CommandResult> {
+  async kubectlWithStdinFile(path: string, ...args: string[]): Promise<CommandResult> {
     const child = this.spawnOnNode(kubectlPath, args);
     const file = await Deno.open(path);
     const [{ code, stdout }] = await Promise.all([
@@ -152,7 +152,7 @@ export class Cluster implements AsyncDisposable {
   /**
    * Simulates a network outage by suspending the API server with SIGSTOP while `act` runs. Its connections stay open.
    */
-  async withoutApiServer(act: () => Promise<void>): Promise<void> {
+  async withApiServerPaused(act: () => Promise<void>): Promise<void> {
     const pid = Number(await Deno.readTextFile(join(clusterDir, "run/apiserver.pid")));
     Deno.kill(pid, "SIGSTOP");
     try {
@@ -188,7 +188,7 @@ export class Cluster implements AsyncDisposable {
   }
 }
 
-function environment(): Record<string, string> {
+function buildClusterEnv(): Record<string, string> {
   const helm = join(clusterDir, "run/helm");
   return {
     CLUSTER_DIR: clusterDir,
@@ -208,15 +208,19 @@ async function runNodeScript(
   args: readonly string[] = [],
   env: Record<string, string> = {},
 ): Promise<void> {
-  const result = await run("bash", [join(nodeDir, name), ...args], env);
+  const result = await runWithClusterEnv("bash", [join(nodeDir, name), ...args], env);
   if (result.code !== 0) throw new CommandFailure(name, result);
 }
 
-async function run(command: string, args: readonly string[], env: Record<string, string> = {}): Promise<CommandResult> {
+async function runWithClusterEnv(
+  command: string,
+  args: readonly string[],
+  env: Record<string, string> = {},
+): Promise<CommandResult> {
   const child = new Deno.Command(command, {
     args: [...args],
     cwd: "/",
-    env: { ...environment(), ...env },
+    env: { ...buildClusterEnv(), ...env },
     stdin: "null",
   });
   const { code, stdout, stderr } = await child.output();

@@ -23,7 +23,7 @@ export interface PodView {
 }
 
 export async function listPods(cluster: Cluster, namespace: string, release: string): Promise<PodView[]> {
-  const { items } = await cluster.json("-n", namespace, "get", "pods", "-l", labelSelector(release));
+  const { items } = await cluster.kubectlJson("-n", namespace, "get", "pods", "-l", labelSelector(release));
   return items.map(toPodView);
 }
 
@@ -51,7 +51,7 @@ export class PodHistory implements AsyncDisposable {
   ) {
     const query = `watch=1&labelSelector=${encodeURIComponent(labelSelector(release))}`;
     this.#child = cluster.watch(`/api/v1/namespaces/${namespace}/pods?${query}`);
-    this.#read = this.#collect();
+    this.#read = this.#recordWatchEvents();
   }
 
   /** The recorded states in which no pod was Ready, ignoring those before the first pod became Ready. */
@@ -85,7 +85,7 @@ export class PodHistory implements AsyncDisposable {
     await this.#read;
   }
 
-  async #collect(): Promise<void> {
+  async #recordWatchEvents(): Promise<void> {
     const pods = new Map<string, PodView>();
     for await (const line of readLines(this.#child.stdout)) {
       const { type, object } = JSON.parse(line);

@@ -17,7 +17,7 @@ export const LISTEN_PORT = 10_000;
 export const ADMIN_PORT = 9_901;
 
 /** Writes archives of the Envoy and epochd images that the chart tests use, and returns their paths. */
-export async function chartImages(versions: readonly EnvoyVersion[], directory: string): Promise<string[]> {
+export async function writeChartImages(versions: readonly EnvoyVersion[], directory: string): Promise<string[]> {
   const envoys = await Promise.all(versions.map((version) => envoyImage(version, `localhost/envoy:${version}`)));
   return await writeImages([...envoys, await epochdImage("localhost/epochd:test")], directory);
 }
@@ -26,7 +26,7 @@ export async function chartImages(versions: readonly EnvoyVersion[], directory: 
  * Returns a bootstrap that responds to `/direct` itself and proxies all other paths to the upstream on node1. Every
  * response has `generation` in its `x-generation` header.
  */
-export function releaseBootstrap(generation: string, listenPort = LISTEN_PORT): string {
+export function buildChartBootstrap(generation: string, listenPort = LISTEN_PORT): string {
   return bootstrapText({
     adminPort: ADMIN_PORT,
     listenPort,
@@ -47,7 +47,7 @@ export interface ReleaseValues {
   readonly set?: Readonly<Record<string, string | number | boolean>>;
 }
 
-export class Release {
+export class HelmRelease {
   /** @param container The container in which `exec` runs commands. */
   constructor(
     readonly cluster: Cluster,
@@ -73,7 +73,7 @@ export class Release {
 
   async tryUpgrade(values: ReleaseValues, ...more: string[]): Promise<CommandResult> {
     await using directory = tempDir();
-    const bootstrap = directory.write("envoy.yaml", releaseBootstrap(values.generation, values.listenPort));
+    const bootstrap = directory.write("envoy.yaml", buildChartBootstrap(values.generation, values.listenPort));
     const settings = {
       "envoy.image.repository": "localhost/envoy",
       "envoy.image.tag": values.envoyVersion,
@@ -112,13 +112,13 @@ export class Release {
 
   /** Runs `epochd status --json` in the pod and returns the status of its only service. */
   // deno-lint-ignore no-explicit-any
-  async status(pod: string): Promise<any> {
+  async fetchEpochdStatus(pod: string): Promise<any> {
     const { code, stdout, stderr } = await this.exec(pod, "epochd", "status", "--json");
     if (code !== 0) throw new Error(`epochd status in ${pod} exited with ${code}: ${stderr}`);
     return JSON.parse(stdout).services.envoy;
   }
 
-  async log(pod: string, ...more: string[]): Promise<string> {
+  async readPodLog(pod: string, ...more: string[]): Promise<string> {
     return await this.cluster.kubectl("-n", this.namespace, "logs", pod, "-c", this.container, ...more);
   }
 

@@ -33,8 +33,8 @@ export class RemoteTraffic implements AsyncDisposable {
   }
 
   /** Opens a streaming response and resolves on its first chunk. Its outcome is included in the report. */
-  async hold(stream: { readonly chunks: number; readonly everyMs: number }): Promise<void> {
-    await this.#request({ hold: stream });
+  async holdStream(stream: { readonly chunks: number; readonly everyMs: number }): Promise<void> {
+    await this.#request({ holdStream: stream });
   }
 
   async snapshot(): Promise<TrafficReport> {

@@ -7,7 +7,7 @@ import { until } from "../../support/until.ts";
 import type { Cluster } from "./cluster.ts";
 import { processesOfPod } from "./node.ts";
 import { onlyPod, type PodView } from "./pods.ts";
-import { LISTEN_PORT, Release, UPSTREAM_PORT } from "./release.ts";
+import { HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./release.ts";
 import { RemoteTraffic } from "./remote_traffic.ts";
 
 export type Slot = "a" | "b";
@@ -18,8 +18,8 @@ export function otherSlot(slot: Slot): Slot {
 }
 
 export class SlotsPod {
-  /** For each slot, a Release whose commands run in that slot's container. */
-  readonly releases: Readonly<Record<Slot, Release>>;
+  /** For each slot, a handle on the Helm release whose `exec` runs commands in that slot's container. */
+  readonly releases: Readonly<Record<Slot, HelmRelease>>;
 
   constructor(
     readonly cluster: Cluster,
@@ -27,7 +27,7 @@ export class SlotsPod {
     readonly name: string,
     containers: Readonly<Record<Slot, string>> = { a: "envoy-a", b: "envoy-b" },
   ) {
-    const release = (slot: Slot) => new Release(cluster, namespace, name, containers[slot]);
+    const release = (slot: Slot) => new HelmRelease(cluster, namespace, name, containers[slot]);
     this.releases = { a: release("a"), b: release("b") };
   }
 
@@ -37,7 +37,7 @@ export class SlotsPod {
     const { code, stderr } = await this.releases.a.tryUpgrade({ generation: "first", envoyVersion, set });
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
     await until("the pod is Ready", async () => (await this.pod().catch(() => undefined))?.ready, POLL_OPTIONS);
-    await this.untilSteady("a");
+    await this.waitForServingAndStandby("a");
   }
 
   pod(): Promise<PodView> {
@@ -52,7 +52,7 @@ export class SlotsPod {
   // deno-lint-ignore no-explicit-any
   async status(slot: Slot): Promise<any> {
     const { name } = await this.pod();
-    return await this.releases[slot].status(name).catch(() => undefined);
+    return await this.releases[slot].fetchEpochdStatus(name).catch(() => undefined);
   }
 
   /** Returns the slot's serving epoch, or undefined if the slot is not serving or a handoff is in progress. */
@@ -62,11 +62,11 @@ export class SlotsPod {
   }
 
   /**
-   * Returns whether the slot is on standby with the requested image. After an image change, the old container responds
-   * briefly.
+   * Returns whether the slot's container is on standby and runs the image in the pod spec. The image is checked because
+   * the old container still responds briefly after an image change.
    */
   async canTakeOver(slot: Slot): Promise<boolean> {
-    const { wanted, runs } = await this.images(slot);
+    const { wanted, runs } = await this.fetchSlotImages(slot);
     if (wanted !== runs) return false;
     const { phase, step } = await this.status(slot) ?? {};
     return phase === "standing_by" && step === "able";
@@ -77,7 +77,7 @@ export class SlotsPod {
   }
 
   /** Waits until one slot serves, the other is ready to take over, and the pod is Ready. Returns the serving slot. */
-  async untilSteady(slot?: Slot): Promise<Slot> {
+  async waitForServingAndStandby(slot?: Slot): Promise<Slot> {
     const expected: readonly Slot[] = slot === undefined ? ["a", "b"] : [slot];
     const found = await until(`slot ${slot ?? "a or b"} serves, and the other one stands by`, async () => {
       for (const one of expected) {
@@ -94,8 +94,14 @@ export class SlotsPod {
     await this.kubectl("set", "image", `pod/${(await this.pod()).name}`, `${container}=localhost/envoy:${tag}`);
   }
 
-  async images(slot: Slot): Promise<{ readonly wanted: string; readonly runs: string }> {
-    const { spec, status } = await this.cluster.json("-n", this.namespace, "get", "pod", (await this.pod()).name);
+  async fetchSlotImages(slot: Slot): Promise<{ readonly wanted: string; readonly runs: string }> {
+    const { spec, status } = await this.cluster.kubectlJson(
+      "-n",
+      this.namespace,
+      "get",
+      "pod",
+      (await this.pod()).name,
+    );
     const { container } = this.releases[slot];
     // deno-lint-ignore no-explicit-any
     const imageOf = (all: any[]): string => all.find(({ name }) => name === container).image;
@@ -118,7 +124,7 @@ export class SlotsPod {
   }
 
   /** Kills the slot's epochd with SIGKILL, which terminates its container. */
-  async kill(slot: Slot): Promise<void> {
+  async killSlotEpochd(slot: Slot): Promise<void> {
     const { uid } = await this.pod();
     const epochd = await until(`epochd of slot ${slot} runs`, () => {
       return processesOfPod(uid).find(({ command }) => command.includes(`--slot ${slot}`));

@@ -7,7 +7,7 @@ import { relative } from "node:path";
 import { stringify } from "yaml";
 import { projectDir } from "../../../tools/toolchain.ts";
 import type { TempDir } from "../../support/tempdir.ts";
-import { LISTEN_PORT, releaseBootstrap } from "./release.ts";
+import { buildChartBootstrap, LISTEN_PORT } from "./release.ts";
 
 const NAME = "own";
 export const USER_CONTAINER = "gate";
@@ -17,7 +17,7 @@ const POD = { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompPr
 
 export function userBootstrapConfigMap(generation: string): unknown {
   const metadata = { name: `${NAME}-bootstrap` };
-  return { apiVersion: "v1", kind: "ConfigMap", metadata, data: { "envoy.yaml": releaseBootstrap(generation) } };
+  return { apiVersion: "v1", kind: "ConfigMap", metadata, data: { "envoy.yaml": buildChartBootstrap(generation) } };
 }
 
 function daemonSet(): unknown {

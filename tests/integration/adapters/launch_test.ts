@@ -16,7 +16,10 @@ import { until, within } from "../../support/until.ts";
 
 const launcher = await ensureLauncherBuilt();
 
-function openLaunchRecords(dir: TempDir, more: { place?: string; initializing?: boolean } = {}): LaunchRecords {
+function openLaunchedProcessRecords(
+  dir: TempDir,
+  more: { place?: string; initializing?: boolean } = {},
+): LaunchRecords {
   const { place = "boot/1", initializing = false } = more;
   return new LaunchRecords({
     stateDir: dir.path,
@@ -27,7 +30,7 @@ function openLaunchRecords(dir: TempDir, more: { place?: string; initializing?: 
 
 function launchCommand(dir: TempDir, ...command: [string, ...string[]]) {
   const [path, ...args] = command;
-  return new Launcher(launcher, openLaunchRecords(dir)).start(path, args, { WORD: "said" }, 4);
+  return new Launcher(launcher, openLaunchedProcessRecords(dir)).start(path, args, { WORD: "said" }, 4);
 }
 
 /**
@@ -49,7 +52,7 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
   assert.equal(facts?.name, "sleep");
   assert.notEqual(facts?.parentPid, Deno.pid);
   assert.equal(environmentOf(child.pid).WORD, "said");
-  const record = openLaunchRecords(dir).readOne(4)!;
+  const record = openLaunchedProcessRecords(dir).readOne(4)!;
   assert.deepEqual([record.pid, record.epoch, record.pidScope, record.supervisor.pid], [
     child.pid,
     4,
@@ -87,7 +90,7 @@ Deno.test("the exit of a launched process is reported even if it exits immediate
 Deno.test("a launched process whose pid was reused is reported as exited and is never signalled", async () => {
   await using dir = tempDir();
   const other = launchCommand(dir, "/bin/sleep", "30");
-  const { startTicks } = openLaunchRecords(dir).readOne(4)!;
+  const { startTicks } = openLaunchedProcessRecords(dir).readOne(4)!;
   const gone = { pid: other.pid, startTicks: startTicks - 1 };
   assert.equal(isAlive(gone), false);
   assert.equal(signalProcess(gone, "SIGKILL"), false);
@@ -102,7 +105,7 @@ Deno.test("a launched process whose pid was reused is reported as exited and is 
 Deno.test("without the launcher binary, an exit is detected but its code is unknown", async () => {
   await using dir = tempDir();
   const child = launchCommand(dir, "/bin/sleep", "1");
-  const record = openLaunchRecords(dir).readOne(4)!;
+  const record = openLaunchedProcessRecords(dir).readOne(4)!;
   assert.deepEqual(
     await within("the exit to be detected by polling", new LaunchedProcess(record, dir.at("none")).exit),
     { code: "unknown" },
@@ -134,9 +137,13 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
   const interpreter = dir.write("interpreter", "#!/none\n");
   Deno.chmodSync(interpreter, 0o755);
   for (const path of [dir.at("none"), plain, interpreter, dir.path, `${plain}/below`]) {
-    assert.deepEqual(trySpawn(path, new Launcher(launcher, openLaunchRecords(dir))), trySpawn(path, undefined), path);
+    assert.deepEqual(
+      trySpawn(path, new Launcher(launcher, openLaunchedProcessRecords(dir))),
+      trySpawn(path, undefined),
+      path,
+    );
   }
-  assert.deepEqual(openLaunchRecords(dir).readAll(), []);
+  assert.deepEqual(openLaunchedProcessRecords(dir).readAll(), []);
 });
 
 Deno.test("nothing is launched if the launch record cannot be written", async () => {
@@ -156,7 +163,7 @@ Deno.test("nothing is launched if the launch record cannot be written", async ()
 
 Deno.test("the latest launch counts as unfinished until it has worker threads and the INITIALIZING flag is clear", async () => {
   await using dir = tempDir();
-  const launch = new Launcher(launcher, openLaunchRecords(dir));
+  const launch = new Launcher(launcher, openLaunchedProcessRecords(dir));
   const old = launch.start("/bin/sleep", ["30"], {}, 0);
   // The script renames its only thread to look like an Envoy worker.
   const work = `until [ -e ${
@@ -164,23 +171,24 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
   const findUnfinishedEpoch = async (initializing: boolean) =>
-    (await openLaunchRecords(dir, { initializing }).findOrphanedAndStartingEnvoys([0, 1])).unfinished?.epoch;
-  // A clear flag alone is not enough, because Envoy binds its sockets before it sets the flag.
+    (await openLaunchedProcessRecords(dir, { initializing }).findOrphanedAndStartingEnvoys([0, 1])).unfinished?.epoch;
+  // Epoch 1 still counts as starting although INITIALIZING is clear, because Envoy binds its sockets before it sets
+  // that flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
   dir.write("go", "");
   await until("the process has a worker thread", () => readProcessInfo(young.pid)?.name === "wrk:worker_0");
   assert.equal(await findUnfinishedEpoch(true), 1);
   assert.equal(await findUnfinishedEpoch(false), undefined);
-  // Epoch 0 was LIVE when epoch 1 was launched, so a set flag must be a leftover of the dead epoch 1.
+  // Epoch 0 was LIVE when epoch 1 was launched, so a set INITIALIZING flag must be a leftover of the dead epoch 1.
   young.signal("SIGKILL");
   await within("the exit of epoch 1", young.exit);
   assert.equal(await findUnfinishedEpoch(true), undefined);
-  // The test process is their supervisor and is still running, so they are not orphans.
-  assert.deepEqual((await openLaunchRecords(dir).findOrphanedAndStartingEnvoys([0])).orphans, []);
-  await openLaunchRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [0]);
+  // The launched processes are not orphans, because their supervisor (this test process) is still running.
+  assert.deepEqual((await openLaunchedProcessRecords(dir).findOrphanedAndStartingEnvoys([0])).orphans, []);
+  await openLaunchedProcessRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [0]);
   assert.ok(readProcessInfo(old.pid) !== undefined);
   assert.equal(
-    (await openLaunchRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([0])).unfinished,
+    (await openLaunchedProcessRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([0])).unfinished,
     undefined,
   );
   old.signal("SIGKILL");
@@ -191,14 +199,14 @@ Deno.test("corrupt launch records are ignored", async () => {
   await using dir = tempDir();
   for (const text of ["", "what\n", "1 2 3\n", `${Deno.pid} 0 1 1 1 0 boot/1`, "-1 5 5 5 5 0 boot/1\n"]) {
     dir.write("launched-0", text);
-    assert.deepEqual(openLaunchRecords(dir).readAll(), [], text);
+    assert.deepEqual(openLaunchedProcessRecords(dir).readAll(), [], text);
   }
 });
 
 Deno.test("the watcher exits when its supervisor closes its stdin", async () => {
   await using dir = tempDir();
   const child = launchCommand(dir, "/bin/sleep", "30");
-  const { startTicks } = openLaunchRecords(dir).readOne(4)!;
+  const { startTicks } = openLaunchedProcessRecords(dir).readOne(4)!;
   const watcher = new Deno.Command(launcher, {
     args: ["watch", String(child.pid), String(startTicks)],
     stdin: "piped",

@@ -66,7 +66,7 @@ async function receivesUdpReply(port: number, withinMs: number): Promise<boolean
 async function probeUdpAcrossHandoff(
   parent: EnvoyVersion,
   child: EnvoyVersion,
-  expected: boolean,
+  expectsReplyDuringDrain: boolean,
 ): Promise<{ readonly during: boolean; readonly after: boolean }> {
   await using dir = tempDir();
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
@@ -88,7 +88,7 @@ async function probeUdpAcrossHandoff(
     await second.untilLive({ port: adminPort });
     await new Promise((resolve) => setTimeout(resolve, 500));
     // The parent keeps running for another three seconds.
-    const during = await receivesUdpReply(listenPort, expected ? 2_500 : 500);
+    const during = await receivesUdpReply(listenPort, expectsReplyDuringDrain ? 2_500 : 500);
     await within("the parent's exit", first.exit);
     await new Promise((resolve) => setTimeout(resolve, 500));
     return { during, after: await receivesUdpReply(listenPort, REPLY_TIMEOUT_MS) };

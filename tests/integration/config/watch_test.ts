@@ -45,7 +45,7 @@ Deno.test("edits within the debounce time cause one handoff with the last conten
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--debounce", "1s"] });
   await waitForFileWatch(epochd);
   const countChanges = () => findEvents(epochd, "content_changed").length;
-  // An edit before the watch's first read is not logged as a change.
+  // Keep editing until a change is logged, because the file watch does not report an edit made before its first read.
   await until(
     "an edit is logged",
     () => countChanges() > 0 || void fixture.editBootstrap({ generation: crypto.randomUUID() }),

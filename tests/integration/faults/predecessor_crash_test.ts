@@ -2,6 +2,7 @@ import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { registerScenarios } from "./support/scenario.ts";
 import { scenarios } from "./scenarios/predecessor_crash.ts";
 
-// Build epochd-stand-in at the path where an epochd that runs from source expects it.
+// Build epochd-stand-in, the helper that responds on a dead Envoy's hot restart socket, where an epochd that runs from
+// source looks for it.
 await provideStandIn();
 registerScenarios(scenarios);

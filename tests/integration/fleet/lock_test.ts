@@ -18,7 +18,7 @@ const UNKNOWN_FIELD = { change: (bootstrap: Json) => void (bootstrap.no_such_fie
 const startNode = (node: Fixture, url: string, environment: Record<string, string> = {}) =>
   node.start({ extraArguments: ["--gate-url", url, "--gate-id", "a"], environment });
 
-async function startAndFail(node: Fixture, server: FleetLockServer) {
+async function startNodeAndApplyBadBootstrap(node: Fixture, server: FleetLockServer) {
   const epochd = await startNode(node, server.url);
   node.editBootstrap(UNKNOWN_FIELD);
   await epochd.waitForEvent("fleet_lock_kept");
@@ -41,7 +41,7 @@ Deno.test("a node whose bootstrap is refused while it waits for the lock keeps t
 Deno.test("a failed node that gets a 429 remembers its lock and releases it after a revert", async () => {
   await using server = new FleetLockServer(1);
   await using node = createFixture();
-  const epochd = await startAndFail(node, server);
+  const epochd = await startNodeAndApplyBadBootstrap(node, server);
   server.fault = "rate_limited";
   node.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("gate_closed");
@@ -56,7 +56,7 @@ Deno.test("a failed node that gets a 429 remembers its lock and releases it afte
 Deno.test("a failed node releases its lock when it is restarted after a revert", async () => {
   await using server = new FleetLockServer(1);
   await using node = createFixture();
-  const epochd = await startAndFail(node, server);
+  const epochd = await startNodeAndApplyBadBootstrap(node, server);
   epochd.signal("SIGTERM");
   await epochd.exit;
   assert.deepEqual([...server.holders], ["a"]);

@@ -63,7 +63,8 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   await waitForHandoff(epochd, 2);
   const { why } = await epochd.waitForEvent("gate_closed");
   assert.match(String(why), /^bootstrap [0-9a-f]{12} was rolled back on this node; to retry it, .* DIGEST@MARK$/);
-  // The next verdict needs a baseline, and epoch 2's counters include its predecessor's until that has exited.
+  // Let epoch 2 serve alone for a while. The next error rate check needs it as a baseline, and its counters include its
+  // predecessor's until that has exited.
   const { requests } = traffic.snapshot();
   await until("epoch 2 has served alone", () => traffic.snapshot().requests > requests + 600);
   Deno.writeTextFileSync(approved, "*@again");

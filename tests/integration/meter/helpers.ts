@@ -44,6 +44,6 @@ while :; do wait $child; sleep 0.05; done
 `;
 }
 
-export function buildPeerOptions(script: string): Partial<MeterOptions> {
+export function buildOptionsForOtherSupervisor(script: string): Partial<MeterOptions> {
   return { peer: `bash ${script}`, peerOnly: true };
 }

@@ -8,7 +8,7 @@ import { meterMarkdown } from "../../../bench/meter/results/markdown.ts";
 import { runMeter } from "../../../bench/meter/run.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import {
-  buildPeerOptions,
+  buildOptionsForOtherSupervisor,
   buildSupervisorScript,
   findProtocolRow,
   ignoreProgress,
@@ -23,7 +23,7 @@ const example = decodeURIComponent(new URL("../../../bench/meter/peer_example.sh
 Deno.test("epochd-bench reports drops in every protocol for a supervisor that kills and restarts Envoy", async () => {
   await using directory = tempDir();
   const script = directory.write("kills.sh", buildSupervisorScript(KILL_AND_PAUSE));
-  const report = await runMeter({ ...SHORT_RUN, ...buildPeerOptions(script) }, ignoreProgress);
+  const report = await runMeter({ ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) }, ignoreProgress);
   const peer = report.scenarios.find(({ key }) => key === "peer");
   assert.ok(peer !== undefined);
   assert.deepEqual(peer.marks.map(({ kind }) => kind), ["replaced", "replaced"]);
@@ -64,7 +64,7 @@ Deno.test("epochd-bench finds no drops for the example supervisor, which hot res
 Deno.test("epochd-bench reports partial results and the reason if the supervisor exits on SIGHUP", async () => {
   await using directory = tempDir();
   const script = directory.write("ends.sh", buildSupervisorScript("echo no more; kill $child; exit 3"));
-  const report = await runMeter({ ...SHORT_RUN, ...buildPeerOptions(script) }, ignoreProgress);
+  const report = await runMeter({ ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) }, ignoreProgress);
   const peer = report.scenarios.find(({ key }) => key === "peer");
   assert.match(peer?.problem ?? "", /^no new Envoy after trigger 1: exit code 3\n.*no more/s);
   assert.deepEqual(peer?.marks.map(({ kind }) => kind), ["failed"]);

@@ -1,6 +1,6 @@
 /**
- * Kills and pauses supervisors, watchers, stand-ins and draining Envoys in random order under load. Set
- * EPOCHD_CHAOS_SEED for another sequence and EPOCHD_CHAOS_ROUNDS for a longer one.
+ * Kills and pauses supervisors, their helper processes (epochd-launch, epochd-stand-in) and draining Envoys in random
+ * order under load. Set EPOCHD_CHAOS_SEED for another sequence and EPOCHD_CHAOS_ROUNDS for a longer one.
  *
  * @module
  */
@@ -38,7 +38,7 @@ class ChaosRun {
   }
 
   /** Starts another supervisor with a random Envoy version, even if one is already running. */
-  async start(): Promise<SupervisorProcess> {
+  async startSupervisor(): Promise<SupervisorProcess> {
     const version = ENVOY_VERSIONS[this.random.between(0, ENVOY_VERSIONS.length - 1)]!;
     const one = await this.host.start({ ...SETTINGS, version });
     this.#supervisors.push(one);
@@ -47,10 +47,10 @@ class ChaosRun {
 
   /** Starts a supervisor if none is running, as a service manager would. */
   async ensureSupervisor(): Promise<void> {
-    if (this.running.length === 0) await this.start();
+    if (this.running.length === 0) await this.startSupervisor();
   }
 
-  async runRound(): Promise<void> {
+  async injectRandomFault(): Promise<void> {
     const all = Object.entries(this.#faults);
     const [name, inject] = all[this.random.between(0, all.length - 1)]!;
     this.history.push(
@@ -63,16 +63,16 @@ class ChaosRun {
 
   readonly #faults: Readonly<Record<string, () => Promise<void>>> = {
     hangup: async () => {
-      await this.#hangup();
+      await this.#sighupSupervisors();
     },
     kill: async () => {
       const { running } = this;
       await running[this.random.between(0, running.length - 1)]?.kill();
     },
-    "kill all": () => this.#killAll(),
-    "kill draining Envoys": () => this.#killDraining(),
+    "kill all": () => this.#killAllSupervisors(),
+    "kill draining Envoys": () => this.#killDrainingEnvoys(),
     "kill watchers": async () => {
-      for (const pid of this.running.flatMap((one) => one.findWatchers())) killIfAlive(pid);
+      for (const pid of this.running.flatMap((one) => one.findEnvoyExitWatcherPids())) killIfAlive(pid);
       await Promise.resolve();
     },
     "kill stand-ins": async () => {
@@ -88,26 +88,26 @@ class ChaosRun {
     "freeze and take over": async () => {
       const [one] = this.running;
       one?.signal("SIGSTOP");
-      await this.start();
+      await this.startSupervisor();
       await pause(this.random.between(0, 6_000));
       one?.signal("SIGCONT");
     },
     "kill draining Envoys, then all supervisors": async () => {
-      await this.#hangup();
+      await this.#sighupSupervisors();
       await pause(this.random.between(200, 3_000));
-      await this.#killDraining();
+      await this.#killDrainingEnvoys();
       await pause(this.random.between(0, 1_500));
-      await this.#killAll();
+      await this.#killAllSupervisors();
     },
     "kill draining Envoys between two handoffs": async () => {
-      await this.#hangup();
+      await this.#sighupSupervisors();
       await pause(this.random.between(200, 3_000));
-      await this.#killDraining();
-      await this.#hangup();
+      await this.#killDrainingEnvoys();
+      await this.#sighupSupervisors();
     },
   };
 
-  async #hangup(): Promise<void> {
+  async #sighupSupervisors(): Promise<void> {
     for (const one of this.running) {
       // Wait until the signal handler is installed, or SIGHUP would terminate the supervisor.
       await one.waitForEvent("supervisor_started");
@@ -115,11 +115,11 @@ class ChaosRun {
     }
   }
 
-  async #killAll(): Promise<void> {
+  async #killAllSupervisors(): Promise<void> {
     await Promise.all(this.running.map((one) => one.kill()));
   }
 
-  async #killDraining(): Promise<void> {
+  async #killDrainingEnvoys(): Promise<void> {
     const target = { hostname: "127.0.0.1", port: this.host.node.adminPort };
     const info = await serverInfo(target, 1_000).catch(() => undefined);
     if (info?.state !== "LIVE") return;
@@ -130,10 +130,10 @@ class ChaosRun {
 Deno.test(`random kills and pauses fail no request and leave no process behind (seed ${SEED}, ${ROUNDS} rounds)`, async () => {
   await using host = await createHostFixture();
   const chaos = new ChaosRun(host, new Random(SEED));
-  const first = await chaos.start();
+  const first = await chaos.startSupervisor();
   await first.waitForEvent("ready_changed", ({ ready }) => ready === true);
   const traffic = host.node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2, requestsPerSecond: 100 });
-  for (let round = 0; round < ROUNDS; round++) await chaos.runRound();
+  for (let round = 0; round < ROUNDS; round++) await chaos.injectRandomFault();
   await until("exactly one supervisor is running and ready", async () => {
     await chaos.ensureSupervisor();
     const [one, ...others] = chaos.running;
@@ -161,7 +161,10 @@ async function isReady(one: SupervisorProcess): Promise<boolean> {
   }
 }
 
-/** Returns the pids of this node's stand-in processes, whose first argument is the base id. */
+/**
+ * Returns the pids of the epochd-stand-in processes (which respond on a dead Envoy's hot restart socket) for this base
+ * id.
+ */
 function findStandInPids({ node: { baseId } }: HostFixture): number[] {
   return listRunningPids().filter((pid) =>
     argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId)

@@ -67,7 +67,7 @@ export class SupervisorProcess extends LoggedProcess {
     return (await this.kill("SIGTERM")).code;
   }
 
-  findWatchers(): number[] {
+  findEnvoyExitWatcherPids(): number[] {
     return childrenOf(this.pid).filter(({ pid }) => argvOf(pid)[1] === "watch").map(({ pid }) => pid);
   }
 

@@ -24,7 +24,7 @@ Deno.test("with --on-supervisor-death serve, Envoy is not epochd's child but a n
   const epochd = await host.startServing();
   const [pid] = [...host.findEnvoys().values()] as [number];
   assert.notEqual(readProcessInfo(pid)?.parentPid, epochd.pid);
-  await until("the epochd-launch watcher is running", () => epochd.findWatchers().length === 1);
+  await until("the epochd-launch watcher is running", () => epochd.findEnvoyExitWatcherPids().length === 1);
   assert.equal(await epochd.stop(), 0);
   assert.deepEqual(epochd.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -176,11 +176,11 @@ Deno.test("a killed epochd-launch watcher is restarted and not mistaken for an E
   const traffic = host.node.startTraffic();
   for (let kill = 0; kill < 3; kill++) {
     const [watcher] = await until("the watcher is running", () => {
-      const found = epochd.findWatchers();
+      const found = epochd.findEnvoyExitWatcherPids();
       return found.length === 1 ? found as [number] : undefined;
     });
     Deno.kill(watcher, "SIGKILL");
-    await until("a new watcher is running", () => epochd.findWatchers().some((pid) => pid !== watcher));
+    await until("a new watcher is running", () => epochd.findEnvoyExitWatcherPids().some((pid) => pid !== watcher));
   }
   assert.deepEqual(epochd.eventsNamed("epoch_exited", "serving_epoch_died"), []);
   assertNoFailures(await traffic.stop());

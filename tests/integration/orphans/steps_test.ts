@@ -129,7 +129,8 @@ Deno.test("launch records from an earlier boot are ignored", async () => {
   assert.equal(await first.stop(), 0);
   const path = `${host.node.stateDir}/launched-0`;
   const [, , at, ...rest] = Deno.readTextFileSync(path).trim().split(" ");
-  // Write a record with another boot id that names a running process, namely this test.
+  // Forge the record of a launched Envoy: its pid is that of a running process (this test), but its boot id is another
+  // boot's.
   const start = Deno.readTextFileSync("/proc/self/stat").split(") ")[1]!.split(" ")[19];
   const words = [...rest.slice(0, 3), "another-boot/1"];
   Deno.writeTextFileSync(path, `${Deno.pid} ${start} ${at} ${words.join(" ")}\n`);

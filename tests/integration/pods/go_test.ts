@@ -10,7 +10,7 @@ import { until, within } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { startGoSupervisor } from "./support/go_supervisor.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
-import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 Deno.test("epochd takes over from the Go supervisor and hands back to it without failing a request", async () => {
   await using node = createNodeFixture();
@@ -45,7 +45,7 @@ Deno.test("epochd takes over from the Go supervisor and hands back to it without
     drainTimeS: 1,
   });
   await pod.waitForEvent("superseded");
-  assert.ok(isMarkerFresh(pod.marker), "the old pod must stay ready until the new one can be");
+  assert.ok(isReadyMarkerFresh(pod.marker), "the old pod must stay ready until the new one can be");
   await pod.waitForEvent("ready_changed", ({ ready }) => ready === false);
   await readiness.stop();
   assert.deepEqual(readiness.findGaps().readyButFailing, []);

@@ -13,7 +13,7 @@ import { MAX_RECOVERY_MS } from "../faults/support/scenario.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
-import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 const KILL_POINTS = 20;
 
@@ -26,13 +26,13 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   const old = node.startPod("old", { version: "1.39.3", watchdog: "30s" });
   await old.waitForReady();
   const traffic = node.startTraffic();
-  await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
+  await until("the old pod's ready marker is fresh", () => isReadyMarkerFresh(old.marker));
   const readiness = watchReadiness([old], node.listenPort);
   let poisoned = 0;
   for (let moment = 0; moment < KILL_POINTS; moment++) {
     const joining = node.startPod(`joining-${moment}`, { bootstrap: stuckOnXds });
     if (moment % 2 === 0) await waitPartOfStartup(joining, moment / KILL_POINTS);
-    else await killChild(joining, moment / KILL_POINTS);
+    else await killJoiningEnvoy(joining, moment / KILL_POINTS);
     // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
     if (moment === KILL_POINTS - 2) await joining.waitForEvent("epoch_progress");
     await joining.kill();
@@ -41,7 +41,7 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   }
   assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
   assert.ok(unresponsiveXds.connections > 0, "at least one Envoy must have reached its control plane");
-  const epoch = Number((await findLatestEnvoy(old))?.[0]);
+  const epoch = Number((await findLatestEpochAndPid(old))?.[0]);
   // Stop watching readiness now, because only the old pod is watched and it is about to be replaced.
   await readiness.stop();
   const next = node.startPod("next");
@@ -86,7 +86,7 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
   const next = node.startPod("next", { parentShutdownTime: "6s" });
   await next.waitForLive(1);
   await old.waitForEvent("successor_attached");
-  await until("the old pod's ready marker is fresh", () => isMarkerFresh(old.marker));
+  await until("the old pod's ready marker is fresh", () => isReadyMarkerFresh(old.marker));
   const readiness = watchReadiness([old], node.listenPort);
   await next.kill();
   await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === true);
@@ -130,15 +130,15 @@ async function waitPartOfStartup(joining: Pod, fraction: number): Promise<void> 
   await pause(fraction * 1_000);
 }
 
-async function killChild(joining: Pod, fraction: number): Promise<void> {
+async function killJoiningEnvoy(joining: Pod, startupFraction: number): Promise<void> {
   await joining.waitForEvent("epoch_spawned");
-  await pause(fraction * 400);
+  await pause(startupFraction * 400);
   const pid = await until("the joining pod's Envoy is running", () => [...joining.findEnvoys().values()][0]);
   const since = joining.log.nextEventIndex();
   Deno.kill(pid, "SIGKILL");
   await joining.waitForEvent("segment_repaired", undefined, 10_000, since).catch(() => {});
 }
 
-function findLatestEnvoy(pod: Pod): Promise<[number, number] | undefined> {
+function findLatestEpochAndPid(pod: Pod): Promise<[number, number] | undefined> {
   return until("the old pod has an Envoy", () => [...pod.findEnvoys()].sort(([a], [b]) => b - a)[0]);
 }

@@ -14,19 +14,29 @@ const NOW = 1_700_000_000_000;
 
 interface FakeHost {
   slots: Record<number, readonly number[]>;
-  /** Socket indexes occupied by stand-ins, which bind only the parent socket. */
+  /**
+   * Hot restart socket indexes held by stand-in processes, which replace a dead Envoy and bind only its parent socket.
+   */
   standIns?: readonly number[];
   epochsByAdminPort: Map<number, number>;
   queriedPorts: number[];
   nowMs: number;
 }
 
-function buildEnvoySockets(slot: number): HotRestartSocket[] {
-  return (["parent", "child"] as const).flatMap((role) => [false, true].map((udp) => ({ role, udp, slot, inode: 1 })));
+function buildEnvoySockets(socketIndex: number): HotRestartSocket[] {
+  return (["parent", "child"] as const).flatMap((role) =>
+    [false, true].map((udp) => ({ role, udp, slot: socketIndex, inode: 1 }))
+  );
 }
 
-function createPodState(dir: TempDir, instance = "a", world: Partial<FakeHost> = {}, bootId = "boot", baseId = 7) {
-  const host: FakeHost = { slots: {}, epochsByAdminPort: new Map(), queriedPorts: [], nowMs: NOW, ...world };
+function createPodState(
+  dir: TempDir,
+  instance = "a",
+  hostOverrides: Partial<FakeHost> = {},
+  bootId = "boot",
+  baseId = 7,
+) {
+  const host: FakeHost = { slots: {}, epochsByAdminPort: new Map(), queriedPorts: [], nowMs: NOW, ...hostOverrides };
   const state = new SharedPodState({
     stateDir: dir.path,
     baseId,
@@ -160,11 +170,12 @@ Deno.test("SharedPodState: a predecessor does not overwrite its successor's fres
   a.host.nowMs += 300;
   assert.equal(await a.state.writeHeartbeatAndOwner(buildPublication(4)), undefined);
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 5);
-  // After 10 s the successor's heartbeat is stale, so the predecessor publishes again.
+  // After 10 s the successor's heartbeat is stale, so the predecessor may write its own epoch to the shared state
+  // again.
   a.host.nowMs += 10_000;
   await a.state.writeHeartbeatAndOwner(buildPublication(4));
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 4);
-  // A supervisor may lower the epoch that it published itself, as after a restart in place.
+  // A supervisor may replace its own epoch number in the shared state with a lower one, as after a restart at epoch 0.
   await a.state.writeHeartbeatAndOwner(buildPublication(0));
   assert.equal((await a.state.observePeers({ probeLock: false })).owner?.epoch, 0);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
-import { isMarkerFresh } from "./support/readiness.ts";
+import { isReadyMarkerFresh } from "./support/readiness.ts";
 
 Deno.test("a container restarted in a superseded pod stands by until the new pod is gone", async () => {
   await using node = createNodeFixture();
@@ -18,7 +18,10 @@ Deno.test("a container restarted in a superseded pod stands by until the new pod
   assert.deepEqual([event.pod, event.epoch], ["next", 1]);
   next.signal("SIGHUP");
   await next.waitForEvent("handoff_done");
-  await until("the new pod is ready as epoch 2", async () => (await next.status()).ready && isMarkerFresh(next.marker));
+  await until(
+    "the new pod is ready as epoch 2",
+    async () => (await next.status()).ready && isReadyMarkerFresh(next.marker),
+  );
   assert.equal((await again.status()).ready, false);
   assert.deepEqual(again.eventsNamed("epoch_spawned"), []);
   assertNoFailures(await traffic.stop());

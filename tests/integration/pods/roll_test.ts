@@ -9,7 +9,7 @@ import { fetchStats, serverInfo } from "../../support/envoy/admin.ts";
 import { until } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
-import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 import { computeCountedRatios, startCounterScraper } from "./support/scrape.ts";
 
 const ROLLS = 5;
@@ -20,7 +20,7 @@ const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s"
 Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, readiness and stats intact", async () => {
   await using node = createNodeFixture({ statsFlushIntervalMs: 200 });
   const first = node.startPod("p0", { version: "1.39.3", ...SHUTDOWN });
-  await until("the first pod's ready marker is fresh", () => isMarkerFresh(first.marker));
+  await until("the first pod's ready marker is fresh", () => isReadyMarkerFresh(first.marker));
   const traffic = node.startTraffic({ requestsPerSecond: PER_SECOND });
   const readiness = watchReadiness(node.pods, node.listenPort);
   const countSent = () => traffic.snapshot().requests + readiness.samples.length;
@@ -33,7 +33,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
     await held.opened;
     await next.waitForLive(roll);
     await assertStreamCompletes(held);
-    await until("the new pod's ready marker is fresh", () => isMarkerFresh(next.marker));
+    await until("the new pod's ready marker is fresh", () => isReadyMarkerFresh(next.marker));
     // Like a DaemonSet with maxSurge, stop the old pod once the new one is ready.
     assert.equal(await old.stop(), 0);
     assert.deepEqual(old.eventsNamed("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
@@ -62,7 +62,8 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
   assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4, 5]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  // Losing the parent's last counts would make a window's ratio dip, and counting them twice would make it spike.
+  // Compare Envoy's request counter with the requests sent, per 2 s window. The ratio dips if a handoff loses the
+  // parent's last counts, and spikes if it counts them twice.
   const windows = computeCountedRatios(scraped, 2_000);
   assert.ok(windows.length >= ROLLS, `only ${scraped.length} samples`);
   const [least, most] = [Math.min(...windows), Math.max(...windows)];

@@ -80,7 +80,7 @@ Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection
     { state: "LIVE", epoch: 0 },
     "the old Envoy must still respond on the existing connection",
   );
-  // A third pod must nevertheless find epoch 1 as its predecessor.
+  // Although the old Envoy still reports LIVE on that connection, a third pod must take over from epoch 1.
   const c = node.startPod("c", { parentShutdownTime: "4s" });
   await c.waitForLive(2);
   await c.waitForReady();
@@ -91,7 +91,8 @@ Deno.test("a pod whose user does not own the shared memory segment exits with 3 
   await using node = createNodeFixture();
   const a = node.startPod("a");
   await a.waitForReady();
-  // Give the other user its own state directory, so that the segment is the only reason for the refusal.
+  // Give the other user its own state directory, so that only the ownership of Envoy's shared memory can cause the
+  // refusal.
   Deno.chmodSync(node.directory.path, 0o755);
   const own = node.directory.at("nobody");
   for (const path of [own, `${own}/pod`]) {
@@ -100,7 +101,7 @@ Deno.test("a pod whose user does not own the shared memory segment exits with 3 
   }
   const path = node.writeBootstrap("b");
   Deno.chmodSync(path, 0o644);
-  const b = node.startPod("b", { isolated: false, ...buildNobodyOptions(own), bootstrapPath: path });
+  const b = node.startPod("b", { isolated: false, ...buildPodOptionsForUserNobody(own), bootstrapPath: path });
   assert.equal((await within("the new pod's exit", b.exit)).code, 3);
   assert.match(
     b.log.tail(),
@@ -184,7 +185,7 @@ Deno.test("with a read-only state directory the service keeps serving and report
   }
 });
 
-function buildNobodyOptions(directory: string) {
+function buildPodOptionsForUserNobody(directory: string) {
   return {
     directory: `${directory}/pod`,
     stateDir: `${directory}/state`,

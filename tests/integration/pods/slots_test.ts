@@ -14,7 +14,7 @@ import { until } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod, PodOptions } from "./support/pod.ts";
-import { isMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
 const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
 
@@ -52,7 +52,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   await a.waitForLive(0);
   await waitUntilAbleToTakeOver(b);
   assert.deepEqual([(await b.status()).phase, b.eventsNamed("epoch_spawned")], ["standing_by", []]);
-  await until("slot a's ready marker is fresh", () => isMarkerFresh(a.marker));
+  await until("slot a's ready marker is fresh", () => isReadyMarkerFresh(a.marker));
   const traffic = node.startTraffic({ requestsPerSecond: 500 });
   const readiness = watchReadiness([a, b], node.listenPort);
   const first = traffic.hold();
@@ -69,7 +69,8 @@ Deno.test("slots take over from each other by annotation and by command, and one
   const { code, stdout } = await takeover;
   assert.equal(code, 0, stdout);
   assert.match(stdout, /epoch 2 is serving, epoch 1 has exited/);
-  // The annotation still names b, but it was already acted on, so b must stay on standby.
+  // The pod's active-slot annotation still names container b, but that request was already carried out, so b must stay
+  // on standby.
   await b.waitForEvent("standby_began", () => true, undefined, b.log.events.length);
   const again = await a.command("takeover");
   assert.deepEqual([again.code, again.stdout], [0, "slot a is already serving, or is about to\n"]);

@@ -13,7 +13,10 @@ import type { Pod } from "./support/pod.ts";
 
 const ABSTRACT = ["--hot-restart-sockets", "abstract"];
 
-/** Returns the kind of hot restart socket that the pod's latest Envoy uses, and `keptSockets` from its status. */
+/**
+ * Returns the kind of hot restart socket (files or abstract) that the pod's latest Envoy uses, and the `keptSockets`
+ * field of epochd's status.
+ */
 async function readSocketKinds(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
   const { pid } = await until(
     "the pod's Envoy is running",
@@ -22,7 +25,7 @@ async function readSocketKinds(pod: Pod): Promise<readonly [has: string, kept: u
   return [argvOf(pid).includes("--socket-path") ? "files" : "abstract", (await pod.status()).keptSockets];
 }
 
-async function restartDrained(pod: Pod): Promise<void> {
+async function drainAndColdRestart(pod: Pod): Promise<void> {
   const { code, stderr } = await pod.command("restart", "--drained", "--wait");
   assert.equal(code, 0, stderr);
 }
@@ -40,7 +43,7 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   const { stdout, stderr } = await b.command("status");
   assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained` to switch/);
   assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 inherited abstract sockets/);
-  await restartDrained(b);
+  await drainAndColdRestart(b);
   assert.deepEqual(await readSocketKinds(b), ["files", undefined]);
   traffic = node.startTraffic();
   // Mount the same state directory at another path in this pod, as a hostPath volume may be.
@@ -51,6 +54,6 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   await c.waitForReady();
   assert.deepEqual(await readSocketKinds(c), ["files", "files"]);
   assertNoFailures(await traffic.stop());
-  await restartDrained(c);
+  await drainAndColdRestart(c);
   assert.deepEqual(await readSocketKinds(c), ["abstract", undefined]);
 });

@@ -120,7 +120,7 @@ Deno.test("a joining pod waits for an unreachable control plane while the old po
 
 Deno.test("while handoff.lock is held, a joining pod exits with 4 and the serving pod's handoff is refused", async () => {
   await using node = createNodeFixture();
-  // The timeout must still be long enough for this pod's own start.
+  // Use a short --live-timeout, but one that is long enough for this pod's own Envoy to start.
   const old = node.startPod("old", { flags: ["--live-timeout", "4s"] });
   await old.waitForReady();
   const traffic = node.startTraffic();
@@ -131,7 +131,7 @@ Deno.test("while handoff.lock is held, a joining pod exits with 4 and the servin
   assert.match(String(next.eventsNamed("ended")[0]?.msg), /another supervisor has held handoff\.lock for 2 s/);
   await old.waitForEvent("handoff_failed", ({ msg }) => String(msg).includes("handoff.lock"));
   assert.equal((await old.status()).ready, true);
-  // Shutdown must not wait for the lock either.
+  // The serving pod must be able to shut down while another process holds handoff.lock.
   assertNoFailures(await traffic.stop());
   assert.equal(await old.stop(), 0);
 });

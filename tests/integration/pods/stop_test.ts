@@ -17,7 +17,8 @@ import { provideStandIn } from "../../../tools/native/stand_in.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { watchReadiness } from "./support/readiness.ts";
 
-// Build epochd-stand-in at the path where an epochd that runs from source expects it.
+// Build epochd-stand-in, the helper that responds on a dead Envoy's hot restart socket, where an epochd that runs from
+// source looks for it.
 await provideStandIn();
 
 Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain until its successor terminates it", async () => {
@@ -42,7 +43,7 @@ Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain unt
   assertNoFailures(await traffic.stop());
   assert.deepEqual(old.eventsNamed("epoch_ending", "drain_began"), []);
   assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
-  // Do not check noneReady: the old pod exits with its Envoy, possibly before the new pod is reported ready.
+  // Allow moments without a ready pod: the old pod exits with its Envoy, possibly before the new pod is reported ready.
   assert.deepEqual(readiness.findGaps().readyButFailing, []);
 });
 

@@ -11,7 +11,7 @@ import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
 import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
-import { listStoredBinaries, listStoreEntries, readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import { listStoredBinaries, listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
 import { assertNoFailures, createFixture, findEvents, type Fixture, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
@@ -271,7 +271,10 @@ Deno.test("a pushed binary that exits before LIVE is rolled back and not retried
   await assertPushRefused(epochd, [dies, "--wait"], /refused.*child_died.*exit code 3/s);
   const undone = await epochd.waitForEvent("binary_rolled_back");
   assert.match(String(undone.why), /exit code 3/);
-  assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], [undefined, undefined]);
+  assert.deepEqual([readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")], [
+    undefined,
+    undefined,
+  ]);
   assert.deepEqual(findEvents(epochd, "retry_planned"), []);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);
@@ -289,19 +292,23 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     envoyPath: envoyPath("1.38.3"),
   });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  const before = [readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")];
+  const before = [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")];
   for (const moment of ["live", "drained"] as const) {
     const crashes = writeEnvoyWrapper(fixture, `crashes-${moment}`, `# ${moment}\n${body}`);
     const { code, stderr } = await epochd.command("push", crashes, `--wait=${moment}`);
     assert.equal(code, 0, stderr);
     assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
-    assert.notEqual(readStoreLink(fixture, "current"), before[0]);
+    assert.notEqual(readBinaryStoreSymlink(fixture, "current"), before[0]);
     const undone = findEvents(epochd, "binary_rolled_back").length;
     const lives = findEvents(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
     await until("the push is rolled back", () => findEvents(epochd, "binary_rolled_back").length > undone);
     await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > lives);
-    assert.deepEqual([readStoreLink(fixture, "current"), readStoreLink(fixture, "previous")], before, moment);
+    assert.deepEqual(
+      [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")],
+      before,
+      moment,
+    );
     assert.equal((await serverInfo(fixture.admin)).version, "1.39.3", moment);
     Deno.removeSync(crash);
     await until("only one Envoy is running", () => epochd.envoyPids().length === 1);
@@ -325,11 +332,11 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   assert.match(stdout, /^a drained restart of envoy closes \d+ connections?/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version], [0, "1.40.0"]);
-  assert.notEqual(readStoreLink(fixture, "current"), undefined);
+  assert.notEqual(readBinaryStoreSymlink(fixture, "current"), undefined);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("binary_rolled_back");
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
-  assert.equal(readStoreLink(fixture, "current"), undefined);
+  assert.equal(readBinaryStoreSymlink(fixture, "current"), undefined);
   const alone = await epochd.command("rollback", "--drained");
   assert.deepEqual([alone.code, /--drained: requires --binary/.test(alone.stderr)], [2, true], alone.stderr);
 });

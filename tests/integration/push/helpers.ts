@@ -37,7 +37,7 @@ export function listStoreEntries(fixture: Fixture): readonly string[] {
   return names.filter((name) => name !== ".lock").sort();
 }
 
-export function readStoreLink(fixture: Fixture, name: "current" | "previous"): string | undefined {
+export function readBinaryStoreSymlink(fixture: Fixture, name: "current" | "previous"): string | undefined {
   try {
     return Deno.readLinkSync(fixture.directory.at("slots/envoy", name));
   } catch {

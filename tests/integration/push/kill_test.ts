@@ -10,7 +10,7 @@ import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { listStoredBinaries, listStoreEntries, readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import { listStoredBinaries, listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
 import { createFixture, findEvents, type Fixture } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
@@ -18,7 +18,10 @@ const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 interface Step {
   readonly name: string;
   readonly isReached: (fixture: Fixture, epochd: Epochd, before: string | undefined) => boolean;
-  /** Set if the pushed binary has passed probation at this step, so that the next epochd must keep it. */
+  /**
+   * Set if, at this step, the pushed binary can no longer be rolled back automatically, so the next epochd must keep
+   * it.
+   */
   readonly hasPassedProbation?: true;
 }
 
@@ -40,7 +43,7 @@ const STEPS: readonly Step[] = [
   { name: "trial.json is written", isReached: (fixture) => hasStoreEntry(fixture, "trial.json") },
   {
     name: "the current link is switched",
-    isReached: (fixture, _, before) => readStoreLink(fixture, "current") !== before,
+    isReached: (fixture, _, before) => readBinaryStoreSymlink(fixture, "current") !== before,
   },
   { name: "the handoff has started", isReached: (_, epochd) => hasLogged(epochd, "handoff_began") },
   { name: "the epoch is spawned", isReached: (_, epochd) => hasLogged(epochd, "epoch_spawned", 2) },
@@ -79,9 +82,9 @@ async function assertRecoversAfterRestart(
   assert.ok(expected.includes(version), `${step}: Envoy ${version} is serving, expected ${expected.join(" or ")}`);
   const unexpected = listStoreEntries(fixture).filter((name) => !/^([0-9a-f]{64}|current|previous)$/.test(name));
   assert.deepEqual(unexpected, [], step);
-  // The `current` link must point to the running binary.
+  // The binary store's `current` symlink must point to the running binary.
   const running = (await listStoredBinaries(later)).find((slot) => slot.running);
-  assert.equal(readStoreLink(fixture, "current"), running?.digest, step);
+  assert.equal(readBinaryStoreSymlink(fixture, "current"), running?.digest, step);
   const after: EnvoyVersion = version === "1.40.0" ? "1.39.3" : "1.40.0";
   const { code, stderr } = await later.command("push", envoyPath(after), "--wait=live");
   assert.equal(code, 0, `${step}: ${stderr}`);
@@ -97,7 +100,7 @@ for (const step of STEPS) {
       envoyPath: envoyPath("1.38.3"),
       extraArguments: trial,
     });
-    const before = readStoreLink(fixture, "current");
+    const before = readBinaryStoreSymlink(fixture, "current");
     const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait");
     await until(step.name, () => step.isReached(fixture, epochd, before), { everyMs: 1 });
     await killEpochdAndEnvoys(epochd);
@@ -118,9 +121,11 @@ Deno.test("epochd recovers from SIGKILL during rollback --binary when the curren
   for (const version of ["1.39.3", "1.40.0"] as const) {
     assert.equal((await epochd.command("push", envoyPath(version), "--wait=drained")).code, 0);
   }
-  const before = readStoreLink(fixture, "current");
+  const before = readBinaryStoreSymlink(fixture, "current");
   const back = epochd.command("rollback", "--binary", "--wait");
-  await until("the current link is switched", () => readStoreLink(fixture, "current") !== before, { everyMs: 1 });
+  await until("the current link is switched", () => readBinaryStoreSymlink(fixture, "current") !== before, {
+    everyMs: 1,
+  });
   await killEpochdAndEnvoys(epochd);
   await back;
   await assertRecoversAfterRestart(fixture, epochd.baseId, ["1.40.0", "1.39.3"], "rollback");

@@ -58,8 +58,8 @@ Deno.test("--watch-binary ignores a touch and a reinstall with the same content"
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   Deno.utimeSync(envoy, new Date(), new Date());
   installByRename(envoyPath("1.39.3"), envoy);
-  // SIGHUP rereads the binary. By then the watch has seen the changes above, and a cached preflight shows an equal
-  // digest.
+  // Force a handoff with SIGHUP. By then the file watch has seen the changes above, and a cached preflight result
+  // proves that the binary's digest is unchanged.
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
   const passed = findEvents(epochd, "preflight_passed");

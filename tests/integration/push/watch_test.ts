@@ -9,7 +9,7 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
-import { readStoreLink, startWithBinaryStore } from "./helpers.ts";
+import { readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
 import {
   assertNoFailures,
   createFixture,
@@ -33,7 +33,7 @@ function switchCurrentLink(fixture: Fixture, digest: string): void {
   Deno.renameSync(`${path}.new`, path);
 }
 
-function prepareStorePath(fixture: Fixture, digest: string): string {
+function createStoredBinaryDir(fixture: Fixture, digest: string): string {
   const path = fixture.directory.at("slots/envoy", digest);
   Deno.mkdirSync(path, { recursive: true });
   Deno.chmodSync(path, 0o755);
@@ -47,16 +47,16 @@ Deno.test("--watch-binary applies a stored binary once it is linked as current a
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const first = hashEnvoyBinary("1.39.3");
-  Deno.copyFileSync(envoyPath("1.39.3"), prepareStorePath(fixture, first));
+  Deno.copyFileSync(envoyPath("1.39.3"), createStoredBinaryDir(fixture, first));
   switchCurrentLink(fixture, first);
   await waitForHandoff(epochd, 1);
   assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   await waitForHandoff(epochd, 1, "done");
-  // Like `rsync --inplace`, switch the link first and then write the file in pieces.
+  // Like `rsync --inplace`, switch the `current` symlink first and then write the binary in pieces.
   const second = hashEnvoyBinary("1.40.0");
   const bytes = Deno.readFileSync(envoyPath("1.40.0"));
   {
-    using file = Deno.openSync(prepareStorePath(fixture, second), { write: true, create: true, mode: 0o755 });
+    using file = Deno.openSync(createStoredBinaryDir(fixture, second), { write: true, create: true, mode: 0o755 });
     switchCurrentLink(fixture, second);
     for (let sent = 0; sent < bytes.length;) {
       sent += file.writeSync(bytes.subarray(sent, sent + 20_000_000));
@@ -96,17 +96,18 @@ Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe pe
   });
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
-  // Use `restart --wait`, which returns after the check, so that no check overlaps the test's next change.
+  // Use `restart --wait`, which returns only once the binary has been checked, so that the test's next change cannot
+  // overlap that.
   const assertRestartRefused = async (refusal: string) => {
     const { code, stdout } = await epochd.command("restart", "--wait", "--json");
     assert.deepEqual([code, JSON.parse(stdout).refusal], [1, refusal]);
   };
   const wrong = "0".repeat(64);
-  Deno.copyFileSync(envoyPath("1.39.3"), prepareStorePath(fixture, wrong));
+  Deno.copyFileSync(envoyPath("1.39.3"), createStoredBinaryDir(fixture, wrong));
   switchCurrentLink(fixture, wrong);
   await epochd.waitForEvent("handoff_failed", ({ refusal }) => refusal === "digest_differs");
   const digest = hashEnvoyBinary("1.39.3");
-  const path = prepareStorePath(fixture, digest);
+  const path = createStoredBinaryDir(fixture, digest);
   Deno.copyFileSync(envoyPath("1.39.3"), path);
   switchCurrentLink(fixture, digest);
   await assertRestartRefused("signature_missing");
@@ -129,17 +130,17 @@ Deno.test("--watch-binary rolls back a stored binary that crashes on probation a
     extraArguments: WATCH,
   });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
-  const good = readStoreLink(fixture, "current")!;
+  const good = readBinaryStoreSymlink(fixture, "current")!;
   const crash = fixture.directory.at("crash");
   const script = `#!/bin/sh\ncase "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac\n` +
     `exec ${envoyPath("1.40.0")} "$@"\n`;
   const digest = createHash("sha256").update(script).digest("hex");
-  Deno.writeTextFileSync(prepareStorePath(fixture, digest), script, { mode: 0o755 });
+  Deno.writeTextFileSync(createStoredBinaryDir(fixture, digest), script, { mode: 0o755 });
   switchCurrentLink(fixture, digest);
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("serving_epoch_died", ({ answer }) => answer === "rollback");
-  await until("the current link is reset", () => readStoreLink(fixture, "current") === good);
+  await until("the current link is reset", () => readBinaryStoreSymlink(fixture, "current") === good);
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
 });

@@ -41,7 +41,7 @@ function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>
   };
 }
 
-function makeLinkHeldFact(dir: TempDir, holderPid: number, ownPid: number): SupervisorFact {
+function makeApiSymlinkHeldEvent(dir: TempDir, holderPid: number, ownPid: number): SupervisorFact {
   return {
     kind: "api_link_held",
     path: dir.at("api.sock"),
@@ -62,11 +62,11 @@ Deno.test("the api.sock link stays with its holder until the holder stops accept
   assert.equal(await second.begin(), undefined);
   await pause(SEVERAL_POLLS_MS);
   assert.equal(readLinkTarget(dir), "api-1.sock");
-  assert.deepEqual([first.logged, second.logged], [[listening], [makeLinkHeldFact(dir, 1, 2)]]);
+  assert.deepEqual([first.logged, second.logged], [[listening], [makeApiSymlinkHeldEvent(dir, 1, 2)]]);
   assert.equal(second.probes.times, 0, "a supervisor that does not hold the link must not be probed");
   first.stop();
   await until("the link points to the second supervisor", () => readLinkTarget(dir) === "api-2.sock");
-  assert.deepEqual(second.logged, [makeLinkHeldFact(dir, 1, 2), listening]);
+  assert.deepEqual(second.logged, [makeApiSymlinkHeldEvent(dir, 1, 2), listening]);
 });
 
 Deno.test("the api.sock link is replaced if it dangles, loops, points to a file or is removed", async () => {
@@ -98,7 +98,7 @@ Deno.test("a supervisor that takes over claims the api.sock link, and the previo
   await until("the link points to the second supervisor", () => readLinkTarget(dir) === "api-2.sock");
   await pause(SEVERAL_POLLS_MS);
   assert.equal(readLinkTarget(dir), "api-2.sock");
-  assert.deepEqual(first.logged.at(-1), makeLinkHeldFact(dir, 2, 1));
+  assert.deepEqual(first.logged.at(-1), makeApiSymlinkHeldEvent(dir, 2, 1));
   second.stop();
   await until("the link points to the first supervisor again", () => readLinkTarget(dir) === "api-1.sock");
 });

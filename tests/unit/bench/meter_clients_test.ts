@@ -24,7 +24,7 @@ const OK_WITH_CLOSE = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nco
 type ServerScript = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
 
 async function runClientAgainstScript(
-  client: (desk: ClientContext) => Promise<void>,
+  client: (context: ClientContext) => Promise<void>,
   script: ServerScript | undefined,
   isDone: (tally: Tally) => boolean,
 ): Promise<Counts> {

@@ -32,125 +32,155 @@ const SLOW_EXIT: RestartRecord = { ...HANDOFF, goneAtMs: 16_400 };
 const REPLACED: RestartRecord = { ...HANDOFF, kind: "replaced", goneAtMs: 10_050 };
 const STOP: RestartRecord = { number: 1, kind: "stop", triggeredAtMs: 10_000, goneAtMs: 13_100, from: "1.40.0" };
 
-function makeLoss(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
+function makeLostRequest(kind: LossKind, atMs: number, sentAtMs = atMs - 1): Loss {
   return { kind, atMs, sentAtMs, detail: "test loss" };
 }
 
 const CASES: readonly [string, Protocol | "load", Loss, RestartRecord, EnvoyLimitation | undefined][] = [
-  ["a reset during a handoff", "h1-keep-alive", makeLoss("reset", 12_000), HANDOFF, undefined],
-  ["a refused connection during a handoff", "h1-new", makeLoss("refused", 10_210), HANDOFF, undefined],
+  ["a reset during a handoff", "h1-keep-alive", makeLostRequest("reset", 12_000), HANDOFF, undefined],
+  ["a refused connection during a handoff", "h1-new", makeLostRequest("refused", 10_210), HANDOFF, undefined],
   [
     "a finite TCP session cut at parent shutdown",
     "tcp",
-    makeLoss("reset", 15_210),
+    makeLostRequest("reset", 15_210),
     HANDOFF,
     undefined,
   ],
   [
     "an endless TCP session cut at parent shutdown",
     "tcp-for-ever",
-    makeLoss("reset", 15_210),
+    makeLostRequest("reset", 15_210),
     HANDOFF,
     "parent_shutdown",
   ],
   [
     "an endless TCP session cut at parent shutdown after LIVE was observed late",
     "tcp-for-ever",
-    makeLoss("reset", 15_210),
+    makeLostRequest("reset", 15_210),
     SEEN_LATE,
     "parent_shutdown",
   ],
-  ["an endless TCP session cut while the parent drains", "tcp-for-ever", makeLoss("reset", 12_000), HANDOFF, undefined],
+  [
+    "an endless TCP session cut while the parent drains",
+    "tcp-for-ever",
+    makeLostRequest("reset", 12_000),
+    HANDOFF,
+    undefined,
+  ],
   [
     "an endless TCP session refused at parent shutdown",
     "tcp-for-ever",
-    makeLoss("refused", 15_210),
+    makeLostRequest("refused", 15_210),
     HANDOFF,
     undefined,
   ],
   [
     "an endless TCP session cut because the parent was killed",
     "tcp-for-ever",
-    makeLoss("reset", 10_050),
+    makeLostRequest("reset", 10_050),
     REPLACED,
     undefined,
   ],
-  ["a datagram lost while an Envoy 1.39 parent drains", "udp", makeLoss("unanswered", 12_700, 12_000), OLD, "udp_dark"],
+  [
+    "a datagram lost while an Envoy 1.39 parent drains",
+    "udp",
+    makeLostRequest("unanswered", 12_700, 12_000),
+    OLD,
+    "udp_dark",
+  ],
   [
     "a datagram lost just after an Envoy 1.39 parent exits",
     "udp",
-    makeLoss("unanswered", 16_000, 15_300),
+    makeLostRequest("unanswered", 16_000, 15_300),
     OLD,
     "udp_dark",
   ],
   [
     "a datagram lost long after an Envoy 1.39 parent exits",
     "udp",
-    makeLoss("unanswered", 18_000, 17_300),
+    makeLostRequest("unanswered", 18_000, 17_300),
     OLD,
     undefined,
   ],
   [
     "a datagram lost while an Envoy 1.40 parent drains",
     "udp",
-    makeLoss("unanswered", 12_700, 12_000),
+    makeLostRequest("unanswered", 12_700, 12_000),
     HANDOFF,
     undefined,
   ],
   [
     "a datagram in flight when an Envoy 1.40 parent exits",
     "udp",
-    makeLoss("unanswered", 15_900, 15_190),
+    makeLostRequest("unanswered", 15_900, 15_190),
     HANDOFF,
     "udp_end",
   ],
   [
     "a datagram lost during the shutdown of a parent that exits slowly",
     "udp",
-    makeLoss("unanswered", 17_190, 15_190),
+    makeLostRequest("unanswered", 17_190, 15_190),
     SLOW_EXIT,
     "udp_end",
   ],
   [
     "a datagram lost before the shutdown of a parent that exits slowly",
     "udp",
-    makeLoss("unanswered", 16_500, 14_500),
+    makeLostRequest("unanswered", 16_500, 14_500),
     SLOW_EXIT,
     undefined,
   ],
   [
     "a datagram lost after an Envoy 1.40 parent has exited",
     "udp",
-    makeLoss("unanswered", 16_000, 15_290),
+    makeLostRequest("unanswered", 16_000, 15_290),
     HANDOFF,
     undefined,
   ],
-  ["a datagram lost when the parent was killed", "udp", makeLoss("unanswered", 10_740, 10_040), REPLACED, undefined],
+  [
+    "a datagram lost when the parent was killed",
+    "udp",
+    makeLostRequest("unanswered", 10_740, 10_040),
+    REPLACED,
+    undefined,
+  ],
   [
     "an HTTP/3 request lost while an Envoy 1.39 parent drains",
     "h3",
-    makeLoss("unanswered", 15_000, 12_000),
+    makeLostRequest("unanswered", 15_000, 12_000),
     OLD,
     undefined,
   ],
-  ["a connection refused after a shutdown", "h1-new", makeLoss("refused", 13_050), STOP, "stopped"],
+  ["a connection refused after a shutdown", "h1-new", makeLostRequest("refused", 13_050), STOP, "stopped"],
   [
     "a connection reset as the listener closes at shutdown",
     "h1-new",
-    makeLoss("reset", 13_010, 13_009),
+    makeLostRequest("reset", 13_010, 13_009),
     STOP,
     "stopped",
   ],
-  ["a request reset while Envoy drains for a shutdown", "h1-keep-alive", makeLoss("reset", 10_020), STOP, undefined],
+  [
+    "a request reset while Envoy drains for a shutdown",
+    "h1-keep-alive",
+    makeLostRequest("reset", 10_020),
+    STOP,
+    undefined,
+  ],
   [
     "an endless TCP session cut when the shutdown's drain time ends",
     "tcp-for-ever",
-    makeLoss("reset", 13_010),
+    makeLostRequest("reset", 13_010),
     STOP,
     "stopped",
   ],
-  ["an endless TCP session cut at the shutdown signal", "tcp-for-ever", makeLoss("reset", 10_010), STOP, undefined],
-  ["a wrong response", "load", makeLoss("wrong", 12_000), OLD, undefined],
+  [
+    "an endless TCP session cut at the shutdown signal",
+    "tcp-for-ever",
+    makeLostRequest("reset", 10_010),
+    STOP,
+    undefined,
+  ],
+  ["a wrong response", "load", makeLostRequest("wrong", 12_000), OLD, undefined],
 ];
 
 for (const [what, protocol, observedLoss, mark, limit] of CASES) {
@@ -161,7 +191,7 @@ for (const [what, protocol, observedLoss, mark, limit] of CASES) {
 
 Deno.test("drop meter: a loss that two handoffs could explain is attributed to the later one", () => {
   const next: RestartRecord = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
-  const excuse = explainLoss("udp", makeLoss("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
+  const excuse = explainLoss("udp", makeLostRequest("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
   assert.deepEqual([excuse?.limit, excuse?.mark.number], ["udp_dark", 2]);
 });
 
@@ -176,7 +206,7 @@ Deno.test("graceful and idle closes are not losses, and a withdrawn request does
   tally.recordSent();
   tally.undoSent();
   tally.recordSent();
-  tally.recordLoss(makeLoss("reset", 500));
+  tally.recordLoss(makeLostRequest("reset", 500));
   tally.finish(900);
   const { sent, answered, toldToGo, idleClosed, losses, longestGapMs } = tally.counts();
   assert.deepEqual([sent, answered, toldToGo, idleClosed, losses.length], [4, 3, 1, 1, 1]);
@@ -206,7 +236,7 @@ const LOAD: LoadReport = {
 };
 
 function buildReport(
-  marks: readonly RestartRecord[],
+  restarts: readonly RestartRecord[],
   losses: readonly Loss[],
   load = LOAD,
   sessions: readonly Session[] = [],
@@ -219,14 +249,14 @@ function buildReport(
   }
   const counts = new Map([["udp", tally.counts()]] as const);
   const about = { scenario: "restart", subject: "s", key: "k", envoy: "1.40.0" } as const;
-  return scenarioReport({ ...about, marks, bounds: BOUNDS, counts, load });
+  return scenarioReport({ ...about, marks: restarts, bounds: BOUNDS, counts, load });
 }
 
 Deno.test("the scenario report counts drops separately from Envoy limitations, which it groups by version", () => {
   const quiet = { ...LOAD, wrong: [], errors: { refused: 0, reset: 0, unanswered: 0 } };
   const report = buildReport(
     [OLD],
-    [makeLoss("unanswered", 12_700, 12_000), makeLoss("unanswered", 19_000, 18_300)],
+    [makeLostRequest("unanswered", 12_700, 12_000), makeLostRequest("unanswered", 19_000, 18_300)],
     quiet,
   );
   assert.equal(report.drops, 1);

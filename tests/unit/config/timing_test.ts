@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../../../lib/config/rules/timing.ts";
 
-function makeTimesFromSeconds(drain: number, parent: number, grace: number, delay = 0): TimingSettings {
-  const [drain_time, parent_shutdown_time, grace_period, pre_drain_delay] = [drain, parent, grace, delay].map((s) =>
-    s * 1000
-  );
+function makeTimesFromSeconds(drain: number, parentShutdown: number, grace: number, preDrainDelay = 0): TimingSettings {
+  const [drain_time, parent_shutdown_time, grace_period, pre_drain_delay] = [
+    drain,
+    parentShutdown,
+    grace,
+    preDrainDelay,
+  ].map((s) => s * 1000);
   return { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } as TimingSettings;
 }
 

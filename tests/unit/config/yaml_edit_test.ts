@@ -16,8 +16,8 @@ services:
 log:
   level: info`;
 
-function applyEdit(path: string, value?: unknown, from = text): string {
-  const result = editYaml(from, [{ path: path.split("."), value }]);
+function applyEdit(dottedKey: string, value?: unknown, yaml = text): string {
+  const result = editYaml(yaml, [{ dottedKey: dottedKey.split("."), value }]);
   assert.ok("text" in result, JSON.stringify(result));
   return result.text;
 }
@@ -57,5 +57,5 @@ Deno.test("a YAML edit keeps comments when it replaces a list", () => {
 });
 
 Deno.test("a YAML edit returns an error for invalid YAML", () => {
-  assert.ok("why" in editYaml("a: [", [{ path: ["a"], value: 1 }]));
+  assert.ok("why" in editYaml("a: [", [{ dottedKey: ["a"], value: 1 }]));
 });

@@ -15,11 +15,14 @@ const LISTENING: ListenerHealth = {
 const CLOSED = { admin: false, traffic: false };
 const REPAIRED: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 2_001 };
 
-/** Returns the kinds of facts logged after a successor died with INITIALIZING set and its parent's sockets were read. */
-function runSuccessorDeath(
-  tookAdmin: boolean,
+/**
+ * Simulates a successor Envoy that died while initialising, followed by a check of its parent's listen sockets. Returns
+ * the names of the events that are logged.
+ */
+function simulateSuccessorDeath(
+  successorTookAdminPort: boolean,
   listenerHealth: ListenerHealth,
-  listens: ProcessCheckResult["listens"],
+  parentListenSockets: ProcessCheckResult["listens"],
 ): readonly string[] {
   const reaped: State = makeState({
     kind: "replacing",
@@ -31,13 +34,20 @@ function runSuccessorDeath(
       attempt: 3,
       plan: plan("b1"),
       refusal: refusal("child_died", "killed"),
-      tookAdmin,
+      tookAdmin: successorTookAdminPort,
       sinceMs: 2_000,
       exit: { code: 137, signal: "SIGKILL" },
     },
   }, { attempts: 3, listenerHealth });
   const repaired = transition(reaped, REPAIRED, settings);
-  const vitals: Event = { kind: "vitals", attempt: 2, alive: true, detail: "", listens, atMs: 2_002 };
+  const vitals: Event = {
+    kind: "vitals",
+    attempt: 2,
+    alive: true,
+    detail: "",
+    listens: parentListenSockets,
+    atMs: 2_002,
+  };
   const isQueried = repaired.effects.some(({ kind }) => kind === "query_vitals");
   const facts = [...repaired.facts, ...isQueried ? transition(repaired.state, vitals, settings).facts : []];
   return facts.map(({ kind }) => kind);
@@ -45,21 +55,21 @@ function runSuccessorDeath(
 
 Deno.test("a successor that left INITIALIZING set counts as having died after LIVE if its parent has closed its listeners", () => {
   for (const tookAdmin of [false, true]) {
-    const facts = runSuccessorDeath(tookAdmin, LISTENING, CLOSED);
+    const facts = simulateSuccessorDeath(tookAdmin, LISTENING, CLOSED);
     assert.ok(facts.includes("serving_epoch_died") && !facts.includes("handoff_failed"), facts.join());
   }
 });
 
 Deno.test("a parent that still listens, or whose sockets are unreadable, has only lost its admin interface", () => {
   for (const listens of [{ admin: false, traffic: true }, undefined]) {
-    const facts = runSuccessorDeath(true, LISTENING, listens);
+    const facts = simulateSuccessorDeath(true, LISTENING, listens);
     assert.ok(facts.includes("admin_lost") && !facts.includes("serving_epoch_died"), facts.join());
   }
 });
 
 Deno.test("closed listeners are no evidence that the successor was LIVE if the parent was not listening before the handoff", () => {
   for (const listenerHealth of [{ ...LISTENING, hasListened: false }, { ...LISTENING, misses: 2 }]) {
-    const facts = runSuccessorDeath(true, listenerHealth, CLOSED);
+    const facts = simulateSuccessorDeath(true, listenerHealth, CLOSED);
     assert.ok(facts.includes("admin_lost") && !facts.includes("serving_epoch_died"), facts.join());
   }
 });

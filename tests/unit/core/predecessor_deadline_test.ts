@@ -1,5 +1,6 @@
 /**
- * Tests that a predecessor's exit deadline comes from its successor's plan, even if the settings have changed since.
+ * Tests that a predecessor's exit deadline uses the parent shutdown time that its successor was started with, even if
+ * the settings have changed since.
  *
  * @module
  */
@@ -23,8 +24,8 @@ const SHORT = { ...settings, parentShutdownTimeMs: 5_000 };
 const long = { ...plan("b1"), parentShutdownTimeMs: 45_000 };
 const DEADLINE_MS = 55_000;
 
-function applyEvent(state: State, happening: EventData, atMs = 3_000) {
-  const { effects, facts, state: next } = transition(state, { ...happening, atMs }, SHORT);
+function applyEvent(state: State, event: EventData, atMs = 3_000) {
+  const { effects, facts, state: next } = transition(state, { ...event, atMs }, SHORT);
   const getTimerMs = (name: TimerName) =>
     effects.flatMap((effect) => effect.kind === "set_timer" && effect.name === name ? [effect.afterMs] : []).at(-1);
   const loggedDeadlinesMs = facts.flatMap((fact) => fact.kind === "predecessor_overdue" ? [fact.timeoutMs] : []);

@@ -3,7 +3,7 @@ import type { Replacing } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { makeChild, makeEpoch, makeServingState, makeState, plan, settings } from "./states.ts";
 
-function makeInitialisingPhase(): Replacing {
+function makePhaseWithInitialisingSuccessor(): Replacing {
   return {
     kind: "replacing",
     from: makeEpoch(2, 0),
@@ -33,7 +33,7 @@ const exitOfTheParent = { kind: "child_exited", attempt: 2 } as const;
 Deno.test("if the parent exits at parent shutdown time, its unobserved successor keeps serving without an admin interface", () => {
   const atMs = 1_000 + settings.parentShutdownTimeMs + 10;
   const { state, effects, facts } = transition(
-    makeState(makeInitialisingPhase(), { attempts: 3 }),
+    makeState(makePhaseWithInitialisingSuccessor(), { attempts: 3 }),
     { ...exitOfTheParent, exit: { code: 0 }, atMs },
     settings,
   );
@@ -52,7 +52,7 @@ Deno.test("if the parent crashes or exits before parent shutdown time, its child
     ] as const
   ) {
     const atMs = 1_000 + ageMs;
-    const { state } = transition(makeState(makeInitialisingPhase(), { attempts: 3 }), {
+    const { state } = transition(makeState(makePhaseWithInitialisingSuccessor(), { attempts: 3 }), {
       ...exitOfTheParent,
       exit,
       atMs,

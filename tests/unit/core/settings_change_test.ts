@@ -38,19 +38,19 @@ const serving: State = {
   },
 };
 
-function applyAndCollectTimers(state: State, happening: EventData, change: Partial<Settings> = {}, atMs = 1_000) {
-  const { effects, state: next } = transition(state, { ...happening, atMs }, { ...settings, ...change });
+function applyEventAndCollectTimers(state: State, event: EventData, change: Partial<Settings> = {}, atMs = 1_000) {
+  const { effects, state: next } = transition(state, { ...event, atMs }, { ...settings, ...change });
   const set = effects.flatMap((effect) => effect.kind === "set_timer" ? [[effect.name, effect.afterMs] as const] : []);
   return { set: Object.fromEntries(set), next };
 }
 
 Deno.test("a changed watchdog setting reschedules the running watchdog timer", () => {
-  assert.equal(applyAndCollectTimers(serving, { kind: "settings" }, { watchdogMs: 900 }).set.watchdog, 300);
+  assert.equal(applyEventAndCollectTimers(serving, { kind: "settings" }, { watchdogMs: 900 }).set.watchdog, 300);
 });
 
 Deno.test("changed debounce and min_gap settings apply to a trigger that is already waiting", () => {
   const debouncing: State = { ...serving, debouncing: { jitter: 0, subject: "bootstrap" } };
-  assert.equal(applyAndCollectTimers(debouncing, { kind: "settings" }, { debounceMs: 50 }).set.debounce, 50);
+  assert.equal(applyEventAndCollectTimers(debouncing, { kind: "settings" }, { debounceMs: 50 }).set.debounce, 50);
   const pending = {
     sources: ["signal"],
     requests: [],
@@ -60,8 +60,11 @@ Deno.test("changed debounce and min_gap settings apply to a trigger that is alre
     notBeforeMs: 0,
   } as const;
   const waiting: State = { ...serving, pending: { ...pending, waitReason: "min_gap" } };
-  assert.equal(applyAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 5_000 }).set.min_gap, 4_000);
-  assert.equal(applyAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 500 }).next.phase.kind, "replacing");
+  assert.equal(applyEventAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 5_000 }).set.min_gap, 4_000);
+  assert.equal(
+    applyEventAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 500 }).next.phase.kind,
+    "replacing",
+  );
 });
 
 Deno.test("a changed live_timeout moves the deadline of a starting child, counted from its spawn", () => {
@@ -71,8 +74,11 @@ Deno.test("a changed live_timeout moves the deadline of a starting child, counte
   const step = { kind: "initialising", child, heard: undefined, deadlineAtMs: undefined } as const;
   const phase = { kind: "starting", goal, step } as unknown as State["phase"];
   const starting: State = { ...serving, phase };
-  assert.equal(applyAndCollectTimers(starting, { kind: "settings" }, { liveTimeoutMs: 5_000 }).set.deadline, 4_000);
-  assert.equal(applyAndCollectTimers(starting, { kind: "settings" }, { liveTimeoutMs: 500 }).set.deadline, 0);
+  assert.equal(
+    applyEventAndCollectTimers(starting, { kind: "settings" }, { liveTimeoutMs: 5_000 }).set.deadline,
+    4_000,
+  );
+  assert.equal(applyEventAndCollectTimers(starting, { kind: "settings" }, { liveTimeoutMs: 500 }).set.deadline, 0);
 });
 
 Deno.test("the last seen content of a file is forgotten when it is no longer watched", () => {
@@ -81,7 +87,7 @@ Deno.test("the last seen content of a file is forgotten when it is no longer wat
     seen: { bootstrap: { kind: "usable", digest: "other" }, binary: { kind: "usable", digest: "c" } },
     watch: { bootstrap: "events", binary: "events" },
   };
-  const { next } = applyAndCollectTimers(seen, { kind: "unwatched", subject: "bootstrap" });
+  const { next } = applyEventAndCollectTimers(seen, { kind: "unwatched", subject: "bootstrap" });
   assert.deepEqual([next.seen, next.watch], [{ binary: { kind: "usable", digest: "c" } }, { binary: "events" }]);
 });
 
@@ -106,7 +112,7 @@ Deno.test("shortening parent_shutdown_time does not shorten the deadline of a ha
     } as unknown as State["phase"],
   };
   const identity = { epoch: 1, state: "LIVE", version: "v", hotRestartVersion: "11.104" };
-  const live = applyAndCollectTimers(replacing, {
+  const live = applyEventAndCollectTimers(replacing, {
     kind: "identity",
     attempt: 2,
     askedAtMs: 900,

@@ -3,16 +3,16 @@ import { activeAttemptIds, isEventStillRelevant } from "../../../lib/core/envoys
 import type { Event } from "../../../lib/core/model/event.ts";
 import { makeChild, makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
-function makeExitEvent(attempt: number): Event {
-  return { kind: "child_exited", attempt, exit: { code: 0 }, atMs: 1 };
+function makeEnvoyExitEvent(spawnId: number): Event {
+  return { kind: "child_exited", attempt: spawnId, exit: { code: 0 }, atMs: 1 };
 }
 
 Deno.test("an exit event is expected from the serving epoch, its predecessor and older epochs that are still exiting", () => {
   const draining = { predecessor: makePredecessor(3, 1), thirdGenerations: [makePredecessor(2, 0)] };
   const state = makeServingState({ epoch: makeEpoch(4, 2) }, draining);
   assert.deepEqual([...activeAttemptIds(state)].sort(), [2, 3, 4]);
-  for (const attempt of [2, 3, 4]) assert.equal(isEventStillRelevant(state, makeExitEvent(attempt)), true);
-  assert.equal(isEventStillRelevant(state, makeExitEvent(1)), false);
+  for (const attempt of [2, 3, 4]) assert.equal(isEventStillRelevant(state, makeEnvoyExitEvent(attempt)), true);
+  assert.equal(isEventStillRelevant(state, makeEnvoyExitEvent(1)), false);
 });
 
 Deno.test("events that are not replies, such as signals and timers, are never discarded as late", () => {
@@ -31,7 +31,7 @@ Deno.test("the exit and segment repair of a child that is cleaned up after a cra
   } as const;
   for (const one of [makeChild(3, 1), undefined]) {
     const state = makeState({ kind: "starting", goal, step: { kind: "clearing", attempt: 3, child: one } });
-    assert.equal(isEventStillRelevant(state, makeExitEvent(3)), true);
+    assert.equal(isEventStillRelevant(state, makeEnvoyExitEvent(3)), true);
     const repaired: Event = { kind: "segment_repaired", attempt: 3, outcome: { kind: "cleared" }, atMs: 1 };
     assert.equal(isEventStillRelevant(state, repaired), true);
   }

@@ -14,13 +14,13 @@ import { DEFAULTS } from "../../transcripts/settings.ts";
 export const settings: Settings = DEFAULTS;
 export { launchPlanFromName as plan };
 
-export function makeChild(attempt: number, number: number, epochPlan: Plan = launchPlanFromName("b0")): Child {
-  return { attempt, number, plan: epochPlan, spawnedAtMs: 1_000, pid: 1_000 + attempt };
+export function makeChild(spawnId: number, epochNumber: number, launchPlan: Plan = launchPlanFromName("b0")): Child {
+  return { attempt: spawnId, number: epochNumber, plan: launchPlan, spawnedAtMs: 1_000, pid: 1_000 + spawnId };
 }
 
-export function makeEpoch(attempt: number, number: number, epochPlan: Plan = launchPlanFromName("b0")): Epoch {
+export function makeEpoch(spawnId: number, epochNumber: number, launchPlan: Plan = launchPlanFromName("b0")): Epoch {
   const version = "x/1.40.0/Clean/RELEASE/BoringSSL";
-  return { ...makeChild(attempt, number, epochPlan), liveAtMs: 1_500, version, hotRestartVersion: "11.104" };
+  return { ...makeChild(spawnId, epochNumber, launchPlan), liveAtMs: 1_500, version, hotRestartVersion: "11.104" };
 }
 
 export const handoff: Handoff = {
@@ -34,8 +34,8 @@ export const handoff: Handoff = {
   beganAtMs: 1_000,
 };
 
-export function makePredecessor(attempt: number, number: number): Predecessor {
-  return { epoch: makeEpoch(attempt, number), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
+export function makePredecessor(spawnId: number, epochNumber: number): Predecessor {
+  return { epoch: makeEpoch(spawnId, epochNumber), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
 }
 
 export function makeServingState(patch: Partial<Serving> = {}, envoys: Partial<Envoys> = {}): State {

@@ -19,13 +19,13 @@ import {
 } from "./fake_machine.ts";
 
 /** Asserts the result and message of a doctor check, and that it suggests a remedy exactly if it warns or fails. */
-function assertFinding(checkBootstrapText: CheckResult, verdict: CheckResult["verdict"], text: RegExp): void {
-  assert.equal(checkBootstrapText.verdict, verdict, JSON.stringify(checkBootstrapText));
-  assert.match(checkBootstrapText.found, text);
+function assertFinding(result: CheckResult, verdict: CheckResult["verdict"], text: RegExp): void {
+  assert.equal(result.verdict, verdict, JSON.stringify(result));
+  assert.match(result.found, text);
   assert.equal(
-    checkBootstrapText.todo !== undefined && checkBootstrapText.todo !== "",
+    result.todo !== undefined && result.todo !== "",
     verdict === "warn" || verdict === "fail",
-    JSON.stringify(checkBootstrapText),
+    JSON.stringify(result),
   );
 }
 

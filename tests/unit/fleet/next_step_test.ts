@@ -96,7 +96,7 @@ Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops 
   assert.equal(again[0], `pod-node1 approve two@${world.spec.resumedAtMs},one`);
   assert.ok(again.includes("pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before"), again.join("\n"));
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
-  // Remove the cause of the bad verdict, as if a broken upstream had been fixed.
+  // Remove the cause of the 5xx responses that stopped the rollout, as if a broken upstream had been fixed.
   flaws.clear();
   assert.equal(resume().at(-2), "proven");
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);

@@ -58,7 +58,7 @@ export function createProbeCases(): ProbeCases {
   Deno.chmodSync(dir.at("closed"), 0o700);
   Deno.chmodSync(dir.path, 0o755);
   // Use /dev/shm, because not every file system can store a timestamp beyond the range of a JavaScript Date.
-  const far = createMarkerAt(
+  const far = createReadyMarkerAt(
     `${Deno.makeTempDirSync({ dir: "/dev/shm", prefix: "epd-" })}/far`,
     99_999_999_999_999_000,
   );
@@ -92,13 +92,13 @@ export function createProbeCases(): ProbeCases {
     },
     {
       name: "marker dated 1970",
-      args: markerArgs(createMarkerAt(dir.at("first"), 0)),
+      args: markerArgs(createReadyMarkerAt(dir.at("first"), 0)),
       exitCode: 1,
       line: /too old by 1\d{12} ms: written/,
     },
     {
       name: "marker dated 1969",
-      args: markerArgs(createMarkerAt(dir.at("1969"), -86_400_000)),
+      args: markerArgs(createReadyMarkerAt(dir.at("1969"), -86_400_000)),
       exitCode: 1,
       line: /too old by 1\d{12} ms/,
     },
@@ -370,7 +370,7 @@ export function createProbeCases(): ProbeCases {
   };
 }
 
-function createMarkerAt(path: string, writtenMs: number): string {
+function createReadyMarkerAt(path: string, writtenMs: number): string {
   Deno.writeTextFileSync(path, "");
   setModificationTime(path, writtenMs);
   return path;

@@ -1,6 +1,6 @@
 /**
- * Tests counter offsets with what the model in tests/property/counters_test.ts lacks: Envoy's real Prometheus text
- * format, and many series.
+ * Tests how counters are continued across hot restarts, using Envoy's real Prometheus text format and many series. The
+ * model in tests/property/counters_test.ts covers neither.
  *
  * @module
  */
@@ -15,15 +15,19 @@ import { CounterOffsets, seriesKey } from "../../../lib/observe/metrics/counter_
 const encode = (text: string) => new TextEncoder().encode(text);
 
 /**
- * Returns the scrape `now` with counter offsets applied, given the predecessor's last scrape and the successor's first
- * scrape.
+ * Returns `currentScrape` with its counters adjusted to continue from the predecessor Envoy's, given the predecessor's
+ * last scrape and the successor's first scrape.
  */
-function scrapeAfterHandoff(before: string, began: string, now = began): string {
+function adjustCountersAfterHandoff(
+  predecessorLastScrape: string,
+  successorFirstScrape: string,
+  currentScrape = successorFirstScrape,
+): string {
   const offsets = new CounterOffsets();
-  createFinalScrapeParser(offsets).push(encode(before));
+  createFinalScrapeParser(offsets).push(encode(predecessorLastScrape));
   offsets.startNextEpoch();
-  createFirstScrapeParser(offsets).push(encode(began));
-  return new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(now)));
+  createFirstScrapeParser(offsets).push(encode(successorFirstScrape));
+  return new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(currentScrape)));
 }
 
 const formatHistogram = (buckets: Readonly<Record<string, number>>, sum: number, count: number) => {
@@ -34,17 +38,17 @@ const formatHistogram = (buckets: Readonly<Record<string, number>>, sum: number,
 Deno.test("counter offsets leave gauges, summaries, comments and new counters unchanged", () => {
   const text =
     '# HELP a b\n# TYPE g gauge\ng{x="}{ 5"} 4\n\n# TYPE c counter\nc_new 3\n# TYPE s summary\ns{quantile="0.5"} 1\n';
-  assert.equal(scrapeAfterHandoff('# TYPE g gauge\ng{x="}{ 5"} 9\n# TYPE c counter\nc 4\n', text), text);
+  assert.equal(adjustCountersAfterHandoff('# TYPE g gauge\ng{x="}{ 5"} 9\n# TYPE c counter\nc 4\n', text), text);
 });
 
 Deno.test("a counter continues across a handoff, even above 2^32 or in exponent notation", () => {
   const formatCounter = (value: string) => `# TYPE c counter\nc{x="a b"} ${value}\n`;
   assert.equal(
-    scrapeAfterHandoff(formatCounter("7000000000"), formatCounter("5"), formatCounter("8")),
+    adjustCountersAfterHandoff(formatCounter("7000000000"), formatCounter("5"), formatCounter("8")),
     formatCounter("7000000003"),
   );
   assert.equal(
-    scrapeAfterHandoff(formatCounter("1.5e3"), formatCounter("0"), formatCounter("2")),
+    adjustCountersAfterHandoff(formatCounter("1.5e3"), formatCounter("0"), formatCounter("2")),
     formatCounter("1502"),
   );
 });
@@ -54,7 +58,7 @@ Deno.test("histogram buckets stay cumulative when the bucket boundaries change a
   const now = formatHistogram({ 1: 1, 2: 1, 5: 2, 9: 2, "+Inf": 3 }, 4, 3);
   const none = formatHistogram({ 1: 0, 2: 0, 5: 0, 9: 0, "+Inf": 0 }, 0, 0);
   assert.equal(
-    scrapeAfterHandoff(before, none, now),
+    adjustCountersAfterHandoff(before, none, now),
     formatHistogram({ 1: 11, 2: 11, 5: 22, 9: 22, "+Inf": 33 }, 44, 33),
   );
 });
@@ -98,11 +102,15 @@ const formatDuplicateCounters = (...values: number[]) =>
 
 Deno.test("series with the same name and labels each continue from their own count", () => {
   assert.equal(
-    scrapeAfterHandoff(formatDuplicateCounters(100, 7), formatDuplicateCounters(0, 0), formatDuplicateCounters(5, 1)),
+    adjustCountersAfterHandoff(
+      formatDuplicateCounters(100, 7),
+      formatDuplicateCounters(0, 0),
+      formatDuplicateCounters(5, 1),
+    ),
     formatDuplicateCounters(105, 8),
   );
   assert.equal(
-    scrapeAfterHandoff(
+    adjustCountersAfterHandoff(
       formatDuplicateCounters(0, 7, 0),
       formatDuplicateCounters(0, 0, 0),
       formatDuplicateCounters(5, 1, 2),
@@ -110,7 +118,7 @@ Deno.test("series with the same name and labels each continue from their own cou
     formatDuplicateCounters(5, 8, 2),
   );
   assert.equal(
-    scrapeAfterHandoff(formatDuplicateCounters(100), formatDuplicateCounters(0), formatDuplicateCounters(5, 1)),
+    adjustCountersAfterHandoff(formatDuplicateCounters(100), formatDuplicateCounters(0), formatDuplicateCounters(5, 1)),
     formatDuplicateCounters(105, 1),
   );
 });

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { FactBuffer, type RecordedFact } from "../../../lib/observe/record.ts";
 
-function makeRecord(seq: number): RecordedFact {
+function makeRecordedEvent(seq: number): RecordedFact {
   return { seq, service: "envoy", wallMs: 0, fact: { kind: "marker_restored" } };
 }
 
 function createFilledRing(capacity: number, count: number): FactBuffer {
   const ring = new FactBuffer(capacity);
-  for (let seq = 1; seq <= count; seq++) ring.push(makeRecord(seq));
+  for (let seq = 1; seq <= count; seq++) ring.push(makeRecordedEvent(seq));
   return ring;
 }
 

@@ -50,9 +50,7 @@ function createNotifyFixture(more: Partial<SystemdNotifierOptions> = {}) {
     /** Returns the sd_notify lines sent since the last call, except STATUS and EXTEND_TIMEOUT_USEC. */
     lines() {
       const lines = sent.splice(0).flatMap((text) => text.split("\n"));
-      return lines.filter((formatStatus) =>
-        !formatStatus.startsWith("STATUS=") && !formatStatus.startsWith("EXTEND_TIMEOUT_USEC=")
-      );
+      return lines.filter((line) => !line.startsWith("STATUS=") && !line.startsWith("EXTEND_TIMEOUT_USEC="));
     },
     [Symbol.dispose]: () => notifier.close(),
   };

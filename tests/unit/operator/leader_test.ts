@@ -10,15 +10,16 @@ import { LeaderElection, LEASE_SECONDS, type Leases } from "../../../lib/operato
 class InMemoryLeases implements Leases {
   #lease: V1Lease | undefined;
   #version = 0;
-  readLease = () => this.#lease === undefined ? this.#refuse(404) : Promise.resolve(structuredClone(this.#lease));
-  createLease = (body: V1Lease) => this.#lease === undefined ? this.#keep(body) : this.#refuse(409);
+  readLease = () =>
+    this.#lease === undefined ? this.#rejectWithHttpStatus(404) : Promise.resolve(structuredClone(this.#lease));
+  createLease = (body: V1Lease) => this.#lease === undefined ? this.#storeLease(body) : this.#rejectWithHttpStatus(409);
   replaceLease = (body: V1Lease) =>
-    body.metadata?.resourceVersion === `${this.#version}` ? this.#keep(body) : this.#refuse(409);
-  #keep(body: V1Lease): Promise<V1Lease> {
+    body.metadata?.resourceVersion === `${this.#version}` ? this.#storeLease(body) : this.#rejectWithHttpStatus(409);
+  #storeLease(body: V1Lease): Promise<V1Lease> {
     this.#lease = { ...body, metadata: { ...body.metadata, resourceVersion: `${++this.#version}` } };
     return Promise.resolve(structuredClone(this.#lease));
   }
-  #refuse(code: number): Promise<never> {
+  #rejectWithHttpStatus(code: number): Promise<never> {
     return Promise.reject(Object.assign(new Error("refused"), { code }));
   }
 }

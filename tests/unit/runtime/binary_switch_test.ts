@@ -32,7 +32,7 @@ async function createSwitchFixture() {
   const links = new BinarySymlinkManager("envoy", slots, (fact) => void logged.push(fact));
   const world = {
     binaryPath: "/envoy" as string | undefined,
-    /** The state of the binary switch that the fake core reports. */
+    /** The progress of the switch to a pushed binary, as the fake state machine reports it. */
     switched: undefined as "asked" | "on_trial" | "settling" | undefined,
     notNow: undefined as string | undefined,
     checkResult: { version: "1.40.0" } as CheckResult | ((path: string) => CheckResult),
@@ -252,7 +252,7 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     ok(received.kind === "received");
     await slots.add(received, "1");
     if (isNewer) await slots.switchTo(received.digest);
-    // The core requests both rollbacks in the same transition.
+    // Run two rollbacks of the binary concurrently, because the state machine can request both in one transition.
     await Promise.all([
       links.revertBinarySwitch("superseded_by_crash", slots.pathOf(one)),
       links.revertBinarySwitch("it died", "/envoy", slots.pathOf(one)),

@@ -104,9 +104,9 @@ export const scenarios: readonly Scenario[] = [{
   name: "preflight refuses each kind of unbindable static address with its reason",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const begun = fixture.markLog();
+    const begun = fixture.getLogPosition();
     for (const { description, change, refusal, detailPattern } of UNBINDABLE_CASES) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.writeBootstrap(change(context, fixture));
       const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
       assert.equal(failed.refusal, refusal, description);
@@ -124,7 +124,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const program = ["setpriv", "--bounding-set", "-net_bind_service", "--", ...epochdCommand()] as const;
     const fixture = await context.startServing({ program });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ extraListenPorts: [1_011] });
     const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
     assert.equal(failed.refusal, "address_unavailable");
@@ -143,7 +143,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "5"] });
     const port = freePort();
     const holder = Deno.listen({ hostname: "127.0.0.1", port });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     try {
       fixture.writeBootstrap({ extraListenPorts: [port], generation: "wished" });
       await fixture.waitForEvent("retry_planned", undefined, since);
@@ -159,11 +159,11 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "1"] });
     const extraListenPorts = [occupyPort(context)];
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ extraListenPorts });
     await until("two handoffs have failed", () => fixture.countEvents("handoff_failed", since) === 2);
     await fixture.assertHealthy(0);
-    const again = fixture.markLog();
+    const again = fixture.getLogPosition();
     fixture.writeBootstrap();
     await fixture.waitForEvent("content_changed", undefined, again);
     fixture.writeBootstrap({ extraListenPorts });

@@ -161,7 +161,7 @@ const refusals: readonly Scenario[] = INVALID_BINARIES.map((
   name: `a binary ${description} is refused as ${refusal}, and the next valid one is applied`,
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     installInvalid(path, fixture);
     if (needsManualRestart === true) {
       await fixture.waitForEvent("content_unusable", undefined, since);
@@ -174,7 +174,7 @@ const refusals: readonly Scenario[] = INVALID_BINARIES.map((
     assert.match(String(failed.detail), detailPattern);
     await fixture.assertHealthy(0);
     assert.equal(fixture.countEvents("epoch_spawned"), 1);
-    const good = fixture.markLog();
+    const good = fixture.getLogPosition();
     await Deno.remove(path).catch(() => {});
     replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.40.0"), draft));
     const live = await fixture.waitForEvent("epoch_live", undefined, good);
@@ -188,7 +188,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   name: "a binary that is replaced again during a handoff is applied by the next handoff",
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const replaced = fixture.waitForEvent("preflight_passed", undefined, since).then(() => {
       replaceAtomically(path, (draft) => Deno.copyFileSync(envoyPath("1.38.3"), draft));
     });
@@ -208,7 +208,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context, []);
     replaceWithText(path, "no program\n");
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     assert.equal((await fixture.sighupAndWait("handoff_failed")).refusal, "binary_not_elf");
     fixture.writeBootstrap({ generation: "waits" });
     const failed = await fixture.waitForEvent("handoff_failed", ({ handoff }) => handoff === 2, since);
@@ -228,7 +228,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const { fixture, path } = await startWithEnvoyCopy(context, []);
     await fixture.sighupAndWait();
     replaceWithText(path, "no program\n");
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);

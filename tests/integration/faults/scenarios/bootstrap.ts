@@ -115,7 +115,7 @@ const refusals: readonly Scenario[] = INVALID_BOOTSTRAPS.map(({ description, tex
   async run(context) {
     const fixture = await context.startServing();
     const good = fixture.renderBootstrap();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrapText(text(fixture));
     const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
     assert.equal(failed.refusal, refusal);
@@ -123,7 +123,7 @@ const refusals: readonly Scenario[] = INVALID_BOOTSTRAPS.map(({ description, tex
     assert.doesNotMatch(String(failed.detail), /\n/);
     const { refused } = await fixture.assertHealthy(0);
     assert.equal(refused[0]?.refusal.name, refusal);
-    const restored = fixture.markLog();
+    const restored = fixture.getLogPosition();
     fixture.writeBootstrapText(good);
     await fixture.waitForEvent("content_changed", undefined, restored);
     const next = await fixture.sighupAndWait();
@@ -164,10 +164,10 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     const bad = `${fixture.renderBootstrap()}\nno_such_field: 1\n`;
     const good = fixture.renderBootstrap();
     for (let round = 0; round < 3; round++) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.writeBootstrapText(bad);
       await fixture.waitForEvent("handoff_failed", undefined, since);
-      const restored = fixture.markLog();
+      const restored = fixture.getLogPosition();
       fixture.writeBootstrapText(good);
       await fixture.waitForEvent("content_changed", undefined, restored);
     }
@@ -197,7 +197,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
         [() => Deno.mkdirSync(fixture.bootstrapPath), /directory/],
       ] as const
     ) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       act();
       const event = await fixture.waitForEvent(
         "content_unusable",
@@ -210,7 +210,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     assert.equal(result.code, 1);
     assert.match(result.stderr, /bootstrap_unreadable.*directory/);
     await fixture.assertHealthy(0);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.removeSync(fixture.bootstrapPath);
     fixture.writeBootstrapText(good);
     await fixture.waitForEvent("content_restored", undefined, since);
@@ -223,7 +223,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   async run(context) {
     const fixture = await context.startServing();
     const bodyPath = fixture.directory.at("late.txt");
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ bodyPath });
     await fixture.waitForEvent("handoff_failed", undefined, since);
     Deno.writeTextFileSync(bodyPath, "now it is there\n");
@@ -243,7 +243,8 @@ export const scenarios: readonly Scenario[] = [...refusals, {
         it.static_resources.listeners.push(copy);
       },
     });
-    // Envoy 1.38.3 to 1.40.0 accepts this both in validation and at startup, so epochd has no reason to refuse it.
+    // Envoy 1.38.3 to 1.40.0 accepts duplicate listener names in validation and at startup, so epochd must not refuse
+    // them.
     assert.equal(epoch, 1);
     await fixture.assertHealthy(1);
     return "normal handoff; Envoy ignores the second listener";

@@ -25,7 +25,7 @@ const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
 /** Asserts that epochd exits with `code` and leaves no ready marker, Envoy or hot restart socket behind. */
 async function assertExitsCleanly(fixture: ScenarioFixture, code: number): Promise<void> {
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, code);
-  assert.equal(fixture.hasMarker(), false);
+  assert.equal(fixture.hasReadyMarker(), false);
   await until(
     "no Envoy is left",
     () => fixture.epochd.envoyPids().length === 0 && domainSockets(fixture.epochd.baseId).length === 0,
@@ -33,24 +33,24 @@ async function assertExitsCleanly(fixture: ScenarioFixture, code: number): Promi
 }
 
 /**
- * Calls `die` to kill the serving epoch while its successor is stuck waiting for xDS, then asserts that the last good
- * bootstrap serves again. Returns the scenario's outcome text.
+ * Calls `killServingEnvoy` while the successor is stuck waiting for xDS, then asserts that the last good bootstrap
+ * serves again. Returns the scenario's outcome text.
  */
 async function crashDuringStuckHandoff(
   context: ScenarioContext,
-  die: (fixture: ScenarioFixture) => void | Promise<void>,
+  killServingEnvoy: (fixture: ScenarioFixture) => void | Promise<void>,
 ): Promise<string> {
   const unresponsiveXds = context.use(startBlackHole(freePort()));
   const fixture = await context.startServing({ extraArguments: [...RESTART, "--retry-limit", "0"] });
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   fixture.writeBootstrap({
     generation: "stuck",
     xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 },
   });
   await fixture.waitForEvent("epoch_progress", undefined, since);
-  await die(fixture);
+  await killServingEnvoy(fixture);
   await fixture.waitForEvent("service_gap", undefined, since);
-  // epochd may see two simultaneous exits in either order. If it sees the child's first, that was the only attempt.
+  // The parent and the child Envoy die together. If epochd sees the child's exit first, it does not retry the handoff.
   const { refusal: first } = await fixture.waitForEvent("handoff_failed", undefined, since);
   if (first !== "child_died") {
     // The crash interrupted the handoff, so epochd tries the stuck bootstrap once more and then times out.
@@ -66,7 +66,7 @@ async function crashDuringStuckHandoff(
 }
 
 /** Waits for the service_gap event and returns for how many milliseconds epochd says connections were refused. */
-async function waitForServiceGap(fixture: ScenarioFixture, since: number): Promise<number> {
+async function waitForOutageDurationMs(fixture: ScenarioFixture, since: number): Promise<number> {
   const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
   assert.ok(Number(refusedMs) < MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
   return Math.round(Number(refusedMs));
@@ -92,9 +92,9 @@ export const scenarios: readonly Scenario[] = [{
     const held = fixture.traffic.hold();
     await held.opened;
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    const gap = await waitForServiceGap(fixture, since);
+    const gap = await waitForOutageDurationMs(fixture, since);
     assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 1);
     assert.equal((await held.finish()).kind, "complete");
     await fixture.assertHealthy(1);
@@ -110,7 +110,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.sighupAndWait();
     let revivals = 0;
     for (;;) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       Deno.kill(fixture.getEpochPid(1), "SIGKILL");
       const { answer } = await fixture.waitForEvent("serving_epoch_died", undefined, since);
       if (answer !== "revival") break;
@@ -127,11 +127,11 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing(LONG_DRAIN);
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
     await fixture.waitForEvent("trigger_deferred", undefined, since);
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    await waitForServiceGap(fixture, since);
+    await waitForOutageDurationMs(fixture, since);
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
     assert.equal(live.to, 2);
     await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
@@ -153,9 +153,9 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
     await fixture.applyValidChange();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    const gap = await waitForServiceGap(fixture, since);
+    const gap = await waitForOutageDurationMs(fixture, since);
     await fixture.assertHealthy(0);
     assert.equal(await fixture.applyValidChange(), 1);
     return `restarted as epoch 0; connections refused for ${gap} ms`;
@@ -166,7 +166,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...RESTART, "--crash-budget", "2 in 10m"] });
     for (const action of ["restart", "restart", "budget_used_up"]) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       Deno.kill(fixture.getEpochPid(0), "SIGKILL");
       assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, action);
       if (action === "restart") await fixture.waitForEvent("epoch_live", undefined, since);
@@ -181,9 +181,9 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments: RESTART });
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     for (const epoch of [0, 1]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
-    const gap = await waitForServiceGap(fixture, since);
+    const gap = await waitForOutageDurationMs(fixture, since);
     // The new epoch's number depends on which of the two exits epochd sees first.
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
@@ -196,7 +196,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing(LONG_DRAIN);
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     for (const epoch of [1, 0]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
     // Before this event, the status can still show the dead epoch as the only serving one.
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
@@ -226,7 +226,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const held = createBlockingEnvoy(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: RESTART });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.epochd.log.onEvent(({ event, epoch }) => {
       if (event !== "epoch_spawned" || epoch !== 1) return;
       // Kill only once: the later handoff may spawn another epoch 1.
@@ -256,9 +256,9 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     await postQuitQuitQuit(fixture);
-    const gap = await waitForServiceGap(fixture, since);
+    const gap = await waitForOutageDurationMs(fixture, since);
     await fixture.assertHealthy(0);
     assert.equal(await fixture.applyValidChange(), 1);
     return `restarted as epoch 0; connections refused for ${gap} ms`;
@@ -268,9 +268,9 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(0), "SIGTERM");
-    const gap = await waitForServiceGap(fixture, since);
+    const gap = await waitForOutageDurationMs(fixture, since);
     await fixture.assertHealthy(0);
     return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
@@ -280,7 +280,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments: RESTART });
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGTERM");
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
     const { epoch } = await waitForSingleEpoch(fixture);

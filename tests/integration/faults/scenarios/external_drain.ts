@@ -18,7 +18,7 @@ async function postToAdmin(fixture: ScenarioFixture, path: string): Promise<void
 async function waitUntilNotReady(fixture: ScenarioFixture, note: RegExp): Promise<void> {
   await until(
     "the status is not ready and the ready marker is gone",
-    async () => !(await fixture.fetchStatus()).ready && !fixture.hasMarker(),
+    async () => !(await fixture.fetchStatus()).ready && !fixture.hasReadyMarker(),
   );
   const { phase, note: actualNote } = await fixture.fetchStatus();
   assert.equal(phase, "serving");
@@ -31,10 +31,10 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing();
     // epochd checks the listen sockets on each marker refresh, and must have seen them open to notice that they close.
-    await until("the ready marker exists", () => fixture.hasMarker());
+    await until("the ready marker exists", () => fixture.hasReadyMarker());
     const first = Deno.readTextFileSync(fixture.epochd.readyMarker);
     await until("the ready marker is refreshed", () => Deno.readTextFileSync(fixture.epochd.readyMarker) !== first);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     await postToAdmin(fixture, "/drain_listeners");
     const event = await fixture.waitForEvent("epoch_withdrawn", undefined, since);
     assert.deepEqual([event.epoch, event.why], [0, "listeners_closed"]);
@@ -51,7 +51,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "an external POST /healthcheck/fail makes the service not ready until /healthcheck/ok",
   async run(context) {
     const fixture = await context.startServing();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     await postToAdmin(fixture, "/healthcheck/fail");
     const event = await fixture.waitForEvent("epoch_withdrawn", undefined, since);
     assert.deepEqual([event.epoch, event.why], [0, "health_failed"]);

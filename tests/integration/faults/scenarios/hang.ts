@@ -49,10 +49,11 @@ async function waitForHangDetection(fixture: ScenarioFixture, since: number, wat
   const stoppedAtMs = Date.now();
   const hung = await fixture.waitForEvent("epoch_hung", undefined, since);
   await fixture.waitForEvent("ready_changed", ({ ready }) => ready === false, since);
-  // With on_hang kill, the replacement epoch may recreate the marker before this test polls for it.
+  // With `on_hang: kill`, the Envoy that replaces the hung one may recreate the ready marker before this test sees it
+  // missing.
   await until(
     "the ready marker is removed",
-    () => !fixture.hasMarker() || fixture.countEvents("epoch_live", since) > 0,
+    () => !fixture.hasReadyMarker() || fixture.countEvents("epoch_live", since) > 0,
   );
   const tookMs = hung.receivedAtMs - stoppedAtMs;
   // epochd polls the admin three times per watchdog period, and each request takes at most a second.
@@ -75,12 +76,12 @@ export const scenarios: readonly Scenario[] = [{
   name: "a serving epoch paused by SIGSTOP becomes not ready, and ready again after SIGCONT",
   async run(context) {
     const fixture = await context.startServing();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     const tookMs = await waitForHangDetection(fixture, since, 3_000);
     const { ready, note } = await fixture.fetchStatus();
     assert.deepEqual([ready, note], [false, "the serving epoch is unresponsive"]);
-    const again = fixture.markLog();
+    const again = fixture.getLogPosition();
     stopped.resume();
     await fixture.waitForEvent("admin_restored", undefined, again);
     await fixture.waitForEvent("ready_changed", (event) => event.ready === true, again);
@@ -93,7 +94,7 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: ["refused", "reset", "closed_early", "timeout"],
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...KILL_ON_HANG, "--on-crash", "restart"] });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     context.use(pauseProcess(fixture.getEpochPid(0)));
     await detectHangWithShortWatchdog(fixture, since);
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).exitSignal, "SIGKILL");
@@ -108,7 +109,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ parentShutdownTimeMs: 12_000, extraArguments: KILL_ON_HANG });
     await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     context.use(pauseProcess(fixture.getEpochPid(1)));
     await detectHangWithShortWatchdog(fixture, since);
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
@@ -120,7 +121,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "handoffs are queued while the serving epoch is hung and run once it responds",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: SHORT_WATCHDOG });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     await waitForHangDetection(fixture, since, 1_000);
     fixture.writeBootstrap({ generation: "waits" });
@@ -140,7 +141,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const parent = fixture.getEpochPid(0);
     let stopped: ReturnType<typeof pauseProcess> | undefined;
     fixture.epochd.log.onEvent(({ event }) => {
@@ -165,7 +166,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const held = createBlockingEnvoy(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: SHORT_WATCHDOG });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     let stopped: ReturnType<typeof pauseProcess> | undefined;
     fixture.epochd.log.onEvent(({ event, epoch }) => {
       if (event !== "epoch_spawned" || epoch !== 1) return;
@@ -186,7 +187,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ parentShutdownTimeMs: 8_000, extraArguments: ["--on-hang", "kill"] });
     const live = await fixture.sighupAndWait();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     context.use(pauseProcess(fixture.getEpochPid(0)));
     await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
     assert.equal(fixture.countEvents("epoch_hung", since), 0);
@@ -216,10 +217,10 @@ export const scenarios: readonly Scenario[] = [{
     assert.ok(disk !== undefined, "cannot mount a tmpfs");
     const readyMarker = `${disk.path}/ready`;
     const fixture = await context.startServing({ extraArguments: [...SHORT_WATCHDOG, "--ready-marker", readyMarker] });
-    const full = fixture.markLog();
+    const full = fixture.getLogPosition();
     disk.fill();
     await fixture.waitForEvent("marker_failed", undefined, full);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     const hung = await fixture.waitForEvent("epoch_hung", undefined, since);
     assert.ok(
@@ -242,10 +243,10 @@ export const scenarios: readonly Scenario[] = [{
     const envoy = fakeEnvoy(fakes.path);
     const fixture = context.startEpochd({ envoyPath: envoy.path, extraArguments: SHORT_WATCHDOG });
     await fixture.waitForEvent("epoch_live", undefined, 0);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     envoy.setBehaviour({ admin: "hang" });
     await waitForHangDetection(fixture, since, 1_000);
-    const again = fixture.markLog();
+    const again = fixture.getLogPosition();
     envoy.setBehaviour({ admin: "answer" });
     await fixture.waitForEvent("admin_restored", undefined, again);
     await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, again);

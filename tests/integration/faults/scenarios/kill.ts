@@ -23,7 +23,7 @@ async function killChildAfter(
   fixture: ScenarioFixture,
   afterMs: number,
 ): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   const from = (await fixture.fetchStatus()).epochs[0]?.epoch ?? 0;
   const killed = new Promise<void>((resolve) => {
     let done = false;
@@ -47,7 +47,7 @@ async function killChildAfter(
 async function waitForRecovery(
   fixture: ScenarioFixture,
   since: number,
-  from: number,
+  epochBeforeHandoff: number,
 ): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
   const { fate } = await until("epochd has noticed the killed successor", () => {
     const events = fixture.epochd.log.events.slice(since);
@@ -59,13 +59,16 @@ async function waitForRecovery(
     const { phase, epochs, note } = await fixture.fetchStatus();
     return phase === "serving" && epochs.length === 1 && note === undefined && epochs[0]!;
   });
-  assert.ok(epoch === from || epoch === from + 1, `unexpected epoch ${epoch} after a handoff from ${from}`);
+  assert.ok(
+    epoch === epochBeforeHandoff || epoch === epochBeforeHandoff + 1,
+    `unexpected epoch ${epoch} after a handoff from ${epochBeforeHandoff}`,
+  );
   return { fate, epoch };
 }
 
 /** Performs one normal handoff and returns the milliseconds from spawn to LIVE. */
 async function measureStartMs(fixture: ScenarioFixture): Promise<number> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   const live = fixture.waitForEvent("epoch_live", undefined, since);
   const done = fixture.waitForEvent("handoff_done", undefined, since);
   fixture.epochd.signal("SIGHUP");
@@ -89,7 +92,7 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
       const fates: Record<KillOutcome, number> = { failed: 0, revived: 0 };
       for (const index of indices) {
         const before = fixture.traffic.snapshot().failed;
-        const since = fixture.markLog();
+        const since = fixture.getLogPosition();
         const { fate, epoch } = await killChildAfter(fixture, startMs * index / (KILL_POINTS - 1));
         fates[fate]++;
         await fixture.assertHealthy(epoch);
@@ -149,7 +152,7 @@ function createKillBeforeFlagClearScenario(pauseAt: "epoch_spawned" | "epoch_pro
       const unresponsiveXds = context.use(startBlackHole(freePort()));
       const fixture = await context.startServing({ extraArguments: NO_RETRY });
       const { epochd } = fixture;
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       // The wait for xDS leaves time to pause epochd before the child is LIVE.
       fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 3_000 } });
       await fixture.waitForEvent(pauseAt, undefined, since);
@@ -183,7 +186,7 @@ export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");

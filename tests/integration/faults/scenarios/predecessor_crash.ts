@@ -37,27 +37,35 @@ async function startWithDrainingPredecessor(
   return fixture;
 }
 
-/** Sends `signal` to the predecessor, waits for its stand-in to start and returns the stand-in's pid. */
+/**
+ * Sends `signal` to the predecessor Envoy. Returns the pid of the stand-in process that epochd starts to respond on the
+ * dead Envoy's hot restart socket.
+ */
 async function killPredecessor(
   fixture: ScenarioFixture,
   epoch: number,
   signal: Deno.Signal = "SIGKILL",
 ): Promise<number> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   Deno.kill(fixture.getEpochPid(epoch), signal);
   const { pid } = await fixture.waitForEvent("stand_in_began", (event) => event.epoch === epoch, since);
   return Number(pid);
 }
 
-/** Waits until the stand-in of `epoch` has exited on its successor's normal Terminate request. */
-function waitForStandInTermination(fixture: ScenarioFixture, epoch: number, since = 0): Promise<unknown> {
+/**
+ * Waits until the stand-in process, which replaces the dead Envoy of `epoch` on its hot restart socket, has exited on
+ * the successor's Terminate request.
+ */
+function waitForStandInProcessExit(fixture: ScenarioFixture, epoch: number, since = 0): Promise<unknown> {
   const isTermination = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
   return fixture.waitForEvent("stand_in_ended", isTermination, since);
 }
 
 interface TerminatingPredecessor {
   readonly fixture: ScenarioFixture;
-  /** Pid of the stand-in, which is waiting for the predecessor's socket name to become free. */
+  /**
+   * Pid of the stand-in process, which waits to bind the predecessor's hot restart socket once that Envoy has exited.
+   */
   readonly standIn: number;
   /** Resumes the paused predecessor, so that it exits before epochd has to kill it. */
   readonly resumePredecessor: () => void;
@@ -98,7 +106,7 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
         (await fixture.fetchStatus()).note ?? "",
         /^epoch 0 died while draining; a stand-in responds to epoch 1/,
       );
-      await waitForStandInTermination(fixture, 0);
+      await waitForStandInProcessExit(fixture, 0);
       await fixture.assertHealthy(1);
       assert.equal((await fixture.sighupAndWait()).to, 2);
       assert.equal(fixture.countEvents("serving_epoch_died") + fixture.countEvents("epoch_hung"), 0);
@@ -107,7 +115,10 @@ const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scen
   },
 }));
 
-/** Only an epochd that runs from source looks for epochd-stand-in in TOOLS_DIR, so skip this for a compiled one. */
+/**
+ * The scenario in which the epochd-stand-in executable is missing. It is skipped for a compiled epochd, because only
+ * one that runs from source looks for that executable in TOOLS_DIR.
+ */
 const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== undefined ? [] : [{
   name: "without epochd-stand-in, killing the predecessor logs the missing path and ends in a restart in place",
   mayFail: NO_EPOCH_SERVES,
@@ -117,7 +128,7 @@ const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") 
       ...restart,
       environment: { TOOLS_DIR: "/nowhere" },
     });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     const last = await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
     assert.match(String(last.problem), /^run \/nowhere\/.*epochd-stand-in.*: no such file/);
@@ -138,9 +149,9 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
       });
       for (let epoch = 0; epoch < 6; epoch++) {
         await killPredecessor(fixture, epoch);
-        const since = fixture.markLog();
+        const since = fixture.getLogPosition();
         assert.equal((await fixture.sighupAndWait()).to, epoch + 2);
-        await waitForStandInTermination(fixture, epoch, since);
+        await waitForStandInProcessExit(fixture, epoch, since);
       }
       await fixture.waitForMoreRequests();
       assert.equal(fixture.countEvents("serving_epoch_died"), 0);
@@ -151,12 +162,12 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "a queued change is applied immediately when the draining predecessor is killed",
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
     await fixture.waitForEvent("trigger_deferred", undefined, since);
     await killPredecessor(fixture, 0);
     assert.equal((await fixture.waitForEvent("handoff_live", undefined, since)).to, 2);
-    await waitForStandInTermination(fixture, 0, since);
+    await waitForStandInProcessExit(fixture, 0, since);
     await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
     return "epoch 2 serves the change; the stand-in was terminated";
   },
@@ -191,12 +202,12 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.39.3");
     const first = await killPredecessor(fixture, 0);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(first, "SIGKILL");
     await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
     const { pid } = await fixture.waitForEvent("stand_in_began", undefined, since);
     assert.notEqual(Number(pid), first);
-    await waitForStandInTermination(fixture, 0, since);
+    await waitForStandInProcessExit(fixture, 0, since);
     await fixture.assertHealthy(1);
     return "stand-in restarted; epoch 1 kept serving";
   },
@@ -210,7 +221,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     });
     let pid = await killPredecessor(fixture, 0);
     for (;;) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       Deno.kill(pid, "SIGKILL");
       const { waitMs } = await fixture.waitForEvent("stand_in_failed", undefined, since);
       if (waitMs === undefined) break;
@@ -258,14 +269,14 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "a stand-in that is killed while it waits for the predecessor to exit is restarted",
   async run(context) {
     const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(standIn, "SIGKILL");
     await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
     resumePredecessor();
     await fixture.waitForEvent("stand_in_began", undefined, since);
     await fixture.assertHealthy(1);
     assert.equal((await fixture.sighupAndWait()).to, 2);
-    await waitForStandInTermination(fixture, 0, since);
+    await waitForStandInProcessExit(fixture, 0, since);
     assert.equal(fixture.countEvents("serving_epoch_died"), 0);
     return "stand-in restarted; epoch 1 kept serving; epoch 2 followed";
   },
@@ -274,7 +285,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
     resumePredecessor();
@@ -299,10 +310,10 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
     const standIn = await killPredecessor(fixture, 0);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(standIn, "SIGKILL");
     assert.equal((await fixture.sighupAndWait()).to, 2);
-    await waitForStandInTermination(fixture, 0, since);
+    await waitForStandInProcessExit(fixture, 0, since);
     await fixture.waitForMoreRequests();
     assert.equal(fixture.countEvents("serving_epoch_died"), 0);
     return "stand-in restarted; epoch 2 followed";

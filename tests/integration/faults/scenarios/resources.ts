@@ -54,7 +54,7 @@ async function waitForNonzeroStat(fixture: ScenarioFixture, stat: string): Promi
 }
 
 async function assertRestartRefused(fixture: ScenarioFixture, epoch: number, stderrPattern: RegExp): Promise<void> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   const { code, stderr } = await fixture.epochd.command("restart", "--wait=live");
   assert.equal(code, 1);
   assert.match(stderr, stderrPattern);
@@ -82,7 +82,7 @@ export const scenarios: readonly Scenario[] = [{
     await waitForNonzeroStat(fixture, "lds.update_(rejected|failure)");
     await assertRestartRefused(fixture, 1, /resource_invalid\): validate \S+lds\.yaml: .*v3\.Eco/);
     assert.equal(await isEchoing(port), true);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     const forced = await fixture.epochd.command("restart", "--force", "--wait=live");
     assert.equal(forced.code, 0, forced.stderr);
     assert.equal(await isEchoing(port), false, "the forced restart must lose the listener");

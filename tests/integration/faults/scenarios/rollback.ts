@@ -35,7 +35,7 @@ async function startAndUpgradeEnvoy(
     extraArguments: [...extraArguments, "--watch-binary"],
     parentShutdownTimeMs: options.drained ? 2_000 : 8_000,
   });
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   installEnvoy("1.40.0", path);
   const live = await fixture.waitForEvent("handoff_live", undefined, since);
   if (options.drained) await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
@@ -44,12 +44,12 @@ async function startAndUpgradeEnvoy(
 
 /** Applies a bootstrap named "bad" and kills its epoch after LIVE. Returns the log position just before the kill. */
 async function applyBootstrapAndCrash(fixture: ScenarioFixture, options: { drained: boolean }): Promise<number> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   fixture.writeBootstrap({ generation: "bad" });
   const live = await fixture.waitForEvent("handoff_live", undefined, since);
   await until("the bad bootstrap is served", () => fixture.traffic.snapshot().generations.includes("bad"));
   if (options.drained) await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-  const died = fixture.markLog();
+  const died = fixture.getLogPosition();
   Deno.kill(fixture.getEpochPid(Number(live.to)), "SIGKILL");
   return died;
 }
@@ -61,7 +61,7 @@ async function fetchGeneration(fixture: ScenarioFixture): Promise<string> {
   return response.headers.get("x-generation") ?? "none";
 }
 
-async function waitForRollback(fixture: ScenarioFixture, since: number): Promise<number> {
+async function waitForRollbackOutageMs(fixture: ScenarioFixture, since: number): Promise<number> {
   assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "rollback");
   const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
   assert.ok(Number(refusedMs) < MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
@@ -76,13 +76,13 @@ export const scenarios: readonly Scenario[] = [{
     const held = fixture.traffic.hold();
     await held.opened;
     const since = await applyBootstrapAndCrash(fixture, { drained: false });
-    const gap = await waitForRollback(fixture, since);
+    const gap = await waitForRollbackOutageMs(fixture, since);
     assert.equal(await fetchGeneration(fixture), "first");
     assert.equal((await held.finish()).kind, "complete");
     const { refused } = await fixture.assertHealthy(1);
     assert.equal(refused[0]?.refusal.name, "child_died");
     // Restore the file and write the bad bootstrap again: epochd must refuse it without starting Envoy.
-    const again = fixture.markLog();
+    const again = fixture.getLogPosition();
     fixture.writeBootstrap();
     await fixture.waitForEvent("content_changed", undefined, again);
     fixture.writeBootstrap({ generation: "bad" });
@@ -97,7 +97,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
     const since = await applyBootstrapAndCrash(fixture, { drained: true });
-    const gap = await waitForRollback(fixture, since);
+    const gap = await waitForRollbackOutageMs(fixture, since);
     assert.equal(await fetchGeneration(fixture), "first");
     await fixture.assertHealthy(0);
     assert.equal(await fixture.applyValidChange(), 1);
@@ -134,7 +134,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
     const since = await applyBootstrapAndCrash(fixture, { drained: true });
-    await waitForRollback(fixture, since);
+    await waitForRollbackOutageMs(fixture, since);
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     assert.equal(
       (await fixture.waitForEvent("serving_epoch_died", ({ answer }) => answer !== "rollback", since)).answer,
@@ -148,9 +148,9 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
     const { fixture } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: false });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    const gap = await waitForRollback(fixture, since);
+    const gap = await waitForRollbackOutageMs(fixture, since);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await fixture.assertHealthy(1);
@@ -161,15 +161,15 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const { fixture, path } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: true });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    const gap = await waitForRollback(fixture, since);
+    const gap = await waitForRollbackOutageMs(fixture, since);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await fixture.assertHealthy(0);
     // The bad binary is not retried, and a handoff from the restored binary to a new one works.
     assert.equal(fixture.countEvents("handoff_began", since), 0);
-    const next = fixture.markLog();
+    const next = fixture.getLogPosition();
     installEnvoy("1.38.3", path);
     const live = await fixture.waitForEvent("epoch_live", undefined, next);
     assert.match(String(live.version), /1\.38\.3/);
@@ -181,7 +181,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const { fixture, path } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: true });
     for (const version of ["1.38.3", "1.39.3", "1.40.0"] as const) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       installEnvoy(version, path);
       await fixture.waitForEvent("handoff_done", undefined, since);
     }

@@ -18,7 +18,7 @@ import type { ScenarioContext } from "../support/context.ts";
 import { rootSkipReason } from "../../../support/system/privileges.ts";
 
 /** Builds the bytes of a hot restart segment in Envoy's layout: size, layout version, two mutexes, flags. */
-function buildSegment(
+function buildSharedMemoryBytes(
   sizeBytes: number,
   header: { readonly size: number; readonly layout: number; readonly flags: number },
 ) {
@@ -39,22 +39,26 @@ interface InvalidSegmentCase {
 const INVALID_SEGMENTS: readonly InvalidSegmentCase[] = [
   {
     description: "whose size does not match its header",
-    create: (path) => Deno.writeFileSync(path, buildSegment(208, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
+    create: (path) =>
+      Deno.writeFileSync(path, buildSharedMemoryBytes(208, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
     detailPattern: /not created by an Envoy/,
   },
   {
     description: "of another size",
-    create: (path) => Deno.writeFileSync(path, buildSegment(208, { size: 208, layout: 11, flags: 0 }), { mode: 0o600 }),
+    create: (path) =>
+      Deno.writeFileSync(path, buildSharedMemoryBytes(208, { size: 208, layout: 11, flags: 0 }), { mode: 0o600 }),
     detailPattern: /layout 11\.208, expected 11\.104/,
   },
   {
     description: "of another layout version",
-    create: (path) => Deno.writeFileSync(path, buildSegment(104, { size: 104, layout: 12, flags: 0 }), { mode: 0o600 }),
+    create: (path) =>
+      Deno.writeFileSync(path, buildSharedMemoryBytes(104, { size: 104, layout: 12, flags: 0 }), { mode: 0o600 }),
     detailPattern: /layout 12\.104, expected 11\.104/,
   },
   {
     description: "that is truncated",
-    create: (path) => Deno.writeFileSync(path, buildSegment(16, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
+    create: (path) =>
+      Deno.writeFileSync(path, buildSharedMemoryBytes(16, { size: 104, layout: 11, flags: 0 }), { mode: 0o600 }),
     detailPattern: /not created by an Envoy/,
   },
   {
@@ -81,7 +85,7 @@ async function assertStartRefused(
   assert.equal(refused.refusal, name);
   assert.match(String(refused.detail), detailPattern);
   assert.match(String(refused.detail), new RegExp(`base id ${baseId}|base-id`));
-  assert.equal(fixture.hasMarker(), false);
+  assert.equal(fixture.hasReadyMarker(), false);
   assert.equal(fixture.countEvents("epoch_spawned"), 0);
 }
 
@@ -91,7 +95,7 @@ const refusals: readonly Scenario[] = INVALID_SEGMENTS.map(({ description, creat
     const baseId = freeBaseId();
     const path = sharedMemoryPath(baseId);
     create(path);
-    // The usual segment cleanup cannot remove a directory.
+    // Some cases put a directory at the shared memory segment's path, which the usual cleanup cannot remove.
     context.use({ [Symbol.dispose]: () => void Deno.remove(path, { recursive: true }).catch(() => {}) });
     const before = Deno.lstatSync(path);
     await assertStartRefused(context, baseId, detailPattern);
@@ -106,7 +110,7 @@ export const scenarios: readonly Scenario[] = [
     name: "a leftover segment with INITIALIZING set is recreated at startup",
     async run(context) {
       const baseId = freeBaseId();
-      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), {
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSharedMemoryBytes(104, { size: 104, layout: 11, flags: 1 }), {
         mode: 0o600,
       });
       const fixture = await context.startServing({ baseId });
@@ -149,7 +153,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const nobody = 65_534;
       const baseId = freeBaseId();
-      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 0 }), {
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSharedMemoryBytes(104, { size: 104, layout: 11, flags: 0 }), {
         mode: 0o600,
       });
       const directory = context.use(tempDir());
@@ -170,7 +174,7 @@ export const scenarios: readonly Scenario[] = [
     skipReason: rootSkipReason,
     async run(context) {
       const baseId = freeBaseId();
-      Deno.writeFileSync(sharedMemoryPath(baseId), buildSegment(104, { size: 104, layout: 11, flags: 1 }), {
+      Deno.writeFileSync(sharedMemoryPath(baseId), buildSharedMemoryBytes(104, { size: 104, layout: 11, flags: 1 }), {
         mode: 0o600,
       });
       Deno.chownSync(sharedMemoryPath(baseId), 65_534, 65_534);
@@ -193,7 +197,7 @@ export const scenarios: readonly Scenario[] = [
       await assertStartRefused(context, baseId, new RegExp(`held by process ${other.pid}`), "base_id_held");
       await until("the other Envoy is still serving", () => traffic.snapshot().requests > 50);
       await traffic.stop();
-      // Stop it now, or the fixture's cleanup would mistake it for an Envoy leaked by epochd.
+      // Stop the other Envoy now, or the fixture's cleanup would mistake it for one that epochd leaked.
       await other[Symbol.asyncDispose]();
       return "exit 3; the other Envoy kept serving";
     },

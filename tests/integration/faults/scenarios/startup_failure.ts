@@ -17,7 +17,7 @@ const NO_RETRY = ["--retry-limit", "0"];
 
 /** Calls `act`, waits for the resulting handoff to fail and for epochd to recover, and returns the serving epoch. */
 async function runFailingHandoff(fixture: ScenarioFixture, act: () => void): Promise<number> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   const from = (await fixture.fetchStatus()).epochs[0]?.epoch;
   act();
   const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
@@ -46,7 +46,7 @@ export const scenarios: readonly Scenario[] = [{
       "the refusal must still be shown after the recovery",
     );
     // Writing the same content again must be refused without starting Envoy.
-    const again = fixture.markLog();
+    const again = fixture.getLogPosition();
     fixture.writeBootstrap();
     await fixture.waitForEvent("content_changed", undefined, again);
     fixture.writeBootstrap(bad);
@@ -60,7 +60,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_lost_admin keep: a bootstrap that fails at startup is retried up to retry_limit without a drain",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ["--retry-limit", "1", "--on-lost-admin", "keep"] });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap(unbindableListenerOptions());
     await until("two handoffs have failed", () => fixture.countEvents("handoff_failed", since) === 2);
     await fixture.assertHealthy(0);
@@ -88,7 +88,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
     const bad = unbindableListenerOptions();
     for (let round = 1; round <= 10; round++) {
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.writeBootstrap({ ...bad, generation: `bad-${round}` });
       const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
       assert.deepEqual([failed.refusal, failed.to], ["child_died", 1]);
@@ -105,11 +105,11 @@ export const scenarios: readonly Scenario[] = [{
   name: "if another process takes the lost admin port, a bootstrap with a different admin port is applied",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
-    let since = fixture.markLog();
+    let since = fixture.getLogPosition();
     fixture.writeBootstrap(unbindableListenerOptions());
     await fixture.waitForEvent("handoff_failed", undefined, since);
     context.use(Deno.listen({ hostname: "127.0.0.1", port: fixture.adminPort }));
-    since = fixture.markLog();
+    since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "same-admin" });
     const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
     assert.equal(failed.refusal, "address_in_use");
@@ -123,7 +123,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const held = createBlockingEnvoy(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: NO_RETRY });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     held.releaseOne();
     fixture.writeBootstrap(unbindableListenerOptions());
     await fixture.waitForEvent("handoff_failed", undefined, since);

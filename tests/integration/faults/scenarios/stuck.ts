@@ -26,7 +26,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     const reported = await fixture.waitForEvent("epoch_progress", undefined, since);
     assert.match(String(reported.state), /INITIALIZING/);
@@ -44,7 +44,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: [...NO_RETRY, "--on-lost-admin", "keep"] });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
     await forceLiveTimeout(fixture, since);
@@ -57,7 +57,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: ["--live-timeout", "20s"] });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({
       xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_500 },
       generation: "slow",
@@ -72,7 +72,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "a successor whose control plane refuses connections is killed at live_timeout",
   async run(context) {
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
     assert.equal((await forceLiveTimeout(fixture, since)).refusal, "live_timeout");
@@ -86,7 +86,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing({ extraArguments: NO_RETRY });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
     Deno.kill(fixture.getEpochPid(1), "SIGSTOP");

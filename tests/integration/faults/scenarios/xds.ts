@@ -17,18 +17,19 @@ export const scenarios: readonly Scenario[] = [{
   name: "a restart is refused while the serving Envoy has rejected an xDS update, and runs after the next valid one",
   async run(context) {
     const { fixture, xds, snapshot } = await startServingWithXds(context);
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     for (
       const [broken, name] of [[RDS, /^http\.dynamic_\d+\.rds\.routes$/], [LDS, /\blistener_manager\.lds\b/]] as const
     ) {
-      const begun = fixture.markLog();
+      const begun = fixture.getLogPosition();
       // Keep resending, as control planes do: if epochd sees an accepted and a rejected update in one poll interval, it
       // assumes that the accepted one was last.
       await until("the rejected update is logged", () => {
         xds.serve({ ...snapshot, broken });
         return fixture.countEvents("update_rejected", begun) > 0;
       }, { everyMs: 500 });
-      // If epochd polled between two responses on the stream, the LDS event also still lists the routes.
+      // The event for a rejected LDS update may also name the route subscription, if epochd polled between two xDS
+      // responses.
       const event = await fixture.waitForEvent("update_rejected", undefined, begun);
       assert.match(String(event.subscriptions), name);
       const { code, stderr } = await fixture.epochd.command("restart", "--wait=live");
@@ -52,7 +53,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "a successor that gets no RDS response is killed before it serves without routes",
   async run(context) {
     const { fixture, xds } = await startServingWithXds(context, { routesTimeoutS: 12 });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     xds.setResponseMode({ silent: RDS });
     const failed = await fixture.sighupAndWait("handoff_failed");
     assert.equal(failed.refusal, "control_plane_silent");
@@ -79,7 +80,7 @@ export const scenarios: readonly Scenario[] = [{
     });
     await fixture.waitForEvent("listeners_awaited", undefined, 0);
     const before = await fixture.fetchStatus();
-    assert.deepEqual([before.ready, fixture.hasMarker()], [false, false]);
+    assert.deepEqual([before.ready, fixture.hasReadyMarker()], [false, false]);
     assert.match(before.note ?? "", /has not sent a listener yet/);
     const snapshot = { listenPorts: [listenPort], upstreamPort: fixture.base.upstreamPort ?? 0, generation: "xds" };
     const xds = context.use(await startXdsServer(port, snapshot));
@@ -87,14 +88,17 @@ export const scenarios: readonly Scenario[] = [{
     const traffic = context.startTraffic(listenPort, { path: "/" });
     await until("the listener serves requests", () => traffic.snapshot().requests > 50);
     await traffic.stop();
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     xds.serve({ ...snapshot, listenPorts: [] });
     const event = await fixture.waitForEvent("epoch_withdrawn", undefined, since);
     assert.equal(event.why, "listeners_removed");
-    await until("the service is not ready", async () => !(await fixture.fetchStatus()).ready && !fixture.hasMarker());
+    await until(
+      "the service is not ready",
+      async () => !(await fixture.fetchStatus()).ready && !fixture.hasReadyMarker(),
+    );
     xds.serve(snapshot);
     await fixture.waitForEvent("epoch_restored", undefined, since);
-    await until("the service is ready", async () => (await fixture.fetchStatus()).ready && fixture.hasMarker());
+    await until("the service is ready", async () => (await fixture.fetchStatus()).ready && fixture.hasReadyMarker());
     return "ready only while a listener exists";
   },
 }];

@@ -22,7 +22,9 @@ export interface FixtureOptions extends Partial<Omit<EpochdOptions, "bootstrapPa
   /** Overrides for the bootstrap. Ports, admin and upstream are filled in by default. */
   readonly bootstrap?: Partial<BootstrapOptions>;
   readonly traffic?: Omit<Partial<TrafficOptions>, "port">;
-  /** Called before epochd starts, for example to create a file or a segment. Requires `baseId`. */
+  /**
+   * Called before epochd starts, for example to create a file or a shared memory segment. Requires the `baseId` option.
+   */
   readonly before?: (fixture: { readonly directory: TempDir; readonly baseId: number }) => unknown;
 }
 

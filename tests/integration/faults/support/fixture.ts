@@ -65,12 +65,12 @@ export class ScenarioFixture {
     return bootstrapText({ ...this.base, ...change }, this.bootstrapPath);
   }
 
-  /** Waits for the next matching log event, starting now or at the log position `since` (see `markLog`). */
-  waitForEvent(name: string, where?: WaitOptions["where"], since = this.markLog()): Promise<LogEvent> {
+  /** Waits for the next matching log event, starting now or at `since`, a value from `getLogPosition`. */
+  waitForEvent(name: string, where?: WaitOptions["where"], since = this.getLogPosition()): Promise<LogEvent> {
     return this.epochd.waitForEvent(name, where, { since });
   }
 
-  markLog(): number {
+  getLogPosition(): number {
     return this.epochd.log.nextEventIndex();
   }
 
@@ -80,7 +80,7 @@ export class ScenarioFixture {
 
   /** Sends SIGHUP to epochd and returns the first following log event with the given name. */
   async sighupAndWait(eventName = "handoff_live"): Promise<LogEvent> {
-    const since = this.markLog();
+    const since = this.getLogPosition();
     this.epochd.signal("SIGHUP");
     return await this.waitForEvent(eventName, undefined, since);
   }
@@ -139,9 +139,9 @@ export class ScenarioFixture {
       return current.phase === "serving" && current.ready && current.epochs.length === 1 && current;
     });
     assert.equal(status.epochs[0]?.epoch, epoch);
-    // The marker is written shortly after LIVE. Until then it is missing or names the previous epoch.
+    // The ready marker file is written shortly after LIVE. Until then it is missing or names the previous epoch.
     await until("the ready marker names this epoch", () => {
-      this.assertMarker(epoch);
+      this.assertReadyMarker(epoch);
       return true;
     });
     assert.equal(segmentFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
@@ -150,13 +150,13 @@ export class ScenarioFixture {
   }
 
   /** Asserts that the ready marker names `epoch` and is less than 10 s old. */
-  assertMarker(epoch: number): void {
+  assertReadyMarker(epoch: number): void {
     const [unixMs, of] = Deno.readTextFileSync(this.epochd.readyMarker).trim().split(" ").map(Number);
     assert.equal(of, epoch, "the ready marker names another epoch");
     assert.ok(Date.now() - (unixMs ?? 0) < 10_000, "the ready marker is stale");
   }
 
-  hasMarker(): boolean {
+  hasReadyMarker(): boolean {
     try {
       return Deno.statSync(this.epochd.readyMarker).isFile;
     } catch {
@@ -167,7 +167,7 @@ export class ScenarioFixture {
   /** Writes a valid new bootstrap, waits for its handoff to complete and returns the new epoch's number. */
   async applyValidChange(change: Partial<BootstrapOptions> = {}): Promise<number> {
     const generation = `good-${++this.#generations}`;
-    const since = this.markLog();
+    const since = this.getLogPosition();
     this.writeBootstrap({ ...change, generation });
     const live = await this.waitForEvent("handoff_live", undefined, since);
     await until(

@@ -34,7 +34,9 @@ export function watchReadiness(pods: readonly Pod[], port: number): Readiness {
     for (let dueMs = performance.now(); !isOver; dueMs += SAMPLE_INTERVAL_MS) {
       const waitMs = dueMs - performance.now();
       if (waitMs > 0) await pause(waitMs);
-      const ready = pods.filter((pod) => pod.exitStatus === undefined && isMarkerFresh(pod.marker)).map(getPodName);
+      const ready = pods.filter((pod) => pod.exitStatus === undefined && isReadyMarkerFresh(pod.marker)).map(
+        getPodName,
+      );
       const atMs = Date.now();
       const problem = await fetchOnce({ port }, { path: "/direct" }).then(
         ({ status }) => status === 200 ? undefined : `status ${status}`,
@@ -60,7 +62,7 @@ function getPodName(pod: Pod): string {
   return pod.options.name;
 }
 
-export function isMarkerFresh(path: string): boolean {
+export function isReadyMarkerFresh(path: string): boolean {
   try {
     const [unixMs] = Deno.readTextFileSync(path).split(" ");
     return Date.now() - Number(unixMs) <= MAX_MARKER_AGE_MS;

@@ -45,7 +45,7 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
     writeOffset();
     const environment = { CLOCK_OFFSET_FILE: offsetFile, LD_PRELOAD: await compileFakeClockLibrary(directory) };
     const fixture = await context.startServing({ directory, environment, extraArguments: ["--debounce", "1s"] });
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "second" });
     const changed = await fixture.waitForEvent("content_changed", undefined, since);
     jump();
@@ -82,9 +82,10 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
   async run(context) {
     const fixture = await context.startServing();
     const marker = fixture.epochd.readyMarker;
-    await until("the ready marker exists", () => fixture.hasMarker());
+    await until("the ready marker exists", () => fixture.hasReadyMarker());
     for (const [ageMs, why] of [[DAY_MS, /too old/], [-DAY_MS, /in the future/]] as const) {
-      // Shift the marker's modification time, which is how a clock jump after the last refresh looks to the probe.
+      // Shift the ready marker's modification time. To the probe, that looks like a clock jump since the file was last
+      // written.
       await until("the probe reports not ready", async () => {
         const then = new Date(Date.now() - ageMs);
         Deno.utimeSync(marker, then, then);

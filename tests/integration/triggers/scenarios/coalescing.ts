@@ -33,7 +33,7 @@ export const scenarios: readonly Scenario[] = [
       const managed = await startServingWithXds(context, { initialFetchTimeoutMs: 0 });
       const { fixture, xds } = managed;
       await startBlockedHandoff(managed);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       for (const generation of ["second", "third"]) {
         fixture.writeBootstrap({ generation });
         await fixture.waitForEvent("content_changed", undefined, since);
@@ -56,7 +56,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       // Use a short debounce, so that it ends long before the predecessor exits.
       const fixture = await context.startServing({ extraArguments: ["--debounce", "100ms"] });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       await fixture.sighupAndWait();
       fixture.writeBootstrap({ generation: "second" });
       await fixture.waitForEvent("trigger_deferred", (event) => event.reason === "predecessor_drains", since);
@@ -123,7 +123,7 @@ export const scenarios: readonly Scenario[] = [
       const fixture = await context.startServing({ drainTimeMs: 7_000, parentShutdownTimeMs, extraArguments });
       const stream = fixture.traffic.hold({ chunks: 1_000, everyMs: 50 });
       await stream.opened;
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       await fixture.sighupAndWait();
       await fixture.sighupAndWait();
       const event = await fixture.waitForEvent("third_generation", undefined, since);
@@ -141,8 +141,8 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const fixture = await context.startServing({ extraArguments: ["--min-gap", "3s"] });
       const live = await fixture.sighupAndWait();
-      // Signal immediately, so that nearly the whole gap remains.
-      const second = fixture.markLog();
+      // Send the second SIGHUP immediately, so that nearly all of --min-gap is still to be waited for.
+      const second = fixture.getLogPosition();
       fixture.epochd.signal("SIGHUP");
       const waits = await fixture.waitForEvent("trigger_deferred", (event) => event.reason === "min_gap", second);
       assert.ok(Number(waits.waitMs) > 0 && Number(waits.waitMs) <= 3_000, `the logged wait is ${waits.waitMs} ms`);

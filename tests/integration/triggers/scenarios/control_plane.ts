@@ -37,7 +37,7 @@ export const scenarios: readonly Scenario[] = [
         "a handoff must not wait while the control plane is up",
       );
       await xds.stop();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGHUP");
       const awaited = await fixture.waitForEvent("control_plane_awaited", undefined, since);
       assert.deepEqual([awaited.epoch, awaited.timeoutMs], [1, 30_000]);
@@ -77,7 +77,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const { fixture, xds, dynamicTraffic } = await startServingWithXds(context, { initialFetchTimeoutMs: 1_000 });
       await xds.stop();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       const forced = fixture.epochd.command("restart", "--wait=live", "--force");
       assert.equal((await forced).code, 0);
       const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
@@ -150,7 +150,7 @@ export const scenarios: readonly Scenario[] = [
         initialFetchTimeoutMs: 500,
       });
       xds.setResponseMode("silent");
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       await fixture.sighupAndWait();
       const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
       assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
@@ -172,7 +172,7 @@ export const scenarios: readonly Scenario[] = [
         const found = await fetchStats({ port: fixture.adminPort }, "^control_plane.connected_state$");
         return found.get("control_plane.connected_state") === 1;
       });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGHUP");
       const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
       assert.equal(failed.refusal, "control_plane_unreachable");

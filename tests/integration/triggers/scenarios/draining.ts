@@ -28,7 +28,7 @@ async function assertExitsWithZero(fixture: ScenarioFixture): Promise<void> {
   // This is epochd's last log line, so all others have been read after it.
   await fixture.waitForEvent("supervisor_exited", undefined, 0);
   assert.deepEqual(fixture.epochd.envoyPids(), []);
-  assert.equal(fixture.hasMarker(), false);
+  assert.equal(fixture.hasReadyMarker(), false);
 }
 
 /** Lists in order the signals that epochd sent ("ending ROLE EPOCH") and the Envoy exits ("ended ROLE EPOCH"). */
@@ -103,7 +103,7 @@ export const scenarios: readonly Scenario[] = [
       await until("/ready returns 503", async () => {
         return (await adminRequest({ port: fixture.adminPort }, "/ready")).status === 503;
       });
-      await until("the ready marker is removed", () => !fixture.hasMarker());
+      await until("the ready marker is removed", () => !fixture.hasReadyMarker());
       const { status, headers } = await fetchOnce({ port: fixture.listenPort }, { path: "/direct" });
       assert.deepEqual([status, headers.get("connection")], [200, "close"]);
       const draining = await fixture.waitForEvent("drain_began", (event) => event.form === "listeners", 0);
@@ -141,7 +141,7 @@ export const scenarios: readonly Scenario[] = [
       const stream = streams.hold({ chunks: 10_000, everyMs: 50 });
       await stream.opened;
       await fixture.sighupAndWait();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGTERM");
       await fixture.waitForEvent("drain_began", undefined, since);
       assert.equal(stream.received > 0 && !wasSignalled(fixture, 0), true);
@@ -164,7 +164,7 @@ export const scenarios: readonly Scenario[] = [
       const stream = streams.hold();
       await stream.opened;
       await fixture.sighupAndWait();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGTERM");
       assert.equal((await stream.finish()).kind, "complete");
       await assertExitsWithZero(fixture);
@@ -185,7 +185,7 @@ export const scenarios: readonly Scenario[] = [
       await startBlockedHandoff(managed);
       // Stop the traffic first, because a second SIGTERM may cut open connections.
       await Promise.all([fixture.traffic.stop(), dynamicTraffic.stop()]);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGTERM");
       await fixture.waitForEvent("stop_requested", undefined, since);
       fixture.epochd.signal("SIGTERM");

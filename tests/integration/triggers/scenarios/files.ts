@@ -119,7 +119,7 @@ export const scenarios: readonly Scenario[] = [
     name: "an edit that is reverted within the debounce time triggers no handoff",
     async run(context) {
       const fixture = await context.startServing({ extraArguments: ["--debounce", "2s"] });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       const text = Deno.readTextFileSync(fixture.bootstrapPath);
       fixture.writeBootstrap({ generation: "soon gone" });
       await fixture.waitForEvent("content_changed", undefined, since);
@@ -149,7 +149,7 @@ export const scenarios: readonly Scenario[] = [
       publish(fixture.renderBootstrap());
       publish(fixture.renderBootstrap());
       await fixture.assertHealthy(0);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       publish(fixture.renderBootstrap({ generation: "second" }));
       await fixture.waitForEvent("handoff_done", undefined, since);
       await fixture.assertHealthy(1);
@@ -163,7 +163,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       // Use a longer debounce, because on a busy machine half a second may pass between two writes.
       const fixture = await context.startServing({ extraArguments: ["--debounce", "2s"] });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       for (let write = 0; write < 100; write++) {
         fixture.writeBootstrap({ generation: `write-${write}` });
         await pause(100);
@@ -187,7 +187,7 @@ export const scenarios: readonly Scenario[] = [
     name: "partial in-place writes are at worst refused, and the last complete content is applied",
     async run(context) {
       const fixture = await context.startServing({ extraArguments: ["--debounce", "100ms"] });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       for (let write = 0; write < 20; write++) {
         const text = fixture.renderBootstrap({ generation: `write-${write}` });
         const half = Math.floor(text.length / 2);
@@ -216,14 +216,14 @@ export const scenarios: readonly Scenario[] = [
       const program = testCase.description === "made unreadable" ? withoutDacOverride() : epochdCommand();
       const fixture = await context.startServing({ program });
       const text = Deno.readTextFileSync(fixture.bootstrapPath);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       testCase.breakFile(fixture.bootstrapPath);
       const event = await fixture.waitForEvent("content_unusable", undefined, since);
       assert.match(String(event.problem), testCase.problem);
       const refused = await fixture.sighupAndWait("handoff_failed");
       assert.equal(refused.refusal, testCase.refusal);
       await fixture.assertHealthy(0);
-      const back = fixture.markLog();
+      const back = fixture.getLogPosition();
       testCase.restoreFile(fixture.bootstrapPath, text);
       await fixture.waitForEvent("content_restored", undefined, back);
       assert.equal(fixture.countEvents("epoch_spawned"), 1, "restoring the same content must not start a handoff");
@@ -235,7 +235,7 @@ export const scenarios: readonly Scenario[] = [
     name: "a bootstrap that is deleted and recreated with new content triggers a handoff",
     async run(context) {
       const fixture = await context.startServing();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       Deno.removeSync(fixture.bootstrapPath);
       await fixture.waitForEvent("content_unusable", undefined, since);
       assert.equal(await fixture.applyValidChange(), 1);

@@ -27,14 +27,14 @@ async function startAsPid1(context: ScenarioContext, extraArguments: readonly st
   return { fixture, init: init.pid };
 }
 
-async function assertNoZombies(fixture: ScenarioFixture, init: number): Promise<void> {
-  await until("epochd has no zombie children", () => zombiesOf(init).length === 0);
+async function assertNoZombies(fixture: ScenarioFixture, initPid: number): Promise<void> {
+  await until("epochd has no zombie children", () => zombiesOf(initPid).length === 0);
   assert.equal(fixture.countEvents("bug"), 0);
 }
 
-async function assertExitsOnSigterm(fixture: ScenarioFixture, init: number): Promise<void> {
+async function assertExitsOnSigterm(fixture: ScenarioFixture, initPid: number): Promise<void> {
   await fixture.traffic.stop();
-  Deno.kill(init, "SIGTERM");
+  Deno.kill(initPid, "SIGTERM");
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
 }
 
@@ -60,7 +60,7 @@ const asInit: readonly Scenario[] = [
     mayFail: NO_EPOCH_SERVES,
     async run(context) {
       const { fixture, init } = await startAsPid1(context, ["--on-crash", "restart"]);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       for (const { pid } of childrenOf(init)) Deno.kill(pid, "SIGKILL");
       await fixture.waitForEvent("epoch_live", undefined, since);
       await assertNoZombies(fixture, init);

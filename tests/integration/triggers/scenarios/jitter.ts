@@ -45,7 +45,7 @@ export const scenarios: readonly Scenario[] = [
     name: "a delayed handoff starts by itself after the jitter, with the last content",
     async run(context) {
       const fixture = await context.startServing({ extraArguments: ["--jitter", "2s"] });
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.writeBootstrap({ generation: "second" });
       await fixture.waitForEvent("content_changed", undefined, since);
       assert.equal(await fixture.applyValidChange(), 1);

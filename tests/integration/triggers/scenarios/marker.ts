@@ -49,7 +49,7 @@ async function assertNotReadyUntilRepaired(
   assert.match(note ?? "", problemPattern);
   assert.deepEqual(getLastLoggedReadiness(fixture), false, "the last ready_changed event must say not ready");
   await fixture.waitForMoreRequests();
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   await repair();
   await fixture.waitForEvent("marker_restored", undefined, since);
   assert.equal((await probeMarker(marker)).code, 0);
@@ -122,13 +122,13 @@ const withMounts: readonly Scenario[] = [
       const fixture = await context.startServing({ directory, extraArguments: ["--ready-marker", marker] });
       await until("the ready marker exists", () => Deno.statSync(marker).isFile);
       const filler = `${path}/filler`;
-      // Keep filling the disk, because a refresh in progress frees space when it completes.
+      // Keep filling the disk, because a rewrite of the ready marker that is in progress frees space when it completes.
       await until("writing the marker has failed", () => {
         assert.throws(() => Deno.writeFileSync(filler, new Uint8Array(1_000_000), { append: true }), /os error 28/);
         return fixture.countEvents("marker_failed") > 0;
       });
       await assertNotReadyUntilRepaired(fixture, marker, /no space left on device/, () => Deno.removeSync(filler));
-      // Poll, because a refresh in progress briefly has a temporary file.
+      // Poll, because each rewrite of the ready marker briefly creates a temporary file.
       await until("no temporary file is left", () => {
         return [...Deno.readDirSync(path)].map(({ name }) => name).join() === "ready";
       });
@@ -207,7 +207,7 @@ export const scenarios: readonly Scenario[] = [
       const marker = directory.at("ready");
       const fixture = await context.startServing({ directory, extraArguments: ["--ready-marker", marker] });
       await until("the ready marker exists", () => Deno.statSync(marker).isFile);
-      // Retry, because a refresh may recreate the marker between the two steps.
+      // Retry, because epochd may rewrite the ready marker after the test deletes it and before the test replaces it.
       await until("the marker is replaced", () => {
         Deno.removeSync(marker);
         create(marker, directory);
@@ -217,7 +217,7 @@ export const scenarios: readonly Scenario[] = [
       assert.match(String(failed.problem), problemPattern);
       assert.equal((await fixture.fetchStatus()).ready, false);
       assertVictimFileUnchanged(directory);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       remove(marker);
       await fixture.waitForEvent("marker_restored", undefined, since);
       assert.equal((await probeMarker(marker)).code, 0);

@@ -45,7 +45,7 @@ async function assertExitsOnSigterm(fixture: ScenarioFixture): Promise<void> {
   fixture.epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
   assert.deepEqual(fixture.epochd.envoyPids(), []);
-  assert.equal(fixture.hasMarker(), false);
+  assert.equal(fixture.hasReadyMarker(), false);
 }
 
 /** Creates a FIFO for epochd's output, with a reader process that the scenario can pause or kill. */

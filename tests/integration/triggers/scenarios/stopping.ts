@@ -28,9 +28,9 @@ const EXIT_TIMEOUT_MS = 25_000;
 /** A drain long enough for the test to stop its traffic, which ends the drain. */
 const DRAIN = { drainTimeMs: 10_000, parentShutdownTimeMs: 12_000 };
 
-async function assertCleanShutdown(fixture: ScenarioFixture, signals = 1): Promise<void> {
-  const since = fixture.markLog();
-  for (let sent = 1; sent <= signals; sent++) {
+async function assertCleanShutdown(fixture: ScenarioFixture, sigtermCount = 1): Promise<void> {
+  const since = fixture.getLogPosition();
+  for (let sent = 1; sent <= sigtermCount; sent++) {
     fixture.epochd.signal("SIGTERM");
     await fixture.waitForEvent("stop_requested", (event) => event.times === sent, since);
   }
@@ -40,7 +40,7 @@ async function assertCleanShutdown(fixture: ScenarioFixture, signals = 1): Promi
   await fixture.waitForEvent("supervisor_exited", undefined, since);
   const { baseId } = fixture.epochd;
   await until("no Envoy is left", () => processesWithArgument("--base-id", String(baseId)).length === 0);
-  assert.equal(fixture.hasMarker(), false, "the ready marker was not removed");
+  assert.equal(fixture.hasReadyMarker(), false, "the ready marker was not removed");
   assert.equal(
     fixture.countEvents("epoch_exited"),
     fixture.countEvents("epoch_spawned"),
@@ -54,7 +54,7 @@ async function assertCleanShutdownUnderTraffic(
   fixture: ScenarioFixture,
   ...more: readonly { stop(): Promise<unknown> }[]
 ): Promise<void> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   fixture.epochd.log.onEvent((event) => {
     if (event.event === "drain_began") { for (const traffic of [fixture.traffic, ...more]) traffic.stop(); }
   });
@@ -120,7 +120,7 @@ export const scenarios: readonly Scenario[] = [
       const managed = await startServingWithXds(context, { ...DRAIN, initialFetchTimeoutMs: 0 });
       const { fixture } = managed;
       await startBlockedHandoff(managed);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       await assertCleanShutdownUnderTraffic(fixture, managed.dynamicTraffic);
       const order = fixture.epochd.log.events.slice(since)
         .filter(({ event }) => event === "epoch_ending" || event === "epoch_exited" || event === "drain_began")
@@ -152,7 +152,7 @@ export const scenarios: readonly Scenario[] = [
       const port = freePort();
       context.use(Deno.listen({ hostname: "127.0.0.1", port }));
       const fixture = await context.startServing(DRAIN);
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.writeBootstrap({ extraListenPorts: [port] });
       await fixture.waitForEvent("retry_planned", undefined, since);
       await assertCleanShutdownUnderTraffic(fixture);
@@ -166,7 +166,7 @@ export const scenarios: readonly Scenario[] = [
       const fixture = await context.startServing({ extraArguments: ["--on-crash", "restart"] });
       // The backoff doubles with each crash. After the fourth it is long enough to send the signal in time.
       for (let crash = 1; crash <= 4; crash++) {
-        const since = fixture.markLog();
+        const since = fixture.getLogPosition();
         Deno.kill(fixture.getEpochPid(0), "SIGKILL");
         if (crash > 1) await fixture.waitForEvent("restart_paused", undefined, since);
         if (crash < 4) await fixture.waitForEvent("epoch_live", undefined, since);
@@ -181,7 +181,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const { fixture, xds, dynamicTraffic } = await startServingWithXds(context, DRAIN);
       await xds.stop();
-      const since = fixture.markLog();
+      const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGHUP");
       await fixture.waitForEvent("control_plane_awaited", undefined, since);
       await assertCleanShutdownUnderTraffic(fixture, dynamicTraffic);
@@ -195,7 +195,7 @@ export const scenarios: readonly Scenario[] = [
       const debouncing = await context.startServing({ ...DRAIN, extraArguments: ["--debounce", "5s"] });
       const waiting = await context.startServing({ ...DRAIN, extraArguments: ["--jitter", "24h"] });
       for (const [fixture, event] of [[debouncing, "content_changed"], [waiting, "trigger_deferred"]] as const) {
-        const since = fixture.markLog();
+        const since = fixture.getLogPosition();
         fixture.writeBootstrap({ generation: "too late" });
         await fixture.waitForEvent(event, undefined, since);
         await assertCleanShutdownUnderTraffic(fixture);
@@ -221,7 +221,7 @@ export const scenarios: readonly Scenario[] = [
       again.epochd.signal("SIGINT");
       again.epochd.signal("SIGTERM");
       assert.equal((await within("epochd's exit", again.epochd.exit, EXIT_TIMEOUT_MS)).code, 0);
-      assert.equal(again.hasMarker(), false);
+      assert.equal(again.hasReadyMarker(), false);
       return "exit 0, without a drain";
     },
   },

@@ -41,7 +41,7 @@ export const scenarios: readonly Scenario[] = [
       await first.traffic.stop();
       const envoy = first.getEpochPid(0);
       await killEpochd(first);
-      assert.equal(first.hasMarker(), true, "the killed epochd must have left its ready marker");
+      assert.equal(first.hasReadyMarker(), true, "the killed epochd must have left its ready marker");
       const sockets = backdateLeftoverSockets(first);
       assert.equal(sockets.length, 1);
 
@@ -52,7 +52,7 @@ export const scenarios: readonly Scenario[] = [
       const second = context.startEpochd({ directory, baseId, bootstrap: { xds } });
       await second.waitForEvent("stale_marker_removed", undefined, 0);
       await second.waitForEvent("epoch_progress", undefined, 0);
-      assert.equal(second.hasMarker(), false);
+      assert.equal(second.hasReadyMarker(), false);
       assert.equal(isAlive(envoy), false);
       await second.waitForEvent("stale_socket_removed", (event) => event.path === sockets[0], 0);
       await second.waitForEvent("api_listening", undefined, 0);

@@ -48,7 +48,7 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
       () => countThreadsAndFiles().every((count, at) => count <= before[at]! + 5),
     );
     await assertPollingDoesNotLeak(limited, fixture.directory.write("polled", "content"));
-    const since = fixture.markLog();
+    const since = fixture.getLogPosition();
     await mustRun("nsenter", "--target", String(pid), "--user", "sh", "-c", `echo 1000 > ${file}`);
     await fixture.waitForEvent("watch_changed", (event) => event.mode === "events", since);
     assert.equal(await fixture.applyValidChange(), 3);

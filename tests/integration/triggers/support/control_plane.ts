@@ -51,9 +51,12 @@ export async function startServingWithXds(
   return { fixture, xds, snapshot: real, dynamicTraffic };
 }
 
-/** Starts a handoff whose successor waits for xDS until `xds.pace` is changed. Resolves once it is initialising. */
+/**
+ * Starts a handoff whose successor waits for xDS until the test calls `xds.setResponseMode`. Resolves once the
+ * successor is initialising.
+ */
 export async function startBlockedHandoff({ fixture, xds }: XdsFixture): Promise<void> {
-  const since = fixture.markLog();
+  const since = fixture.getLogPosition();
   xds.setResponseMode("silent");
   fixture.epochd.signal("SIGHUP");
   await fixture.waitForEvent("epoch_progress", undefined, since);

@@ -1,6 +1,5 @@
 /**
- * Tests how the binary store names, links and prunes binaries.
- *
+ * Tests how the binary store names and prunes Envoy binaries, and sets its `current` and `previous` symlinks.
  * Permission checks and interrupted switches are tested in separate files in this folder.
  *
  * @module

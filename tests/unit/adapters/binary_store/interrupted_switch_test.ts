@@ -83,7 +83,8 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
     deepStrictEqual(await store.readSymlinkTargets(), { current: zero }, second);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
-  // Without a supervisor restart, a failed second switch rolls back to the binary that is serving.
+  // If the supervisor keeps running, reverting a second binary switch points `current` back to the binary that is
+  // serving.
   await store.switchTo(one);
   const trial = await store.switchTo(two);
   ok("before" in trial && await store.revertSwitch(trial));

@@ -11,8 +11,11 @@ const neverAborted = new AbortController().signal;
 /** On a busy machine the fake Envoy, a shell script, may need longer than the default timeout. */
 const LONG_TIMEOUT = { versionTimeoutMs: 60_000 };
 
-/** Returns a plan whose Envoy is a shell script that appends its arguments to the file `runs` and then runs `text`. */
-function makeScriptPlan(dir: TempDir, text: string, digest = "d"): Plan {
+/**
+ * Returns an Envoy launch plan whose binary is a shell script that appends its arguments to the file `runs` and then
+ * runs `text`.
+ */
+function makeLaunchPlanForScript(dir: TempDir, text: string, digest = "d"): Plan {
   const binaryPath = writeProgram(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
   const admin = { kind: "tcp", host: "127.0.0.1", port: 1 } as const;
   return {
@@ -25,7 +28,7 @@ function makeScriptPlan(dir: TempDir, text: string, digest = "d"): Plan {
   };
 }
 
-function countRuns(dir: TempDir): number {
+function countFakeEnvoyRuns(dir: TempDir): number {
   try {
     return Deno.readTextFileSync(dir.at("runs")).trimEnd().split("\n").length;
   } catch {
@@ -35,7 +38,7 @@ function countRuns(dir: TempDir): number {
 
 Deno.test("--hot-restart-version runs once per binary, even for concurrent calls", async () => {
   await using dir = tempDir();
-  const plan = makeScriptPlan(dir, "echo 11.104");
+  const plan = makeLaunchPlanForScript(dir, "echo 11.104");
   const checks = new EnvoyChecks(LONG_TIMEOUT);
   const printed = { kind: "printed", version: "11.104" };
   deepStrictEqual(
@@ -51,13 +54,16 @@ Deno.test("--hot-restart-version runs once per binary, even for concurrent calls
   deepStrictEqual(await checks.readHotRestartVersion(plan, neverAborted), printed);
   strictEqual(Deno.readTextFileSync(dir.at("runs")), "--hot-restart-version\n");
   await checks.readHotRestartVersion({ ...plan, binaryDigest: "other" }, neverAborted);
-  strictEqual(countRuns(dir), 2);
+  strictEqual(countFakeEnvoyRuns(dir), 2);
 });
 
 Deno.test("a warning before the hot restart version is ignored (Envoy 1.40.0 with incomplete cgroup v1)", async () => {
   await using dir = tempDir();
   const warning = "echo '[2026-01-01 00:00:00.000][67][warning][misc] files not accessible' >&2; echo 11.104 >&2";
-  const printed = await new EnvoyChecks(LONG_TIMEOUT).readHotRestartVersion(makeScriptPlan(dir, warning), neverAborted);
+  const printed = await new EnvoyChecks(LONG_TIMEOUT).readHotRestartVersion(
+    makeLaunchPlanForScript(dir, warning),
+    neverAborted,
+  );
   deepStrictEqual(printed, { kind: "printed", version: "11.104" });
 });
 
@@ -65,7 +71,7 @@ Deno.test("the hot restart version check refuses a binary that is not Envoy, fai
   await using dir = tempDir();
   const checkVersion = async (text: string, digest: string, versionTimeoutMs = 30_000) => {
     const printed = await new EnvoyChecks({ versionTimeoutMs }).readHotRestartVersion(
-      makeScriptPlan(dir, text, digest),
+      makeLaunchPlanForScript(dir, text, digest),
       neverAborted,
     );
     return printed.kind === "refused" ? `${printed.refusal.name}: ${printed.refusal.detail}` : printed.version;
@@ -84,7 +90,7 @@ Deno.test("the hot restart version check refuses a binary that is not Envoy, fai
 
 Deno.test("the hot restart version check waits while the binary is still open for writing", async () => {
   await using dir = tempDir();
-  const plan = { ...makeScriptPlan(dir, ""), binaryPath: dir.at("copy") };
+  const plan = { ...makeLaunchPlanForScript(dir, ""), binaryPath: dir.at("copy") };
   Deno.copyFileSync(await Deno.realPath("/bin/echo"), plan.binaryPath);
   Deno.chmodSync(plan.binaryPath, 0o755);
   const writer = Deno.openSync(plan.binaryPath, { append: true });
@@ -98,12 +104,12 @@ Deno.test("the hot restart version check waits while the binary is still open fo
 
 Deno.test("validation results are cached by bootstrap, flags, binary and referenced files", async () => {
   await using dir = tempDir();
-  const plan = makeScriptPlan(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
+  const plan = makeLaunchPlanForScript(dir, "echo \"error initializing configuration 'x': no such field\" >&2; exit 1");
   const checks = new EnvoyChecks();
   const refusal = { name: "bootstrap_invalid", detail: "no such field" };
   deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: false });
   deepStrictEqual(await checks.validate(plan, flags, "", neverAborted), { refusal, cached: true });
-  strictEqual(countRuns(dir), 1);
+  strictEqual(countFakeEnvoyRuns(dir), 1);
   match(Deno.readTextFileSync(dir.at("runs")), /^--mode validate -c \S+\/b\.yaml --base-id 7 /);
   for (
     const [other, otherFlags, files] of [
@@ -113,14 +119,17 @@ Deno.test("validation results are cached by bootstrap, flags, binary and referen
       [plan, flags, "/etc/key.pem 1-2-3"],
     ] as const
   ) strictEqual((await checks.validate(other, otherFlags, files, neverAborted)).cached, false);
-  strictEqual(countRuns(dir), 5);
+  strictEqual(countFakeEnvoyRuns(dir), 5);
 });
 
 Deno.test("at most 16 validations run concurrently", async () => {
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("now"));
   const now = dir.at("now");
-  const plan = makeScriptPlan(dir, `: > ${now}/$$; ls ${now} | wc -l >> ${dir.at("seen")}; sleep 0.02; rm ${now}/$$`);
+  const plan = makeLaunchPlanForScript(
+    dir,
+    `: > ${now}/$$; ls ${now} | wc -l >> ${dir.at("seen")}; sleep 0.02; rm ${now}/$$`,
+  );
   const checks = new EnvoyChecks();
   const pending = Array.from(
     { length: 100 },
@@ -135,16 +144,16 @@ Deno.test("at most 16 validations run concurrently", async () => {
 Deno.test("a validation that timed out or was killed is not cached", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks({ validateTimeoutMs: 2_000 });
-  const hangs = makeScriptPlan(dir, "exec sleep 600");
+  const hangs = makeLaunchPlanForScript(dir, "exec sleep 600");
   const verdict = await checks.validate(hangs, flags, "", neverAborted);
   deepStrictEqual(verdict.refusal, {
     name: "binary_hangs",
     detail: `run ${hangs.binaryPath} --mode validate: did not exit within 2000 ms`,
   });
-  const killed = await new EnvoyChecks().validate(makeScriptPlan(dir, "kill -9 $$"), flags, "", neverAborted);
+  const killed = await new EnvoyChecks().validate(makeLaunchPlanForScript(dir, "kill -9 $$"), flags, "", neverAborted);
   deepStrictEqual(killed.refusal?.name, "spawn_failed");
   match(killed.refusal?.detail ?? "", /killed by SIGKILL, possibly because memory ran out/);
-  deepStrictEqual(await checks.validate(makeScriptPlan(dir, "exit 0"), flags, "", neverAborted), {
+  deepStrictEqual(await checks.validate(makeLaunchPlanForScript(dir, "exit 0"), flags, "", neverAborted), {
     refusal: undefined,
     cached: false,
   });
@@ -153,10 +162,10 @@ Deno.test("a validation that timed out or was killed is not cached", async () =>
 Deno.test("aborting a validation kills the process, and the next caller starts a new one", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
-  const plan = makeScriptPlan(dir, `[ -e ${dir.at("second")} ] || exec sleep 600`);
+  const plan = makeLaunchPlanForScript(dir, `[ -e ${dir.at("second")} ] || exec sleep 600`);
   const abort = new AbortController();
   const first = checks.validate(plan, flags, "", abort.signal);
-  await until("the validation is running", () => countRuns(dir) === 1);
+  await until("the validation is running", () => countFakeEnvoyRuns(dir) === 1);
   dir.write("second", "");
   abort.abort();
   const second = checks.validate(plan, flags, "", neverAborted);
@@ -167,12 +176,12 @@ Deno.test("aborting a validation kills the process, and the next caller starts a
 Deno.test("a shared validation continues if only one of its two callers aborts", async () => {
   await using dir = tempDir();
   const checks = new EnvoyChecks();
-  const plan = makeScriptPlan(dir, `while ! [ -e ${dir.at("go")} ]; do sleep 0.02; done`);
+  const plan = makeLaunchPlanForScript(dir, `while ! [ -e ${dir.at("go")} ]; do sleep 0.02; done`);
   const abort = new AbortController();
   const pending = [checks.validate(plan, flags, "", abort.signal), checks.validate(plan, flags, "", neverAborted)];
-  await until("the validation is running", () => countRuns(dir) === 1);
+  await until("the validation is running", () => countFakeEnvoyRuns(dir) === 1);
   abort.abort();
   dir.write("go", "");
   strictEqual((await within("the validation result", Promise.all(pending)))[1]?.refusal, undefined);
-  strictEqual(countRuns(dir), 1);
+  strictEqual(countFakeEnvoyRuns(dir), 1);
 });

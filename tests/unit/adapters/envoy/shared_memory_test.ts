@@ -10,13 +10,13 @@ interface SegmentFixture {
 }
 
 /** Runs `act` with a temporary directory that replaces /dev/shm and /proc. */
-async function withFakeSegment(act: (fake: SegmentFixture) => Promise<void>): Promise<void> {
+async function withFakeSharedMemory(act: (fake: SegmentFixture) => Promise<void>): Promise<void> {
   await using dir = tempDir();
   dir.write("proc/net/unix", "");
   await act({ dir, segment: new SharedMemory(BASE_ID, { shmDir: dir.path, procDir: dir.at("proc"), exitWaitMs: 0 }) });
 }
 
-function writeSegment(
+function writeSharedMemorySegment(
   fake: SegmentFixture,
   options: { size?: number; header?: number; layout?: number; flags?: number } = {},
 ): Uint8Array {
@@ -36,8 +36,8 @@ Deno.test("the shared memory segment has the path that Envoy uses", () => {
 });
 
 Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
-  withFakeSegment(async (fake) => {
-    const before = writeSegment(fake, { flags: 0x0102_0305 });
+  withFakeSharedMemory(async (fake) => {
+    const before = writeSharedMemorySegment(fake, { flags: 0x0102_0305 });
     deepStrictEqual(await fake.segment.clearInitializingFlag(), { kind: "cleared" });
     before[96] = 0x04;
     deepStrictEqual(Deno.readFileSync(fake.segment.path), before);
@@ -45,12 +45,12 @@ Deno.test("repairing the segment clears only the INITIALIZING flag", () =>
   }));
 
 Deno.test("a segment of another size or layout is not repaired, and the error describes it", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     const cases = [{ size: 112, flags: 1 }, { header: 112, flags: 1 }, { layout: 12, flags: 1 }, { size: 16 }, {
       size: 0,
     }];
     for (const options of cases) {
-      const bytes = options.size === 0 ? new Uint8Array(0) : writeSegment(fake, options);
+      const bytes = options.size === 0 ? new Uint8Array(0) : writeSharedMemorySegment(fake, options);
       if (options.size === 0) Deno.writeFileSync(fake.segment.path, bytes);
       const outcome = await fake.segment.clearInitializingFlag();
       strictEqual(outcome.kind, "failed", JSON.stringify(options));
@@ -60,7 +60,7 @@ Deno.test("a segment of another size or layout is not repaired, and the error de
   }));
 
 Deno.test("repairing a missing segment fails", () =>
-  withFakeSegment(async ({ segment }) => {
+  withFakeSharedMemory(async ({ segment }) => {
     deepStrictEqual(await segment.clearInitializingFlag(), {
       kind: "failed",
       detail: `clear INITIALIZING in ${segment.path}: no such file or directory`,
@@ -68,9 +68,9 @@ Deno.test("repairing a missing segment fails", () =>
   }));
 
 Deno.test("inspecting the segment distinguishes absent, clean, initialising, unknown layout and unreadable", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     deepStrictEqual(await fake.segment.inspect(), { kind: "absent" });
-    writeSegment(fake, { flags: 1 });
+    writeSharedMemorySegment(fake, { flags: 1 });
     const uid = Deno.uid() ?? -1;
     const header = { sizeBytes: 104, layout: 11 };
     deepStrictEqual(await fake.segment.inspect(), {
@@ -81,7 +81,7 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
       header,
       initializing: true,
     });
-    writeSegment(fake, { flags: 2 });
+    writeSharedMemorySegment(fake, { flags: 2 });
     deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
@@ -90,7 +90,7 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
       header,
       initializing: false,
     });
-    writeSegment(fake, { layout: 10 });
+    writeSharedMemorySegment(fake, { layout: 10 });
     deepStrictEqual(await fake.segment.inspect(), {
       kind: "present",
       uid,
@@ -104,7 +104,7 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
   }));
 
 Deno.test("an epoch counts as alive only if its process is running and its parent socket exists", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     const readVitals = async (state: string, sockets: string[]) => {
       fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
       fake.dir.write("proc/net/unix", sockets.map(makeProcNetUnixLine).join("\n"));
@@ -140,7 +140,7 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
   }));
 
 Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
-  withFakeSegment(async ({ dir, segment }) => {
+  withFakeSharedMemory(async ({ dir, segment }) => {
     const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
     const makeTcpRow = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
     dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
@@ -162,16 +162,16 @@ Deno.test("a healthy epoch's sockets are cached until one of its file descriptor
   }));
 
 Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     strictEqual(await fake.segment.checkFirstStart(), undefined);
-    writeSegment(fake);
+    writeSharedMemorySegment(fake);
     strictEqual(await fake.segment.checkFirstStart(), undefined);
-    writeSegment(fake, { flags: 1 });
+    writeSharedMemorySegment(fake, { flags: 1 });
     strictEqual(await fake.segment.checkFirstStart(), undefined);
   }));
 
 Deno.test("an empty segment left by an Envoy that died early does not block epoch 0", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     for (const bytes of [new Uint8Array(104), new Uint8Array(0)]) {
       Deno.writeFileSync(fake.segment.path, bytes, { mode: 0o600 });
       strictEqual(await fake.segment.checkFirstStart(), undefined);
@@ -183,7 +183,7 @@ Deno.test("an empty segment left by an Envoy that died early does not block epoc
   }));
 
 Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_80"));
     strictEqual(await fake.segment.checkFirstStart(), undefined);
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_72"));
@@ -196,7 +196,7 @@ Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =
   }));
 
 Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_72"));
     const service = new SharedMemory(BASE_ID, {
       shmDir: fake.dir.path,
@@ -209,9 +209,9 @@ Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
   }));
 
 Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on what to do", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     for (const options of [{ header: 4096 }, { size: 200, header: 104 }, { size: 8 + 8, header: 15 }]) {
-      writeSegment(fake, options);
+      writeSharedMemorySegment(fake, options);
       const obstacle = await fake.segment.checkFirstStart();
       strictEqual(obstacle?.name, "segment_foreign", JSON.stringify(options));
       match(obstacle.detail, /was not created by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
@@ -219,8 +219,8 @@ Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on wh
   }));
 
 Deno.test("a segment with another layout blocks epoch 0 unless the binary uses that layout", () =>
-  withFakeSegment(async (fake) => {
-    writeSegment(fake, { size: 120, layout: 12 });
+  withFakeSharedMemory(async (fake) => {
+    writeSharedMemorySegment(fake, { size: 120, layout: 12 });
     strictEqual(await fake.segment.checkFirstStart(() => Promise.resolve("12.120")), undefined);
     const other = await fake.segment.checkFirstStart(() => Promise.resolve("11.104"));
     strictEqual(other?.name, "segment_foreign");
@@ -229,7 +229,7 @@ Deno.test("a segment with another layout blocks epoch 0 unless the binary uses t
   }));
 
 Deno.test("a handoff is refused if the segment of a running Envoy was removed", () =>
-  withFakeSegment(async (fake) => {
+  withFakeSharedMemory(async (fake) => {
     strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy is running");
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_70"));
     strictEqual(await fake.segment.checkHandoff(), undefined, "the socket's owner is not visible");
@@ -241,6 +241,6 @@ Deno.test("a handoff is refused if the segment of a running Envoy was removed", 
     fake.dir.write(`proc/4711/root${fake.segment.path}`, "");
     strictEqual(await fake.segment.checkHandoff(), undefined, "the Envoy uses another /dev/shm");
     Deno.removeSync(fake.dir.at("proc/4711/root"), { recursive: true });
-    writeSegment(fake);
+    writeSharedMemorySegment(fake);
     strictEqual(await fake.segment.checkHandoff(), undefined, "the segment exists");
   }));

@@ -72,8 +72,8 @@ Deno.test("a joining epoch uses its predecessor's kind of sockets, and only epoc
       path,
       "abstract",
     ]);
-    // If the base id is not shared, no peer can have started an epoch, so the abstract name belongs to an unrelated
-    // process.
+    // If no other supervisor shares the base id, an abstract hot restart socket for it must belong to an unrelated
+    // process, so the socket file is used.
     strictEqual(makeSocketNames(baseId, dir.path, { isShared: false }).getSocketPath(1), path);
   }
   await using _parent = await new DatagramSocket(`${path}_parent_${baseId * 10}`, "/x").untilBound();

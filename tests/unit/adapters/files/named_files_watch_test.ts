@@ -92,11 +92,11 @@ Deno.test("only changes to referenced files that Envoy would not reload itself a
     };
     replaceByRename(dir.at("static.crt"), "two");
     await expectChanges("static.crt");
-    // Envoy reloads these files itself when they are replaced by a rename.
+    // Envoy itself reloads SDS files that are replaced by a rename, so the watch reports no change.
     replaceByRename(dir.at("sds.crt"), "two");
     replaceByRename(dir.at("sds.yaml"), `${makeSdsYaml(dir)}# two\n`);
     await expectChanges();
-    // Envoy does not reload them when they are written in place.
+    // Envoy does not reload SDS files that are written in place, so the watch reports them.
     dir.write("sds.crt", "three");
     dir.write("sds.yaml", `${makeSdsYaml(dir)}# three\n`);
     await expectChanges("sds.crt", "sds.yaml");

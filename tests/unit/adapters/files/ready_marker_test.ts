@@ -81,7 +81,8 @@ Deno.test("a ready marker that a running supervisor keeps fresh is kept and repo
   const other = new Deno.Command(Deno.execPath(), { args, stdin: "null" }).spawn();
   const unrelated = new Deno.Command("sleep", { args: ["60"] }).spawn();
   const { pid } = other;
-  // Process start times have a resolution of 10 ms, so wait until the marker is clearly newer than the process.
+  // Process start times have a resolution of 10 ms, so wait until the ready marker file is clearly newer than the
+  // process.
   await pause(300);
   const writeMarker = (ageMs: number) => dir.write("ready", `${Date.now() - ageMs} 3 ${pid}\n`);
   const marker = new FileReadyMarker(path);

@@ -76,7 +76,8 @@ Deno.test("the last approved bootstrap is tried for two starts, and then the con
   const gate = new RecordedGate(directory.path, new FakeGateBackend());
   await gate.recordApproved("b0.yaml");
   assert.equal(await readApprovedBootstrap(), "b0.yaml");
-  // Recording the bootstrap again, as happens when it goes LIVE, resets the count of starts.
+  // An approved bootstrap is tried for only two supervisor starts. Recording it again, as when it goes LIVE, resets
+  // that count.
   await gate.recordApproved("b0.yaml");
   assert.deepEqual([await readApprovedBootstrap(), await readApprovedBootstrap()], ["b0.yaml", "b0.yaml"]);
   assert.deepEqual(await startSupervisor(), {

@@ -20,7 +20,7 @@ const flags: EpochFlags = {
   userArgs: ["-l", "debug"],
 };
 
-function makePlan(binaryPath: string): Plan {
+function makeEnvoyLaunchPlan(binaryPath: string): Plan {
   return {
     key: "k",
     bootstrapDigest: "b",
@@ -35,8 +35,8 @@ function writeEnvoyScript(dir: TempDir, text: string): string {
   return writeProgram(dir.at("envoy"), `#!/bin/sh\n${text}\n`);
 }
 
-function spawnOrThrow(request: SpawnRequest, isStill = true): ChildProcess {
-  const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => isStill }).spawn(request);
+function spawnOrThrow(request: SpawnRequest, isBinaryUnchanged = true): ChildProcess {
+  const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => isBinaryUnchanged }).spawn(request);
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   return spawned.process;
 }
@@ -44,7 +44,7 @@ function spawnOrThrow(request: SpawnRequest, isStill = true): ChildProcess {
 function expectSpawnRefusal(binaryPath: string) {
   const spawned = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true }).spawn({
     epoch: 0,
-    plan: makePlan(binaryPath),
+    plan: makeEnvoyLaunchPlan(binaryPath),
   });
   if (spawned.kind === "spawned") throw new Error("the process was spawned");
   return spawned.refusal;
@@ -57,7 +57,7 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
     dir,
     `{ printf '%s\\n' "$@" "$RESTART_EPOCH" "$HOME"; cat; } > ${out}.part; mv ${out}.part ${out}`,
   );
-  const child = spawnOrThrow({ epoch: 5, plan: makePlan(path) });
+  const child = spawnOrThrow({ epoch: 5, plan: makeEnvoyLaunchPlan(path) });
   deepStrictEqual(await within("the child to exit", child.exit), { code: 0 });
   const lines = Deno.readTextFileSync(out).trimEnd().split("\n");
   deepStrictEqual(lines.slice(0, 4), ["-c", "/state/b.yaml", "--restart-epoch", "5"]);
@@ -67,7 +67,7 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
 Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   await using dir = tempDir();
   const processes = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => true });
-  const spawned = processes.spawn({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exec sleep 600")) });
+  const spawned = processes.spawn({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exec sleep 600")) });
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   const readOomScoreAdj = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
   const { pid } = spawned.process;
@@ -83,7 +83,7 @@ Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
 
 Deno.test("Envoy runs in its own session", async () => {
   await using dir = tempDir();
-  const child = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exec sleep 600")) });
+  const child = spawnOrThrow({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exec sleep 600")) });
   const readSessionId = (pid: number | "self") =>
     Deno.readTextFileSync(`/proc/${pid}/stat`).split(") ")[1]?.split(" ")[3];
   try {
@@ -96,20 +96,20 @@ Deno.test("Envoy runs in its own session", async () => {
 
 Deno.test("Envoy's exit status is reported, and a reaped pid is never signalled", async () => {
   await using dir = tempDir();
-  const plan = makePlan(writeEnvoyScript(dir, "exec sleep 600"));
+  const plan = makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exec sleep 600"));
   for (const [signal, code] of [["SIGTERM", 143], ["SIGKILL", 137]] as const) {
     const child = spawnOrThrow({ epoch: 0, plan });
     strictEqual(child.signal(signal), true);
     deepStrictEqual(await within("the child to exit", child.exit), { code, signal });
     strictEqual(child.signal(signal), false);
   }
-  const exits = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "exit 9")) });
+  const exits = spawnOrThrow({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exit 9")) });
   deepStrictEqual(await within("the child to exit", exits.exit), { code: 9 });
 });
 
 Deno.test("an Envoy that a real-time signal kills is reported as killed by that signal", async () => {
   await using dir = tempDir();
-  const child = spawnOrThrow({ epoch: 0, plan: makePlan(writeEnvoyScript(dir, "kill -35 $$")) });
+  const child = spawnOrThrow({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "kill -35 $$")) });
   deepStrictEqual(await within("the child to exit", child.exit), { code: 163, signal: signalName(35) });
 });
 
@@ -163,7 +163,7 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
   try {
     await until("sleep is running", () => Deno.readLinkSync(`/proc/${running.pid}/exe`) === path);
     Deno.removeSync(path);
-    const request = { epoch: 1, plan: makePlan(path), sameBinaryAsPid: running.pid };
+    const request = { epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid };
     const again = spawnOrThrow(request, false);
     // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
     deepStrictEqual(await within("the child to exit", again.exit), { code: 1 });
@@ -174,7 +174,7 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
     await running.status;
   }
   const dead = new EnvoyProcesses({ flagsOf: () => flags, hasDigest: () => false })
-    .spawn({ epoch: 1, plan: makePlan(path), sameBinaryAsPid: running.pid });
+    .spawn({ epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid });
   strictEqual(dead.kind, "failed");
   if (dead.kind === "failed") {
     match(dead.refusal.detail, /^cannot run \/proc\/\d+\/exe: the process that was running this binary has exited$/);

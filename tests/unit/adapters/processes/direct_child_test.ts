@@ -8,7 +8,8 @@ const startShell = (script: string) => directChildStarter.start("/bin/sh", ["-c"
 const runUntilExit = (script: string) => within("the child to exit", startShell(script).exit);
 
 Deno.test("a child gets its arguments and environment, its own session and default signal handling", async () => {
-  // As main.ts does at startup: a child inherits the signal mask of the thread that spawns it.
+  // Reset the signals as main.ts does at startup, because a child inherits the signal mask of the thread that spawns
+  // it.
   resetInheritedSignals();
   await using dir = tempDir();
   const script = [

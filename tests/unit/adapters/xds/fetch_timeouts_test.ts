@@ -5,18 +5,23 @@ const names = ["cluster_manager.cds", "listener_manager.lds", "http.a.rds.b"] as
 const adsConfigSource = (timeout?: string) => ({ ads: {}, initial_fetch_timeout: timeout });
 
 function computeFetchDeadlines(
-  updated: Partial<Record<string, number>>,
-  listener: unknown,
+  updateTimeBySubscription: Partial<Record<string, number>>,
+  listenerConfigDump: unknown,
   lds = adsConfigSource("30s"),
 ) {
   const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: adsConfigSource() };
   return addFetchDeadlines({
-    subscriptions: names.map((name) => ({ name, isAnswered: name in updated, accepted: 0, rejected: 0 })),
-    updatedAt: (name) => updated[name] ?? 0,
+    subscriptions: names.map((name) => ({
+      name,
+      isAnswered: name in updateTimeBySubscription,
+      accepted: 0,
+      rejected: 0,
+    })),
+    updatedAt: (name) => updateTimeBySubscription[name] ?? 0,
     startedAt: 1_000,
     now: 5_000,
     sources: JSON.stringify({ configs: [{ bootstrap: { dynamic_resources } }] }),
-    listeners: listener === undefined ? undefined : JSON.stringify({ configs: [listener] }),
+    listeners: listenerConfigDump === undefined ? undefined : JSON.stringify({ configs: [listenerConfigDump] }),
   }).map(({ givesUp }) => givesUp);
 }
 

@@ -5,7 +5,7 @@ import { makeHandoffFacts } from "../support/fake_control.ts";
 
 const facts = makeHandoffFacts("r1");
 
-function collectOutcomes(
+function collectRestartRequestOutcomes(
   until: WaitStage,
   emitted: readonly Fact[],
   service = "edge",
@@ -17,12 +17,12 @@ function collectOutcomes(
 const completeHandoff = [facts.accepted, facts.began, facts.passed, facts.spawned, facts.live, facts.done];
 
 Deno.test("a restart request has no outcome until the awaited handoff stage is reached", () => {
-  assert.deepEqual(collectOutcomes("accepted", completeHandoff)[0], { kind: "accepted" });
-  assert.deepEqual(collectOutcomes("live", completeHandoff.slice(0, 5)), [
+  assert.deepEqual(collectRestartRequestOutcomes("accepted", completeHandoff)[0], { kind: "accepted" });
+  assert.deepEqual(collectRestartRequestOutcomes("live", completeHandoff.slice(0, 5)), [
     ...Array(4).fill(undefined),
     { kind: "live", from: 0, to: 1, tookMs: 300 },
   ]);
-  assert.deepEqual(collectOutcomes("drained", completeHandoff), [
+  assert.deepEqual(collectRestartRequestOutcomes("drained", completeHandoff), [
     ...Array(5).fill(undefined),
     { kind: "drained", from: 0, to: 1, tookMs: 300, drainedMs: 900 },
   ]);
@@ -34,7 +34,7 @@ Deno.test("with --wait=verdict the outcome is the traffic verdict, even after th
   );
   const live = { ...facts.live, verdictInMs: 60_000 } as Fact;
   const outcomesForVerdict = (outcome: "good" | "bad" | "none") =>
-    collectOutcomes("verdict", [live, facts.done, makeVerdictFact(outcome)]);
+    collectRestartRequestOutcomes("verdict", [live, facts.done, makeVerdictFact(outcome)]);
   for (const verdict of ["good", "none"] as const) {
     assert.deepEqual(outcomesForVerdict(verdict), [undefined, undefined, {
       kind: "verdict",
@@ -48,31 +48,31 @@ Deno.test("with --wait=verdict the outcome is the traffic verdict, even after th
     kind: "refused",
     refusal: { name: "verdict_bad", detail: "3 of 900" },
   });
-  assert.deepEqual(collectOutcomes("live", [live]), [{ kind: "live", from: 0, to: 1, tookMs: 300 }]);
-  // Without a verdict window no verdict would ever be reported, so the outcome is returned at LIVE.
-  assert.equal(collectOutcomes("verdict", [facts.live])[0]?.kind, "verdict");
+  assert.deepEqual(collectRestartRequestOutcomes("live", [live]), [{ kind: "live", from: 0, to: 1, tookMs: 300 }]);
+  // The error rate check after LIVE (the verdict) is disabled here, so a request that waits for it completes at LIVE.
+  assert.equal(collectRestartRequestOutcomes("verdict", [facts.live])[0]?.kind, "verdict");
 });
 
 Deno.test("a restart request that was coalesced with others counts as accepted", () => {
   const joined: Fact = { kind: "trigger_coalesced", source: "api", requests: ["r0", "r1"], waiting: 2 };
-  assert.deepEqual(collectOutcomes("accepted", [joined]), [{ kind: "accepted" }]);
-  assert.deepEqual(collectOutcomes("live", [joined]), [undefined]);
+  assert.deepEqual(collectRestartRequestOutcomes("accepted", [joined]), [{ kind: "accepted" }]);
+  assert.deepEqual(collectRestartRequestOutcomes("live", [joined]), [undefined]);
 });
 
 Deno.test("a dropped trigger or a failed handoff gives a refusal as the outcome", () => {
   for (const until of ["accepted", "live", "drained"] as const) {
-    assert.deepEqual(collectOutcomes(until, [facts.dropped]), [
+    assert.deepEqual(collectRestartRequestOutcomes(until, [facts.dropped]), [
       { kind: "refused", refusal: { name: "stopping", detail: "epochd stops" } },
     ]);
   }
-  assert.deepEqual(collectOutcomes("live", [facts.began, facts.failed]).at(-1), {
+  assert.deepEqual(collectRestartRequestOutcomes("live", [facts.began, facts.failed]).at(-1), {
     kind: "refused",
     refusal: { name: "bootstrap_invalid", detail: "envoy.yaml: no such field" },
   });
 });
 
 Deno.test("a service that exits refuses pending requests, so that no client waits forever", () => {
-  const [outcome] = collectOutcomes("drained", [{ kind: "ended", exitCode: 1, reason: "newest died" }]);
+  const [outcome] = collectRestartRequestOutcomes("drained", [{ kind: "ended", exitCode: 1, reason: "newest died" }]);
   assert.deepEqual(outcome, {
     kind: "refused",
     refusal: { name: "stopping", detail: "service edge has stopped: newest died" },
@@ -81,8 +81,11 @@ Deno.test("a service that exits refuses pending requests, so that no client wait
 
 Deno.test("the outcome of a request ignores events of other requests and other services", () => {
   const other = makeHandoffFacts("r2");
-  assert.deepEqual(collectOutcomes("accepted", [other.accepted, other.dropped, other.live, other.failed]), [
-    ...Array(4).fill(undefined),
-  ]);
-  assert.deepEqual(collectOutcomes("drained", completeHandoff, "core"), [...Array(6).fill(undefined)]);
+  assert.deepEqual(
+    collectRestartRequestOutcomes("accepted", [other.accepted, other.dropped, other.live, other.failed]),
+    [
+      ...Array(4).fill(undefined),
+    ],
+  );
+  assert.deepEqual(collectRestartRequestOutcomes("drained", completeHandoff, "core"), [...Array(6).fill(undefined)]);
 });

@@ -44,8 +44,8 @@ function formatPutRequest(query: string, head: readonly string[], body: string, 
   return [`PUT ${path}${query} HTTP/${version}`, "host: localhost", ...head, "", body].join("\r\n");
 }
 
-function getUploadedText({ binaries }: TestApiServer, at = -1): string {
-  return new TextDecoder().decode(binaries.pushed.at(at)?.bytes);
+function getUploadedText({ binaries }: TestApiServer, uploadIndex = -1): string {
+  return new TextDecoder().decode(binaries.pushed.at(uploadIndex)?.bytes);
 }
 
 Deno.test("push: an upload may exceed the normal body limit and is passed on with its size, digest and signature", async () => {

@@ -23,7 +23,10 @@ export interface RecordedTrigger {
   readonly request: string;
 }
 
-/** A fake supervisor for API tests. It records restart requests and emits only the facts that the test gives it. */
+/**
+ * A fake supervisor for API tests. It records restart requests and emits only the events (facts) that the test gives
+ * it.
+ */
 export class FakeControl implements Control {
   readonly triggers: RecordedTrigger[] = [];
   readonly #observers = new Set<Observer>();
@@ -91,7 +94,7 @@ export class FakeControl implements Control {
   }
 }
 
-/** Returns the facts that the core emits at each stage of one handoff, for the given request id. */
+/** Returns the events (facts) that the state machine emits at each stage of one handoff, for the given request id. */
 export function makeHandoffFacts(request: string): {
   readonly accepted: Fact;
   readonly began: Fact;
