@@ -94,7 +94,7 @@ Deno.test("a world-writable keys file is ignored and the previous keys stay in e
   const restart = { key: keys.read };
   assert.equal((await sendRequest({ port }, "POST /v1/config/rollback", restart)).status, 403);
   Deno.chmodSync(keysFile, 0o600);
-  Deno.writeTextFileSync(keysFile, `${Deno.readTextFileSync(keysFile)}# mended\n`);
+  Deno.writeTextFileSync(keysFile, `${Deno.readTextFileSync(keysFile)}# fixed\n`);
   await until(
     "the keys file is reloaded",
     async () => (await sendRequest({ port }, "POST /v1/config/rollback", restart)).status !== 403,

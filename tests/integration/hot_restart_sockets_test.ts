@@ -18,7 +18,7 @@ const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 function startSecondSupervisor(fixture: Fixture, options: Partial<EpochdOptions>) {
   const { baseId, stateDir } = fixture.started[0]!;
   const [listenPort, adminPort] = freePorts(2) as [number, number];
-  const bootstrapPath = fixture.directory.write("beside.yaml", bootstrapText({ listenPort, adminPort }));
+  const bootstrapPath = fixture.directory.write("other.yaml", bootstrapText({ listenPort, adminPort }));
   const { extraArguments = [], ...more } = options;
   return startEpochd({
     envoyPath: envoyPath(),

@@ -183,9 +183,9 @@ property(
     const tried = fleet.worlds.filter(({ state }) => state.refused.some((one) => one.bootstrapDigest === "bad"));
     assert.equal(tried.length, drawn.places);
     assert.equal(fleet.semaphore.holders.size, drawn.places);
-    fleet.editBootstrap("mended", "good");
+    fleet.editBootstrap("fixed", "good");
     fleet.runFor(SETTLE_MS);
-    assert.deepEqual(runningBootstraps(fleet), Array(NODES).fill("mended"));
+    assert.deepEqual(runningBootstraps(fleet), Array(NODES).fill("fixed"));
     assert.deepEqual([...fleet.semaphore.holders], []);
   },
 );

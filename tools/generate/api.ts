@@ -38,46 +38,50 @@ export function generateApiDoc(): string {
 
 # API
 
-The supervisor answers on a unix socket (\`--api-socket\`, 0600 in a directory of 0700): only its own user and root can open it, and
-they may do everything. Over TCP (\`--api-listen\`) it answers on loopback, or anywhere with TLS, and always only to clients that it knows by a
-client certificate or an API key. A supervisor describes itself: \`/openapi.json\` for programs, \`/reference\` for people.
+The supervisor serves its API on a unix socket (\`--api-socket\`, mode 0600 in a directory with mode 0700). Only the supervisor's user and
+root can open the socket, and both have full access. The API can also listen on TCP (\`--api-listen\`): on loopback, or on any address with TLS.
+TCP clients must always authenticate with a client certificate or an API key. \`/openapi.json\` serves the OpenAPI description, and
+\`/reference\` a readable version of it.
 
     curl --unix-socket /run/epochd/api.sock http://epochd/v1/status
 
 ${renderOperationTable()}
-Changes by curl (\`--json\` needs curl 7.82; before it, \`-H content-type:application/json -d\`):
+To make changes with curl (\`--json\` needs curl 7.82; with older versions use \`-H content-type:application/json -d\`):
 
     alias api="curl --silent --unix-socket /run/epochd/api.sock"
     api -X PATCH --json '{"drain_time": "20s"}' "http://epochd/v1/config/services/edge?wait=live&reason=ticket-7"
     api http://epochd/v1/config > now.json                              # edit it, then
-    api -X PUT --json @now.json "http://epochd/v1/config?dry_run=true"  # what would happen
+    api -X PUT --json @now.json "http://epochd/v1/config?dry_run=true"  # preview the change
     api -X PUT --json @now.json "http://epochd/v1/config?wait=drained"
     api -X POST "http://epochd/v1/services/edge/restart?wait=live"
     api -T ./envoy-1.40.0 "http://epochd/v1/services/edge/binary?wait=live"
 
-## One set of rules
+## How a configuration change is applied
 
-Whether a configuration comes by SIGHUP, \`reload\`, the watched epochd.yaml, PUT, PATCH or a rollback:
+The steps are the same for SIGHUP, \`reload\`, an edit of the watched epochd.yaml, PUT, PATCH and a rollback:
 
-1. It is checked as a whole. If it is wrong the answer is 422 with one entry for each problem; the log says the same.
-2. It is compared with what runs. A change of a static field refuses it as a whole (409): field, both values, why, what to do.
-3. Services that need a new epoch, and new ones, pass their preflight first (409 where one does not). Nothing has changed up to here.
-4. A change by the API is written into epochd.yaml: only the places that changed, by a rename, with mode and owner kept. A file that was
-   edited since epochd took it, or is read-only, refuses the change, unless \`persist=false\`.
-5. Dynamic fields hold at once. A new epoch takes the others: SIGHUP and \`reload\` give one to every service, the others only to those
-   that need it. Adding or removing a service does not touch the others.
+1. The whole configuration is validated. If it is invalid, the response is 422 with one entry per problem, and the problems are logged.
+2. It is compared with the running configuration. If a static field differs, the whole change is refused (409). The response gives the
+   field, both values, the reason and what to do instead.
+3. New services, and services that need a new epoch, run their preflight (409 if one fails). Nothing has been changed up to this point.
+4. A change made through the API is written to epochd.yaml. Only the changed values are rewritten, and the file is replaced atomically with
+   the same mode and owner. If the file is read-only or was edited since epochd read it, the change is refused unless \`persist=false\`.
+5. Dynamic fields take effect immediately, and the others with a new epoch. SIGHUP and \`reload\` start a new epoch for every service; the
+   other methods start one only for services that need it. Adding or removing a service does not affect the other services.
 
-\`dry_run=true\` stops after 3 and says what would happen, with the connections affected. \`wait=live\` or \`drained\` holds the answer.
-\`If-Match\` with the ETag of a read makes sure that the configuration has not changed since (412). An \`Idempotency-Key\` on a restart asks once, however
-often it is sent. The last 20 configurations are kept in the state directory of the first service; \`rollback\` goes back to any of them.
+\`dry_run=true\` stops after step 3 and reports what would happen, including the affected connections. \`wait=live\` or \`wait=drained\` delays
+the response until the handoff reaches that stage. \`If-Match\` with the ETag of an earlier read fails with 412 if the configuration has changed
+since. Restart requests with the same \`Idempotency-Key\` cause only one restart. The last 20 configurations are kept in the state directory of
+the first service, and \`rollback\` can restore any of them.
 
-A configuration that was taken and whose new epoch then fails to run stays taken (409 \`handoff_failed\` where it was waited for): the
-serving epoch goes on, the handoff is tried again as \`retry_limit\` says, and \`rollback\` brings the old one back.
+If a configuration is accepted but its new epoch fails to start, the configuration stays in effect (a waiting client gets 409
+\`handoff_failed\`). The serving epoch keeps running, the handoff is retried up to \`retry_limit\` times, and \`rollback\` restores the previous
+configuration.
 
-## What can't change while epochd runs
+## Settings that cannot change while epochd runs
 
 ${renderStaticFieldTable()}
-A value that a flag or the environment gives wins over file and API for the life of the supervisor; asking for another one is refused.
+A value set by a flag or an environment variable overrides the file and the API until the supervisor exits. Requests to change it are refused.
 
 ## Over TCP
 
@@ -91,32 +95,32 @@ api:
   keys_file: /etc/epochd/keys
 \`\`\`
 
-| role | may |
+| role | permissions |
 | --- | --- |
-| \`read\` | look |
-| \`operate\` | and start new epochs, and reload |
-| \`admin\` | and change the configuration |
+| \`read\` | read-only requests |
+| \`operate\` | as \`read\`, plus starting new epochs and reloading |
+| \`admin\` | as \`operate\`, plus changing the configuration |
 
-\`epochd key create ci --role operate --file /etc/epochd/keys\` prints a key once and keeps its sha256; clients send it as
-\`Authorization: Bearer KEY\`. Certificates and keys are read again when they change: a removed keys file revokes its keys, a broken one
-changes nothing. Every write, and the first ten denials of a client in a minute, is a log line
-\`api_audit\` with who asked: the channel, and the key's id or the certificate's name; \`api_denials\` counts the rest. When a key, a role
-or the client CA is gone, the event streams and waits of its clients end. Client certificates need Deno 2.7.14 or
-newer: before, \`api.client_ca\` is refused. TLS with keys needs no certain one.
+\`epochd key create ci --role operate --file /etc/epochd/keys\` prints a new key once and stores its SHA-256 hash. Clients send the key as
+\`Authorization: Bearer KEY\`. Certificates and keys are reloaded when their files change. Deleting the keys file revokes its keys; an invalid
+keys file is ignored, and the previous keys stay valid. Every write request, and a client's first ten denied requests per minute, are logged as
+\`api_audit\` with the caller: the channel, and the key's id or the certificate's name. \`api_denials\` counts further denials. When a key, a role
+or the client CA is removed, the event streams and waiting requests of the affected clients are closed. Client certificates need Deno 2.7.14 or
+newer; with older versions \`api.client_ca\` is refused. TLS with API keys has no such requirement.
 
-Limits: 64 connections a listener (each carries one request), 16 KiB of head, 256 KiB of body, 5 s for a request to arrive and for a TLS
-handshake, 10 s for a client to take a piece of the answer, 15 minutes for a push, 32 event streams a listener. Over TCP one key or
-certificate has at most half of the connections and of the streams. Connections that say nothing give way to others. The Host of a request
-in the clear must be \`localhost\`, \`epochd\`, the name in \`api.listen\` or an address.
+Limits: 64 connections per listener (one request each), 16 KiB of headers, 256 KiB of body, 5 s to send a request and for a TLS handshake,
+10 s for a client to read each part of a response, 15 minutes for a push, and 32 event streams per listener. Over TCP, one key or certificate
+can use at most half of the connections and half of the streams. Connections that send nothing are closed to make room for new ones. Without
+TLS, the Host header must be \`localhost\`, \`epochd\`, the name in \`api.listen\` or an IP address.
 
-Where a service has \`binary_public_keys\`, the API changes none of \`binary_public_keys\`, \`envoy_path\`, \`envoy_args\` and \`envoy_config\`,
-and it adds no service and does not remove this one: epochd.yaml does, with SIGHUP or \`epochd reload\`.
+If a service has \`binary_public_keys\`, the API cannot change \`binary_public_keys\`, \`envoy_path\`, \`envoy_args\` or \`envoy_config\`, add a
+service, or remove that service. Edit epochd.yaml instead, and send SIGHUP or run \`epochd reload\`.
 `;
 }
 
 function renderOperationTable(): string {
   return renderTable(
-    ["request", "role", "what", "by hand"],
+    ["request", "role", "description", "example"],
     operations.map((operation) => [
       `\`${operation.method} ${operation.path}\``,
       operation.role,
@@ -127,8 +131,8 @@ function renderOperationTable(): string {
 }
 
 function renderCurlCommand({ method, path }: Operation): string {
-  const how = method === "GET" ? "" : `-X ${method} `;
-  return `curl ${how}--unix-socket /run/epochd/api.sock http://epochd${path.replace("{name}", "edge")}`;
+  const methodFlag = method === "GET" ? "" : `-X ${method} `;
+  return `curl ${methodFlag}--unix-socket /run/epochd/api.sock http://epochd${path.replace("{name}", "edge")}`;
 }
 
 function renderStaticFieldTable(): string {
@@ -137,7 +141,7 @@ function renderStaticFieldTable(): string {
       .map((
         { key, staticReason = "it is fixed when epochd starts" },
       ) => [`\`${section}.${key}\``, staticReason]);
-  return renderTable(["field", "because"], [
+  return renderTable(["field", "reason"], [
     ...rows("services.NAME", serviceFieldDescriptions),
     ...sectionNames.flatMap((name) => rows(name, sectionFields[name])),
   ]);

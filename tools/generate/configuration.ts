@@ -16,9 +16,15 @@ export function generateConfigurationDoc(): string {
 
 # Configuration
 
-Every setting is a flag of \`epochd run\` and a field of epochd.yaml (\`--config FILE\`, which is no setting itself; it is watched unless \`--no-watch-epochd-yaml\` stands beside it). Each flag has a variable
-of the environment: \`--drain-time 10s\` is \`EPOCHD_DRAIN_TIME=10s\`, \`--no-watch-config\` is \`EPOCHD_WATCH_CONFIG=false\`, \`--config\` is \`EPOCHD_CONFIG\`; a flag that may stand
-several times has a line for each value. A flag wins over its variable, and a variable over the file. Flags and variables describe one service, called \`envoy\`; a file may describe several, each with its own base id, state directory and ready marker:
+Every setting is both a flag of \`epochd run\` and a field of epochd.yaml. Pass the file with \`--config FILE\`, which is not itself a setting.
+epochd watches the file unless you also pass \`--no-watch-epochd-yaml\`.
+
+Each flag has an environment variable: \`--drain-time 10s\` is \`EPOCHD_DRAIN_TIME=10s\`, \`--no-watch-config\` is \`EPOCHD_WATCH_CONFIG=false\`, and
+\`--config\` is \`EPOCHD_CONFIG\`. For a repeatable flag, put one value on each line of the variable. A flag overrides its variable, and a variable
+overrides the file.
+
+Flags and variables configure a single service, named \`envoy\`. A file can configure several, each with its own base id, state directory and
+ready marker:
 
 \`\`\`yaml
 services:
@@ -33,11 +39,12 @@ log:
   level: info
 \`\`\`
 
-The lifecycle of a setting says when a change takes effect: \`dynamic\` at once, \`hot-restart\` with the next epoch, \`static\` only when
-epochd is started again.
+A setting's lifecycle determines when a change takes effect: \`dynamic\` immediately, \`hot-restart\` with the next epoch, and \`static\` only
+when epochd is restarted.
 
-A change by the API is written back into the file. With \`api.persist: false\` it is not, and lasts until epochd reads the file again: when the file
-changes in any place, at \`epochd reload\`, SIGHUP and a new start. Then the file wins; \`epochd status\` shows where the two differ until then.
+Changes made through the API are written back to the file. With \`api.persist: false\` they are not, and last only until epochd rereads the file:
+after any edit of it, on \`epochd reload\` or SIGHUP, and at startup. Until then, \`epochd status\` shows how the running configuration differs
+from the file.
 
 ## services.NAME
 
@@ -45,7 +52,7 @@ ${renderFieldTable(serviceFieldDescriptions)}
 ${sectionNames.map((name) => `## ${name}\n\n${renderFieldTable(sectionFields[name])}`).join("")}
 ## Log events
 
-[operations.md](operations.md) says what each event means and what to do. With \`--log-format json\` each line is an object with \`time\`,
+[operations.md](operations.md) explains what each event means and what to do. With \`--log-format json\` each line is an object with \`time\`,
 \`level\`, \`event\`, \`msg\`, \`service\` where the event belongs to one, and the fields below. Fields in milliseconds end in \`Ms\`.
 
 ${renderEventTable()}`;
@@ -61,7 +68,7 @@ function renderFieldTable(descriptions: readonly FieldDescription[]): string {
     field.lifecycle,
     field.description,
   ]);
-  return renderTable(["field", "flag", "default", "lifecycle", "meaning"], rows);
+  return renderTable(["field", "flag", "default", "lifecycle", "description"], rows);
 }
 
 function renderEventTable(): string {

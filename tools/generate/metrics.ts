@@ -30,11 +30,12 @@ export function generateMetricsDoc(): string {
 
 # Metrics
 
-\`GET /metrics\` of epochd's API, or of \`metrics.listen\` (plain HTTP), in Prometheus' text format. These are what epochd does with Envoy; [Envoy's own](observability.md#envoys-own-statistics-across-a-handoff) are beside them.
-Counters of a service begin at 0 with the first scrape, so that \`increase()\` sees the first time something happens.
+epochd serves \`GET /metrics\` in the Prometheus text format, on its API and on \`metrics.listen\` (plain HTTP). These metrics describe how epochd
+supervises Envoy. [Envoy's own statistics](observability.md#envoys-own-statistics-across-a-handoff) are documented separately.
+A service's counters are exported as 0 from the first scrape, so that \`increase()\` detects their first increment.
 
 \`\`\`yaml
-# Prometheus, over TCP with a key of role read (\`epochd key create prometheus --role read\`)
+# Prometheus, over TCP with an API key that has the read role (\`epochd key create prometheus --role read\`)
 scrape_configs:
   - job_name: epochd
     scheme: https
@@ -47,28 +48,28 @@ Queries for alerts:
 | question | expression |
 |---|---|
 | is a service not ready? | \`epochd_ready == 0\` |
-| did a change not go through? | \`increase(epochd_handoffs_total{result="failed"}[15m]) > 0\` |
-| is a refused bootstrap or executable still there? | \`epochd_refused_contents > 0\` |
+| did a handoff fail? | \`increase(epochd_handoffs_total{result="failed"}[15m]) > 0\` |
+| is a refused bootstrap or binary still configured? | \`epochd_refused_contents > 0\` |
 | did an Envoy die? | \`increase(epochd_newest_deaths_total[15m]) > 0\` |
-| how long takes a handoff? | \`histogram_quantile(0.99, sum by (le) (rate(epochd_handoff_seconds_bucket[1h])))\` |
+| how long does a handoff take? | \`histogram_quantile(0.99, sum by (le) (rate(epochd_handoff_seconds_bucket[1h])))\` |
 | did a drain cut connections? | \`increase(epochd_connections_cut_total[1h]) > 0\` |
-| how many are about to be cut? | \`epochd_connections_draining\` |
-| do all hosts run the same? | \`count by (service, bootstrap_digest, executable_digest) (epochd_epoch_info)\` |
-| do drains run into the parent shutdown time? | \`histogram_quantile(0.5, sum by (le) (rate(epochd_drain_seconds_bucket[1d])))\` |
+| how many connections are still draining? | \`epochd_connections_draining\` |
+| do all hosts run the same bootstrap and binary? | \`count by (service, bootstrap_digest, executable_digest) (epochd_epoch_info)\` |
+| do drains last until the parent shutdown time? | \`histogram_quantile(0.5, sum by (le) (rate(epochd_drain_seconds_bucket[1d])))\` |
 | were connections refused? | \`increase(epochd_service_gap_seconds_count[1h]) > 0\` |
-| does epochd's log lose lines? | \`increase(epochd_log_lines_dropped_total[1h]) > 0\` |
+| is epochd dropping log lines? | \`increase(epochd_log_lines_dropped_total[1h]) > 0\` |
 
 ## epochd
 
-${renderTable(["metric", "type", "labels", "meaning"], own)}
+${renderTable(["metric", "type", "labels", "description"], own)}
 ## The process
 
-${renderTable(["metric", "type", "labels", "meaning"], process)}
+${renderTable(["metric", "type", "labels", "description"], process)}
 ## The operator
 
-\`GET /metrics\` of \`epochd-operator\`, on port 9903 of its pods. Only the operator that leads tells of fleets.
+\`epochd-operator\` serves \`GET /metrics\` on port 9903 of its pods. Only the leader exports fleet metrics.
 
-${renderTable(["metric", "type", "labels", "meaning"], buildMetricRows(new OperatorMetrics().registry))}`;
+${renderTable(["metric", "type", "labels", "description"], buildMetricRows(new OperatorMetrics().registry))}`;
 }
 
 function buildMetricRows(registry: Pick<Metrics["registry"], "getMetricsAsArray">): readonly (readonly string[])[] {

@@ -52,7 +52,7 @@ export interface TrafficCounters extends Traffic {
   readonly flush?: number;
 }
 
-/** A traffic query's result and its time. */
+/** A traffic query's result, with a timestamp. */
 export interface Sample extends TrafficCounters {
   readonly atMs: number;
   /** True if no parent is draining, so that the counters are this Envoy's alone. */

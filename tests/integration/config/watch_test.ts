@@ -70,7 +70,7 @@ Deno.test("file events that leave the bootstrap's content unchanged trigger no h
   await waitForFileWatch(epochd);
   const text = Deno.readTextFileSync(fixture.bootstrapPath);
   Deno.utimeSync(fixture.bootstrapPath, new Date(), new Date());
-  fixture.directory.write("beside.yaml", "nothing to see\n");
+  fixture.directory.write("unrelated.yaml", "nothing to see\n");
   Deno.writeTextFileSync(fixture.bootstrapPath, text);
   Deno.chmodSync(fixture.bootstrapPath, 0o600);
   fixture.editBootstrap({});

@@ -23,7 +23,7 @@ Deno.test("if the configured bootstrap was rolled back, the last good one is tri
   }]);
   await new RefusedBootstrapsFile(directory.path).save([BAD], "good.yaml");
   assert.deepEqual(await startSupervisor(), instead);
-  directory.write("envoy.yaml", "mended");
+  directory.write("envoy.yaml", "fixed");
   assert.deepEqual(await startSupervisor(), { refused: [BAD] });
 });
 
