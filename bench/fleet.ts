@@ -21,30 +21,30 @@ function residentMb(pid: number): number {
   return Math.round(Number(/^VmRSS:\s+(\d+)/m.exec(Deno.readTextFileSync(`/proc/${pid}/status`))![1]) / 1024);
 }
 
-const scene = await OperatorFixture.start(count);
+const fixture = await OperatorFixture.start(count);
 try {
-  await scene.createFleet({ canary: 1, wave: "25%" });
-  const { pid } = scene.startOperator("one");
-  await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap !== undefined);
+  await fixture.createFleet({ canary: 1, wave: "25%" });
+  const { pid } = fixture.startOperator("one");
+  await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap !== undefined);
   await pause(5_000);
   const measureDuring = async (act: () => Promise<unknown>) => {
-    const [cpu, asked, atMs] = [cpuMs(pid), scene.nodes.requestCount, performance.now()];
+    const [cpu, asked, atMs] = [cpuMs(pid), fixture.nodes.requestCount, performance.now()];
     await act();
     const seconds = (performance.now() - atMs) / 1_000;
     return {
       seconds: Math.round(seconds),
       cpuPercent: Math.round((cpuMs(pid) - cpu) / seconds) / 10,
-      epochdsAsked: scene.nodes.requestCount - asked,
+      epochdsAsked: fixture.nodes.requestCount - asked,
     };
   };
   const idle = await measureDuring(() => pause(IDLE_MS));
   const roll = await measureDuring(async () => {
-    await scene.editBootstrap("two");
-    await scene.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
+    await fixture.editBootstrap("two");
+    await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
   });
-  const statusBytes = JSON.stringify(await scene.status()).length;
+  const statusBytes = JSON.stringify(await fixture.status()).length;
   const text = JSON.stringify({ nodes: count, idle, roll, residentMb: residentMb(pid), statusBytes });
   Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));
 } finally {
-  await scene[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 }

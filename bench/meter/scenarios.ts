@@ -50,8 +50,8 @@ export function runRestartScenario(subject: SupervisorUnderTest, options: Scenar
 
 /** Upgrades from the oldest Envoy version to the newest and back, with a SIGHUP after each change of binary. */
 export function runUpgradeScenario(subject: SupervisorUnderTest, options: ScenarioOptions): Promise<ScenarioReport> {
-  const there: readonly EnvoyVersion[] = ENVOY_VERSIONS;
-  const path = [...there, ...there.toReversed().slice(1)];
+  const upgrades: readonly EnvoyVersion[] = ENVOY_VERSIONS;
+  const path = [...upgrades, ...upgrades.toReversed().slice(1)];
   return measureSingleSupervisor("upgrade", subject, options, path[0]!, async (control) => {
     for (const [at, version] of path.entries()) {
       if (at === 0) continue;
@@ -154,7 +154,7 @@ async function measureScenario(
   await using traffic = new AsyncDisposableStack();
   const marks: RestartRecord[] = [];
   let supervised: RunningSupervisor | undefined;
-  let crowd: ClientPool | undefined;
+  let clientPool: ClientPool | undefined;
   let load: ReturnType<typeof startLoad> | undefined;
   let servingVersion = "";
   const target = { baseId: fixture.baseId, adminPort: fixture.adminPort, ...bounds };
@@ -162,15 +162,15 @@ async function measureScenario(
     fixture,
     cleanup,
     marks,
-    clients: () => crowd!,
+    clients: () => clientPool!,
     setSupervisor: (one) => void (supervised = one),
     sendSighup: () => supervised?.signal("SIGHUP"),
     async begin() {
       servingVersion = await untilLive(target, over, () => supervised?.exitReason());
       const { endpoints } = fixture;
       const { protocols } = options;
-      crowd = traffic.use(startClientPool({ endpoints, sessionMs, protocols }));
-      await crowd.untilServed();
+      clientPool = traffic.use(startClientPool({ endpoints, sessionMs, protocols }));
+      await clientPool.untilServed();
       const url = `http://${endpoints.hostname}:${endpoints.http}/direct`;
       load = traffic.use(startLoad({ url, requestsPerSecond, leave: scenario === "stop" }));
       await sleep(BEFORE_MS, over);
@@ -200,12 +200,12 @@ async function measureScenario(
     await sleep(AFTER_MS, over);
   } catch (error) {
     over.throwIfAborted();
-    if (crowd === undefined || load === undefined || !(error instanceof RestartFailedError)) throw error;
+    if (clientPool === undefined || load === undefined || !(error instanceof RestartFailedError)) throw error;
     problem = error.message;
   }
   over.throwIfAborted();
   const seen = await load!.stop();
-  const counts = await crowd!.stop();
+  const counts = await clientPool!.stop();
   const { name, key } = subject;
   const measured = { scenario, subject: name, key, envoy, marks, bounds, counts, load: seen };
   return scenarioReport({ ...measured, problem });

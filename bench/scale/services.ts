@@ -73,14 +73,14 @@ export async function serviceFigures(progress: (text: string) => void): Promise<
     took.bare.push(Math.max(...await Promise.all(bare.map((one) => one.next()))));
     const beganMs = Date.now();
     epochd.signal("SIGHUP");
-    const lives = await Promise.all(
+    const liveEvents = await Promise.all(
       services.map(({ name }) =>
         epochd.waitForEvent("handoff_live", ({ service, to }) => service === name && to === number, {
           timeoutMs: 60_000,
         })
       ),
     );
-    const ms = lives.map(({ time }) => Date.parse(String(time)) - beganMs);
+    const ms = liveEvents.map(({ time }) => Date.parse(String(time)) - beganMs);
     took.own.push(Math.max(...ms));
     took.least.push(Math.min(...ms));
     for (const { name } of services) {

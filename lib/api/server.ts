@@ -88,8 +88,13 @@ export async function startApi(
   });
   const onConnection = (connection: Connection, peer: ClientCredentials | undefined) => {
     const identity = identifySocketClient(peer);
-    const onSocket: Handler = (request, gone) =>
-      dispatch(request, { gone, identify: () => identity, quota: localQuota, checkHost: checkHostHeader });
+    const onSocket: Handler = (request, clientDisconnected) =>
+      dispatch(request, {
+        clientDisconnected,
+        identify: () => identity,
+        quota: localQuota,
+        checkHost: checkHostHeader,
+      });
     void local.serve(connection, onSocket);
   };
   const socket = await listenOnSocket(path, log, onConnection, takeover);
@@ -152,8 +157,13 @@ async function startTcp(
     ? (request: Request) => checkHostHeader(request, apiListen.address.host)
     : undefined;
   const serve = (connection: Connection, identify: Identify, from: string | undefined) => {
-    const handler: Handler = (request, gone) =>
-      dispatch(request, { gone: activeRequests.track(request, identify, gone), identify, quota, checkHost });
+    const handler: Handler = (request, clientDisconnected) =>
+      dispatch(request, {
+        clientDisconnected: activeRequests.track(request, identify, clientDisconnected),
+        identify,
+        quota,
+        checkHost,
+      });
     gate.serve(connection, handler, from);
   };
   const isFull = () => gate.isFull || gate.isClosing;

@@ -206,7 +206,7 @@ export function createServiceAdapters(
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
   );
   const processes = new EnvoyProcesses({
-    flagsOf: (plan) => preflight.getValidatedEnvoyFlags(plan),
+    getFlags: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
     restoreBootstrap: (path) => snapshots.restore(path),
     sockets,
@@ -272,8 +272,8 @@ export function createServiceAdapters(
       preflight,
       segment,
       standIns,
-      heldBy: (predecessor, successor, isDeaf) =>
-        readPredecessorConnections(admin, predecessor, successor, isDeaf, idle, staleCount),
+      inspectPredecessor: (predecessor, successor, hasClosedListeners) =>
+        readPredecessorConnections(admin, predecessor, successor, hasClosedListeners, idle, staleCount),
       marker,
       gate,
       refused,
@@ -323,8 +323,8 @@ function createGateBackend(
 
 function createLaunchRecords(stateDir: string, bootId: string, sharedMemory: SharedMemory): LaunchRecords {
   const initializing = async () => {
-    const look = await sharedMemory.inspect();
-    return look.kind === "present" && look.initializing === true;
+    const inspection = await sharedMemory.inspect();
+    return inspection.kind === "present" && inspection.initializing === true;
   };
   return new LaunchRecords({ stateDir, pidScope: readPidScope(bootId) ?? bootId, isInitializing: initializing });
 }

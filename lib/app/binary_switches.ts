@@ -97,11 +97,11 @@ async function checkExecutable(
   service: Service,
   adapters: ServiceAdapters,
   path: string,
-  { drained, gone }: BinarySwitchRequestOptions,
+  { drained, clientDisconnected }: BinarySwitchRequestOptions,
 ): Promise<{ readonly version: string } | Refusal> {
   const headerRefusal = checkBinaryHeader(path);
   if (headerRefusal !== undefined) return headerRefusal;
-  const ran = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: gone });
+  const ran = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: clientDisconnected });
   const version = ran.kind === "ended" && ran.code === 0 ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
   if (version === undefined) {
     const why = ran.kind === "timeout"
@@ -120,7 +120,7 @@ async function checkExecutable(
     provenKeys: [],
     joining: false,
     hotRestartVersion,
-  }, gone);
+  }, clientDisconnected);
   await adapters.closeBinaries();
   return outcome.kind === "refused" ? outcome.refusal : { version: envoyVersion(version) };
 }

@@ -28,7 +28,7 @@ export function watchConfig(
     timer = undefined;
     if (content.kind === "unusable") return configuration.onFileUnusable(content.problem);
     timer = setTimeout(() => apply(content.digest), DEBOUNCE_MS);
-  }, (mode, why) => emit({ kind: "config_watch_changed", mode, why }));
+  }, (mode, reason) => emit({ kind: "config_watch_changed", mode, why: reason }));
   return () => {
     clearTimeout(timer);
     timer = undefined;

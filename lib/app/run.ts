@@ -136,7 +136,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     control: supervisor,
     pid: Deno.pid,
     droppedLogLines: () => log.countDroppedLines(),
-    getStateDir: (name) => runningServices.stateDirOf(name),
+    getStateDir: (name) => runningServices.getStateDir(name),
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.scrapeEnvoyMetrics(name, request),
     onHistoryError: (problem) => log.supervisor({ kind: "handoff_history_failed", problem }),
@@ -177,7 +177,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
   installSignalHandlers(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
-  const turn = waitForApiTakeover(supervisor, config);
+  const apiTakeover = waitForApiTakeover(supervisor, config);
   const ended = supervisor.run();
   runningServices.startWatches();
   let hasStopped = false;
@@ -186,7 +186,15 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     const close = config.configPath === undefined || !loaded.watchesFile
       ? undefined
       : watchConfig(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
-    const api = await serveApi(supervisor, configuration, observatory, runningServices.binaries, upgrade, log, turn);
+    const api = await serveApi(
+      supervisor,
+      configuration,
+      observatory,
+      runningServices.binaries,
+      upgrade,
+      log,
+      apiTakeover,
+    );
     useApi = (next) => api?.applyConfig(next);
     await configuration.recordInitialConfig();
     return { close: () => close?.(), api };

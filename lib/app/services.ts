@@ -183,12 +183,12 @@ export class Services implements RunningServices {
     ]);
   }
 
-  stateOf(name: string) {
-    return this.supervisor.stateOf(name);
+  getServiceState(name: string) {
+    return this.supervisor.getServiceState(name);
   }
 
   async preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined> {
-    const entry = this.stateOf(name) === "running" ? this.#entries.get(name) : undefined;
+    const entry = this.getServiceState(name) === "running" ? this.#entries.get(name) : undefined;
     const adapters = entry?.adapters ?? this.#createAdapters(name, config);
     const preflight = adapters.preflightForConfig(config);
     const { signal } = new AbortController();
@@ -224,7 +224,7 @@ export class Services implements RunningServices {
     return await this.#entries.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
   }
 
-  stateDirOf(name: string): string | undefined {
+  getStateDir(name: string): string | undefined {
     return this.#entries.get(name)?.config.stateDir;
   }
 

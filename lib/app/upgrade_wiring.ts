@@ -40,11 +40,11 @@ export function wireUpgrade(
     start: (executable) => startSuccessorSupervisor(executable),
     fetchSuccessorStatus: async (pid) => {
       const { createApiClient } = await import("../api/client/client.ts");
-      const answer = await createApiClient(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
-        answerMs: STATUS_TIMEOUT_MS,
+      const response = await createApiClient(supervisorSocketPath(parseSocketLocation(running().apiSocket), pid, 0), {
+        timeoutMs: STATUS_TIMEOUT_MS,
       })
         .status();
-      return answer.kind === "ok" && answer.value.pid === pid ? answer.value.services : undefined;
+      return response.kind === "ok" && response.value.pid === pid ? response.value.services : undefined;
     },
   });
 }
@@ -83,7 +83,7 @@ async function precheckSuccessorConfig(
     };
   }
   for (const [name, config] of Object.entries(configuration.running.config.services)) {
-    if (runningServices.stateOf(name) !== "running") continue;
+    if (runningServices.getServiceState(name) !== "running") continue;
     const refusal = await runningServices.preflight(name, config);
     if (refusal !== undefined) {
       return {

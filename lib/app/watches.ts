@@ -79,7 +79,7 @@ export class Watches {
     const early = new EarlyPreflight(
       adapters.ports.preflight,
       () => service.newest?.plan.key,
-      (refusal, looked) => service.submit({ kind: "checked_early", refusal, looked }),
+      (refusal, checkedDigests) => service.submit({ kind: "checked_early", refusal, checkedDigests }),
     );
     const watch = target === "files"
       ? new NamedFilesWatch({
@@ -97,7 +97,7 @@ export class Watches {
           service.submit({ kind: "content", subject: target, content, jitter: Math.random() });
           early.onWatchedFileChanged(content);
         },
-        (mode, why) => service.submit({ kind: "watch", subject: target, mode, why }),
+        (mode, reason) => service.submit({ kind: "watch", subject: target, mode, why: reason }),
       );
     this.#open.set(target, () => {
       watch.close();

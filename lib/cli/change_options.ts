@@ -53,9 +53,9 @@ export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): 
 }
 
 /** Prints the result of a configuration change and returns the exit code. */
-export function reportChange(answer: ApiResult<ConfigChangeResponse>, json: boolean, terminal: Terminal): number {
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : formatConfigChange(answer.value, terminal));
+export function reportChange(response: ApiResult<ConfigChangeResponse>, json: boolean, terminal: Terminal): number {
+  if (response.kind !== "ok") return reportFailure(response, terminal, json);
+  terminal.out(json ? `${JSON.stringify(response.value)}\n` : formatConfigChange(response.value, terminal));
   return exitCode.ok;
 }
 

@@ -330,9 +330,9 @@ function mergeFlags(
  * define the service. If the file defines only other services, this one was removed and is not recreated.
  */
 function mergeService(services: Sections, name: string, values: DefaultsAndFlags, isAlwaysCreated: boolean): Sections {
-  const isThere = Object.hasOwn(services, name);
-  if (!isThere && !isAlwaysCreated && Object.keys(services).length > 0) return {};
-  return mergeSection(isThere ? services[name] : undefined, values, isAlwaysCreated, name);
+  const isConfigured = Object.hasOwn(services, name);
+  if (!isConfigured && !isAlwaysCreated && Object.keys(services).length > 0) return {};
+  return mergeSection(isConfigured ? services[name] : undefined, values, isAlwaysCreated, name);
 }
 
 /** The defaults that the file's values override, and the flags that override the file's values. */

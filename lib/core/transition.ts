@@ -126,7 +126,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "referenced_file_changed":
       return onReferencedFileChanged(b, event.path, event.jitter);
     case "checked_early":
-      return onEarlyCheckRefused(b, event.refusal, event.looked);
+      return onEarlyCheckRefused(b, event.refusal, event.checkedDigests);
     case "watch":
       b.set({ watch: { ...b.state.watch, [event.subject]: event.mode } });
       return b.report({ kind: "watch_changed", subject: event.subject, mode: event.mode, why: event.why });
@@ -139,7 +139,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "gate_found":
       return onGateRecordLoaded(b, event.record);
     case "gate_response":
-      return onGateResponse(b, event.answer);
+      return onGateResponse(b, event.response);
     case "fleet_lock_released":
       return onFleetLockReleased(b, event.problem);
     case "force_release_fleet_lock":
@@ -164,7 +164,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "published":
       return onPeerFilesWriteResult(b, event.problem);
     case "peers_observed":
-      checkDrainingPeerEpoch(b, event.askedAtMs, event.observation);
+      checkDrainingPeerEpoch(b, event.sentAtMs, event.observation);
       return dispatchToPhase(b, event);
     case "timer":
       return onTimer(b, event, event.name);

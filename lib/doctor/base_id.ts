@@ -28,9 +28,9 @@ export async function checkBaseId(
   }
   const indexes = listSocketIndexes(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
-  const foreign = indexes.filter((slot) => !own.has(slot));
-  if (foreign.length > 0) {
-    const pids = await findSocketOwnerPids(sockets.filter(({ slot }) => foreign.includes(slot)), `${root}/proc`);
+  const otherIndexes = indexes.filter((slot) => !own.has(slot));
+  if (otherIndexes.length > 0) {
+    const pids = await findSocketOwnerPids(sockets.filter(({ slot }) => otherIndexes.includes(slot)), `${root}/proc`);
     const owner = pids.length > 0
       ? `process ${pids.map((pid) => describeProcess(root, pid)).join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";

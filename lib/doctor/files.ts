@@ -62,10 +62,10 @@ export function checkStateDir({ root, supervisor, config: { stateDir } }: Checke
   if (info.uid !== null && info.uid !== uid) {
     return fail(`${stateDir} belongs to uid ${info.uid}, epochd runs as uid ${uid}`, `chown ${uid} ${stateDir}`);
   }
-  const foreign = findUntrustedComponent(stateDir, { ...currentTrustContext(), uid });
-  if (foreign !== undefined) {
+  const untrusted = findUntrustedComponent(stateDir, { ...currentTrustContext(), uid });
+  if (untrusted !== undefined) {
     return fail(
-      `${foreign}: other users could control what epochd runs`,
+      `${untrusted}: other users could control what epochd runs`,
       "use a --state-dir that only epochd's user can change",
     );
   }

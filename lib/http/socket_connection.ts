@@ -42,10 +42,10 @@ export function adaptNodeSocket(socket: Socket): Connection {
     write(bytes) {
       if (closed || socket.destroyed) return Promise.reject(new Error("the connection is closed"));
       return new Promise((resolve, reject) => {
-        const gone = () => reject(new Error("the client has disconnected"));
-        socket.once("close", gone);
+        const onDisconnect = () => reject(new Error("the client has disconnected"));
+        socket.once("close", onDisconnect);
         socket.write(bytes, (error) => {
-          socket.off("close", gone);
+          socket.off("close", onDisconnect);
           if (error) reject(error);
           else resolve(bytes.length);
         });

@@ -107,8 +107,8 @@ export class Telemetry implements TelemetrySource {
     return this.#history.recent(this.services, limit);
   }
 
-  recordRequester(requestId: string, who: string, reason?: string, clientProcess?: string): void {
-    this.#history.recordRequester(requestId, who, reason, clientProcess);
+  recordRequester(requestId: string, caller: string, reason?: string, clientProcess?: string): void {
+    this.#history.recordRequester(requestId, caller, reason, clientProcess);
   }
 
   connections(): Promise<Readonly<Record<string, ConnectionCount>>> {

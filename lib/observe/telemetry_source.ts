@@ -31,7 +31,7 @@ export interface ScrapeQuery {
 export interface ScrapeRequest extends ScrapeQuery {
   readonly isAuthenticated: boolean;
   /** Aborted when the client disconnects or has received its response. */
-  readonly gone: AbortSignal;
+  readonly clientDisconnected: AbortSignal;
 }
 
 export type EnvoyScrape =
@@ -49,7 +49,7 @@ export interface TelemetrySource {
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
   handoffs(limit: number): Promise<readonly HandoffRecord[]>;
   /** Records who made a request, so that the handoff history can name them. */
-  recordRequester(requestId: string, who: string, reason?: string, clientProcess?: string): void;
+  recordRequester(requestId: string, caller: string, reason?: string, clientProcess?: string): void;
   /** Returns connection counts by service, cached for one second. Omits services whose Envoy does not respond. */
   connections(): Promise<Readonly<Record<string, ConnectionCount>>>;
 }

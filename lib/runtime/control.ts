@@ -64,5 +64,5 @@ export interface Control {
    * function that unsubscribes.
    */
   subscribe(observer: Observer, afterSeq?: number): () => void;
-  recent(): readonly RecordedFact[];
+  getRecentFacts(): readonly RecordedFact[];
 }

@@ -119,7 +119,7 @@ export class Supervisor implements Control {
    * Returns a service's state. `leaving` means removed but still draining. `ended` means that it never became LIVE or
    * the supervisor is exiting.
    */
-  stateOf(name: string): "absent" | "running" | "leaving" | "ended" {
+  getServiceState(name: string): "absent" | "running" | "leaving" | "ended" {
     const member = this.#members.get(name);
     if (member === undefined) return "absent";
     return member.isRemoved ? "leaving" : member.code === undefined ? "running" : "ended";
@@ -208,7 +208,7 @@ export class Supervisor implements Control {
     return { version, pid, startedAtMs: this.#startedAtMs, stopping: this.#stopping, services };
   }
 
-  recent(): readonly RecordedFact[] {
+  getRecentFacts(): readonly RecordedFact[] {
     return this.#recentFacts.all();
   }
 

@@ -43,7 +43,7 @@ Deno.test("admin socket ownership is checked by uid when Envoy's file descriptor
     stderr: "null",
   }).spawn();
   try {
-    const isUp = () => fetch(`http://127.0.0.1:${port}/ready`).then((answer) => answer.text()).then(() => true);
+    const isUp = () => fetch(`http://127.0.0.1:${port}/ready`).then((response) => response.text()).then(() => true);
     await until("Envoy's admin responds", isUp);
     const lib = new URL("../../lib/adapters/sockets/", import.meta.url).href;
     const program = dir.write(

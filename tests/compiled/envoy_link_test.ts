@@ -23,9 +23,9 @@ Deno.test("epochd symlinked as `envoy` runs the real Envoy from later on the PAT
   Deno.symlinkSync(envoyPath(), `${real}/envoy`);
   const environment = { EPOCHD_ENVOY_PATH: "", PATH: `${directory.at("first")}:${real}:${Deno.env.get("PATH")}` };
 
-  await using asked = startAsEnvoy({ program: [link], args: ["--version"], environment });
-  assert.equal((await within("envoy --version to exit", asked.exit)).code, 0);
-  assert.match(asked.stdout(), /^\s*\S+\/last\/envoy\s+version: \w+\/1\.40\.0\//);
+  await using versionRun = startAsEnvoy({ program: [link], args: ["--version"], environment });
+  assert.equal((await within("envoy --version to exit", versionRun.exit)).code, 0);
+  assert.match(versionRun.stdout(), /^\s*\S+\/last\/envoy\s+version: \w+\/1\.40\.0\//);
 
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });

@@ -126,8 +126,8 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         const hostname = listenerAddress(LISTENERS - 1);
         using connection = await Deno.connectTls({ hostname, port, caCerts });
         await connection.write(new TextEncoder().encode("GET /5 HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"));
-        const answer = await new Response(connection.readable).text();
-        assert.match(answer, /^HTTP\/1\.1 200 OK\r\n[^]*x-generation: after\r\n/);
+        const response = await new Response(connection.readable).text();
+        assert.match(response, /^HTTP\/1\.1 200 OK\r\n[^]*x-generation: after\r\n/);
       });
       for (const traffic of [first, last]) {
         const report = await traffic.stop();

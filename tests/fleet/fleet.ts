@@ -219,10 +219,13 @@ export class Fleet implements AsyncDisposable {
    * epochd.
    */
   async collectDiagnostics(): Promise<string> {
-    const ask = (...args: string[]) => this.cluster.kubectl("-n", NAMESPACE, ...args).catch(String);
-    const parts = [await ask("get", "envoyfleet", NAME, "-o", "yaml"), await ask("get", "pods", "-o", "wide")];
-    for (const pod of (await ask("get", "pods", "-o", "name")).trim().split("\n")) {
-      const lines = (await ask("logs", pod, "--all-containers")).split("\n");
+    const runKubectl = (...args: string[]) => this.cluster.kubectl("-n", NAMESPACE, ...args).catch(String);
+    const parts = [
+      await runKubectl("get", "envoyfleet", NAME, "-o", "yaml"),
+      await runKubectl("get", "pods", "-o", "wide"),
+    ];
+    for (const pod of (await runKubectl("get", "pods", "-o", "name")).trim().split("\n")) {
+      const lines = (await runKubectl("logs", pod, "--all-containers")).split("\n");
       parts.push(pod, ...lines.filter((line) => line.includes('"event":')).slice(-60));
     }
     return parts.join("\n");

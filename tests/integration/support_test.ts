@@ -186,26 +186,28 @@ Deno.test("every option of the bootstrap builder works on every Envoy version", 
 });
 
 Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising", async () => {
-  await using silent = startBlackHole(freePort());
+  await using blackHole = startBlackHole(freePort());
   const controlPlanes = [
-    { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 },
+    { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 0 },
     { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 },
-    { kind: "rest", port: silent.port, initialFetchTimeoutMs: 0 },
+    { kind: "rest", port: blackHole.port, initialFetchTimeoutMs: 0 },
   ] as const;
   for (const xds of controlPlanes) {
     await using fixture = createEnvoyFixture();
-    const before = silent.connections;
+    const before = blackHole.connections;
     fixture.start(fixture.write({ xds }));
     const info = await until("the admin responds", () => serverInfo(fixture.admin));
     assert.match(info.state, /INITIALIZING$/);
-    if (xds.port === silent.port) {
-      await until("Envoy has connected to the control plane", () => silent.connections > before);
+    if (xds.port === blackHole.port) {
+      await until("Envoy has connected to the control plane", () => blackHole.connections > before);
     }
     assert.equal((await adminRequest(fixture.admin, "/ready")).status, 503);
     assert.equal(segmentFlags(fixture.baseId), 1n);
   }
   await using fixture = createEnvoyFixture();
-  const envoy = fixture.start(fixture.write({ xds: { kind: "ads", port: silent.port, initialFetchTimeoutMs: 200 } }));
+  const envoy = fixture.start(
+    fixture.write({ xds: { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 200 } }),
+  );
   await envoy.untilLive(fixture.admin);
 });
 

@@ -62,14 +62,18 @@ async function applyStep({ configuration, path }: ConfigFixture, action: Step) {
 Deno.test("a configuration change is applied atomically, and the persisted file matches it", async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 12 }), async (steps) => {
-      await using scene = await createConfigFixture();
-      const { configuration, runningServices } = scene;
+      await using fixture = await createConfigFixture();
+      const { configuration, runningServices } = fixture;
       let hasExternalEdit = false;
       for (const action of steps) {
-        const before = { digest: configuration.digest, text: scene.readYaml(), written: configuration.running.written };
+        const before = {
+          digest: configuration.digest,
+          text: fixture.readYaml(),
+          written: configuration.running.written,
+        };
         const entries = (await configuration.history()).length;
         runningServices.calls.length = 0;
-        const outcome = await applyStep(scene, action);
+        const outcome = await applyStep(fixture, action);
         hasExternalEdit = action.kind === "foreign edit" ||
           (hasExternalEdit && !(action.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;
@@ -77,7 +81,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         const touched = runningServices.calls.filter((text) => !text.startsWith("preflight"));
         if (outcome.kind === "refused") {
           assert.equal(configuration.digest, before.digest, "a refused change altered the configuration");
-          assert.equal(scene.readYaml(), before.text, "a refused change altered the file");
+          assert.equal(fixture.readYaml(), before.text, "a refused change altered the file");
           assert.deepEqual(touched, [], "a refused change affected a service");
           continue;
         }
@@ -88,7 +92,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         assert.deepEqual(serializeConfig(again), written, "the running configuration must be valid");
         // epochd does not know about another program's edits to the file until it reloads it.
         if (outcome.persisted && !hasExternalEdit) {
-          const parsed = parseConfig(scene.readYaml(), "epochd.yaml");
+          const parsed = parseConfig(fixture.readYaml(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
           const file = serializeConfig(configSchema.parse(parsed.sections));
           assert.ok(
@@ -96,9 +100,9 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
             "the persisted file differs from the running configuration",
           );
         }
-        if (scene.readYaml() !== before.text) {
+        if (fixture.readYaml() !== before.text) {
           for (const comment of ["# a header comment", "# the public proxy"]) {
-            assert.ok(scene.readYaml().includes(comment), comment);
+            assert.ok(fixture.readYaml().includes(comment), comment);
           }
         }
         assert.equal((await configuration.history()).length, entries + (isUnchanged(diff) ? 0 : 1));

@@ -92,12 +92,12 @@ class SimulatedEnvoyStats {
 class EpochChain {
   newest = new SimulatedEnvoyStats();
   parent: SimulatedEnvoyStats | undefined;
-  sums = new CounterOffsets();
+  offsets = new CounterOffsets();
 
   constructor(private readonly cuts: readonly number[]) {}
 
   scrape(): ReadonlyMap<string, number> {
-    const scrape = new ContinuedScrape(this.sums);
+    const scrape = new ContinuedScrape(this.offsets);
     const decoder = new TextDecoder();
     let text = "";
     this.#readMetricsInChunks(this.newest, (piece) => text += decoder.decode(scrape.push(piece), { stream: true }));
@@ -111,9 +111,9 @@ class EpochChain {
     child.mergeFrom(this.newest);
     const feed = (process: SimulatedEnvoyStats, exposition: ExpositionParser) =>
       this.#readMetricsInChunks(process, (piece) => exposition.push(piece));
-    feed(this.newest, createFinalScrapeParser(this.sums));
-    this.sums.startNextEpoch();
-    feed(child, createFirstScrapeParser(this.sums));
+    feed(this.newest, createFinalScrapeParser(this.offsets));
+    this.offsets.startNextEpoch();
+    feed(child, createFirstScrapeParser(this.offsets));
     [this.parent, this.newest] = [this.newest, child];
   }
 
@@ -183,7 +183,7 @@ property(
           chain.handOff();
           break;
         case "supervisor_restarts":
-          chain.sums = CounterOffsets.decode(chain.sums.encode())!;
+          chain.offsets = CounterOffsets.decode(chain.offsets.encode())!;
           break;
         case "scrape":
           check();

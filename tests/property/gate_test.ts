@@ -82,21 +82,21 @@ class Fleet {
     return new SupervisorSimulation(SETTINGS, seed, false, {
       scheduler: this.scheduler,
       record: this.records[node]!,
-      acquire: (_serving, answer) => {
+      acquire: (_serving, respond) => {
         const before = this.records[node]!.lock;
         keep({ lock: before ?? {} });
         later(() => {
           const response = this.#requestLock(node);
           if (response.kind === "closed" && before === undefined) keep({ lock: undefined });
-          later(() => answer(response));
+          later(() => respond(response));
         });
       },
-      release: (answer) =>
+      release: (respond) =>
         later(() => {
-          if (!this.semaphore.isReachable) return later(() => answer("connection refused"));
+          if (!this.semaphore.isReachable) return later(() => respond("connection refused"));
           this.semaphore.holders.delete(node);
           keep({ lock: undefined });
-          later(() => answer(undefined));
+          later(() => respond(undefined));
         }),
       persistLock: (keptFor) => void keep({ lock: { keptFor } }),
       persistApproved: (approved) => void keep({ approved }),
@@ -125,14 +125,14 @@ class Fleet {
 type Action =
   | { readonly kind: "edit" }
   | { readonly kind: "hangup" | "kill"; readonly node: number }
-  | { readonly kind: "gate"; readonly isThere: boolean };
+  | { readonly kind: "gate"; readonly isReachable: boolean };
 
 const node = fc.nat({ max: NODES - 1 });
 const action: fc.Arbitrary<Action> = fc.oneof(
   { weight: 5, arbitrary: fc.constant({ kind: "edit" as const }) },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant("hangup" as const), node }) },
   { weight: 3, arbitrary: fc.record({ kind: fc.constant("kill" as const), node }) },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant("gate" as const), isThere: fc.boolean() }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("gate" as const), isReachable: fc.boolean() }) },
 );
 const steps = fc.array(fc.record({ afterMs: fc.nat({ max: 9_000 }), action }), { maxLength: 8 });
 const scenario = fc.record({ seed: fc.nat(), places: fc.constantFrom(1, 1, 2), steps });
@@ -146,7 +146,7 @@ function runFleetScenario(
   for (const { afterMs, action } of steps) {
     fleet.runFor(afterMs);
     if (action.kind === "edit") fleet.editBootstrap(`good${++edits}`, "good");
-    else if (action.kind === "gate") fleet.semaphore.isReachable = action.isThere;
+    else if (action.kind === "gate") fleet.semaphore.isReachable = action.isReachable;
     else if (action.kind === "kill") fleet.kill(action.node);
     else fleet.worlds[action.node]!.triggerRestart("signal");
   }

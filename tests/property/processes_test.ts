@@ -166,8 +166,8 @@ property(
   (scenario) => {
     const refused = new Set<string>();
     for (const { event, effects } of runScenario(scenario, SETTLE_MS).trace) {
-      if (event.kind === "preflight_refused" && event.looked) {
-        refused.add(`${event.looked.bootstrapDigest}+${event.looked.binaryDigest}`);
+      if (event.kind === "preflight_refused" && event.checkedDigests) {
+        refused.add(`${event.checkedDigests.bootstrapDigest}+${event.checkedDigests.binaryDigest}`);
       }
       for (const effect of effects) {
         if (effect.kind === "spawn") assert.equal(refused.has(effect.plan.key), false, effect.plan.key);

@@ -14,12 +14,12 @@ import { deriveStatus } from "../../lib/core/status/view.ts";
 /** Formats the service's phase, readiness, epochs, queued triggers and running timers as one line. */
 export function formatState(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
   const { phase, step, epochs, waiting } = deriveStatus(state, nowMs);
-  const who = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
+  const epochList = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
   const running = [...timers.keys()].sort().join(" ");
   return [
     step === undefined ? phase : `${phase} ${step}`,
     isReady(state) ? "Ready" : "not ready",
-    who === "" ? "no epoch" : who,
+    epochList === "" ? "no epoch" : epochList,
     ...(waiting === undefined ? [] : [`waiting: ${waiting.sources.join(" ")}`]),
     `timers: ${running === "" ? "none" : running}`,
   ].join(" | ");

@@ -86,11 +86,11 @@ export function parseEvent(line: string, nowMs: number): EventData {
       return { kind: "gate_found", record: { ...held, approved } };
     }
     case "open":
-      return { kind: "gate_response", answer: { kind: "open", digest: args[0] } };
+      return { kind: "gate_response", response: { kind: "open", digest: args[0] } };
     case "closed":
-      return { kind: "gate_response", answer: { kind: "closed", why: rest(0) } };
+      return { kind: "gate_response", response: { kind: "closed", why: rest(0) } };
     case "away":
-      return { kind: "gate_response", answer: { kind: "away", problem: rest(0) } };
+      return { kind: "gate_response", response: { kind: "away", problem: rest(0) } };
     case "left":
       return { kind: "fleet_lock_released", problem: args[0] === undefined ? undefined : rest(0) };
     case "release":
@@ -120,12 +120,12 @@ export function parseEvent(line: string, nowMs: number): EventData {
       const why = refusal(args[1] as RefusalName, "for a reason");
       if (args[2] === undefined) return { kind: "preflight_refused", attempt, refusal: why };
       const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[2]);
-      return { kind: "preflight_refused", attempt, refusal: why, looked: { bootstrapDigest, binaryDigest } };
+      return { kind: "preflight_refused", attempt, refusal: why, checkedDigests: { bootstrapDigest, binaryDigest } };
     }
     case "checked_early": {
       const { bootstrapDigest, binaryDigest } = launchPlanFromName(args[1] ?? "");
       const why = refusal(args[0] as RefusalName, "for a reason");
-      return { kind: "checked_early", refusal: why, looked: { bootstrapDigest, binaryDigest } };
+      return { kind: "checked_early", refusal: why, checkedDigests: { bootstrapDigest, binaryDigest } };
     }
     case "spawned":
       return { kind: "spawned", attempt, pid: 1000 + attempt };
@@ -143,8 +143,8 @@ export function parseEvent(line: string, nowMs: number): EventData {
       return {
         kind: "identity",
         attempt,
-        askedAtMs: parseQueryTimeMs(args, nowMs),
-        answer: { kind: "answered", identity },
+        sentAtMs: parseQueryTimeMs(args, nowMs),
+        response: { kind: "answered", identity },
       };
     }
     case "silent": {
@@ -152,18 +152,18 @@ export function parseEvent(line: string, nowMs: number): EventData {
       return {
         kind: "identity",
         attempt,
-        askedAtMs: parseQueryTimeMs(args, nowMs),
-        answer: { kind: "silent", why, detail: why },
+        sentAtMs: parseQueryTimeMs(args, nowMs),
+        response: { kind: "silent", why, detail: why },
       };
     }
     case "inventory":
-      return { kind: "inventory", attempt, askedAtMs: nowMs, inventory: parseListenerAndClusterCounts(args) };
+      return { kind: "inventory", attempt, sentAtMs: nowMs, inventory: parseListenerAndClusterCounts(args) };
     case "connections": {
       const connections = args[1] === "none" ? undefined : { active: Number(args[1]), total: Number(args[2]) };
       return { kind: "connections", attempt, connections };
     }
     case "traffic":
-      return { kind: "traffic", attempt, askedAtMs: nowMs, traffic: parseTraffic(args.slice(1)) };
+      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic: parseTraffic(args.slice(1)) };
     case "vitals":
       return {
         kind: "vitals",
@@ -209,7 +209,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "published":
       return { kind: "published", problem: args[0] === "ok" ? undefined : rest(0) };
     case "peers":
-      return { kind: "peers_observed", askedAtMs: nowMs, observation: parseObservation(args) };
+      return { kind: "peers_observed", sentAtMs: nowMs, observation: parseObservation(args) };
     case "marker":
       return { kind: "marker", problem: args[0] === "ok" ? undefined : rest(0) };
     case "watch":
@@ -275,7 +275,7 @@ function parseXdsSubscription(word: string): Subscription {
   const [inMs, ofMs] = (counts.split(":")[1] ?? "").split("/").map(Number);
   const givesUp = inMs === undefined || ofMs === undefined ? {} : { givesUp: { inMs, ofMs } };
   const [accepted = 0, rejected = 0] = counts.startsWith("none") ? [] : counts.split("/").map(Number);
-  return { name, isAnswered: accepted > 0, accepted, rejected, ...givesUp };
+  return { name, hasAcceptedUpdate: accepted > 0, accepted, rejected, ...givesUp };
 }
 
 /** Parses Envoy's traffic counters from a transcript line: either `none` or `FLUSH REQUESTS FAILED [SLOW]`. */

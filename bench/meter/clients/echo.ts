@@ -36,8 +36,8 @@ function runTcpEchoLoop(context: ClientContext, options: RequestLoopOptions): Pr
       async request() {
         const text = `${++number}\n`;
         await reader.write(encoder.encode(text));
-        const answer = decoder.decode(await reader.take(text.length));
-        if (answer !== text) throw new HttpFailure("malformed", `sent ${text.trim()}, got ${answer.trim()}`);
+        const response = decoder.decode(await reader.take(text.length));
+        if (response !== text) throw new HttpFailure("malformed", `sent ${text.trim()}, got ${response.trim()}`);
       },
       close: () => reader.close(),
     };
@@ -67,9 +67,11 @@ export function runWebSocketClient(context: ClientContext): Promise<void> {
         // Send one final text frame with an all-zero mask. Masking is mandatory but only protects intermediaries.
         await reader.write(Uint8Array.of(0x81, 0x80 | text.length, 0, 0, 0, 0, ...text));
         const [kind, length = 0] = await reader.take(2);
-        const answer = decoder.decode(await reader.take(length));
+        const response = decoder.decode(await reader.take(length));
         if (kind === 0x88) throw new HttpFailure("closed_early", "close frame");
-        if (kind !== 0x81 || answer !== String(number)) throw new HttpFailure("malformed", `frame ${kind} ${answer}`);
+        if (kind !== 0x81 || response !== String(number)) {
+          throw new HttpFailure("malformed", `frame ${kind} ${response}`);
+        }
       },
       close: () => reader.close(),
     };
@@ -93,12 +95,12 @@ export function runUdpClient(context: ClientContext): Promise<void> {
       closeReason: undefined,
       async request() {
         const text = String(++number);
-        const answer = new Promise<void>((resolve) => {
+        const response = new Promise<void>((resolve) => {
           // Ignore late echoes of earlier datagrams.
           onMessage = (got) => got === text && resolve();
         });
         socket.send(text, port, hostname);
-        await withTimeout("datagram", answer, DATAGRAM_TIMEOUT_MS, () => {});
+        await withTimeout("datagram", response, DATAGRAM_TIMEOUT_MS, () => {});
       },
       close,
     });

@@ -121,7 +121,7 @@ async def run_sessions(args, phase):
                     emit("answered", tookMs=(answered - sent) * 1000)
                     if client.http.gone_away and not goaway_reported:
                         goaway_reported = True
-                        emit("toldToGo")
+                        emit("closeNotices")
                     await asyncio.sleep(max(0.0, every - (time.monotonic() - sent)))
                     if phase.over or time.monotonic() - opened > args.session_ms / 1000:
                         break

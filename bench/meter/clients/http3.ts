@@ -20,7 +20,7 @@ function pythonPath(): string {
 }
 
 interface ClientEvent {
-  readonly event: "ready" | "sent" | "answered" | "toldToGo" | "lost" | "session";
+  readonly event: "ready" | "sent" | "answered" | "closeNotices" | "lost" | "session";
   readonly atMs: number;
   readonly tookMs: number;
   readonly agoMs: number;
@@ -82,7 +82,7 @@ export async function runHttp3Clients(context: ClientContext, connections: numbe
       case "answered":
         open--;
         return tally.recordResponse(message.tookMs, message.atMs);
-      case "toldToGo":
+      case "closeNotices":
         return tally.recordGracefulClose();
       case "lost":
         open--;

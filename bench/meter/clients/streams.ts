@@ -50,12 +50,14 @@ export function runUploadClient(context: ClientContext): Promise<void> {
     };
     try {
       const timeoutMs = sessionMs + STALL_MS;
-      const answer = await connection.request({ method: "POST", path: "/upload", body: body(), timeoutMs });
+      const response = await connection.request({ method: "POST", path: "/upload", body: body(), timeoutMs });
       if (abandoned) return "abandoned";
-      if (answer.status !== 200) throw new HttpFailure("bad_status", `${answer.status} ${answer.body.slice(0, 100)}`);
+      if (response.status !== 200) {
+        throw new HttpFailure("bad_status", `${response.status} ${response.body.slice(0, 100)}`);
+      }
       const wanted = `${pieces * PIECE.length}\n`;
-      if (answer.body !== wanted) {
-        throw new HttpFailure("malformed", `the upstream received ${answer.body.trim()} of ${wanted.trim()} bytes`);
+      if (response.body !== wanted) {
+        throw new HttpFailure("malformed", `the upstream received ${response.body.trim()} of ${wanted.trim()} bytes`);
       }
       return "complete";
     } catch (error) {

@@ -8,7 +8,7 @@ import type { TimedResponse } from "../results/timeline.ts";
 export interface LoadLog {
   readonly responses: readonly TimedResponse[];
   readonly wrong: readonly { readonly sentAtMs: number; readonly atMs: number; readonly status: number }[];
-  readonly toldToGo: number;
+  readonly closeNotices: number;
 }
 
 /**
@@ -18,7 +18,7 @@ export interface LoadLog {
 export function parseLog(text: string): LoadLog {
   const responses: TimedResponse[] = [];
   const wrong: { sentAtMs: number; atMs: number; status: number }[] = [];
-  let toldToGo = 0;
+  let closeNotices = 0;
   for (const line of text.split("\n")) {
     const fields = line.split("\t").map(Number);
     if (fields.length !== 4 || fields.some(Number.isNaN)) continue;
@@ -27,9 +27,9 @@ export function parseLog(text: string): LoadLog {
     const atMs = sentAtMs + tookMs;
     if (status === 200) responses.push({ atMs, tookMs });
     else wrong.push({ sentAtMs, atMs, status });
-    toldToGo += closing;
+    closeNotices += closing;
   }
-  return { responses, wrong, toldToGo };
+  return { responses, wrong, closeNotices };
 }
 
 export interface LoadErrors {

@@ -165,16 +165,17 @@ function scenarioSection(report: ScenarioReport, targetRate: number, plots: stri
         row.answered,
         ...kinds.map((kind) => row.drops[kind] === undefined ? "0" : `**${row.drops[kind]}**`),
         sumCounts(row.limits),
-        row.toldToGo,
-        row.heldAcross === 0 ? "-" : `${row.heldAcross} (${row.wholeDrains})`,
+        row.closeNotices,
+        row.heldAcross === 0 ? "-" : `${row.heldAcross} (${row.heldForFullDrain})`,
         row.idleClosed,
         ...[row.p50Ms, row.p99Ms, row.slowestMs].map((ms) => `${ms} ms`),
         row.longestGapMs === undefined ? "-" : `${row.longestGapMs} ms`,
       ]),
     ),
-    ...(h3 === undefined || h3.heldAcross === 0
-      ? []
-      : [`${h3.wholeDrains} HTTP/3 connections opened before a handoff were served for its whole drain time.`, ""]),
+    ...(h3 === undefined || h3.heldAcross === 0 ? [] : [
+      `${h3.heldForFullDrain} HTTP/3 connections opened before a handoff were served for its whole drain time.`,
+      "",
+    ]),
     `![throughput and latency over time](${plots}${plotName(report)})`,
     "",
     ...(drops.length === 0

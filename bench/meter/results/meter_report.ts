@@ -21,14 +21,14 @@ export interface Row {
   readonly drops: Readonly<Partial<Record<LossKind, number>>>;
   /** Losses caused by Envoy's own limitations. */
   readonly limits: Readonly<Partial<Record<EnvoyLimitation, number>>>;
-  readonly toldToGo: number;
+  readonly closeNotices: number;
   readonly idleClosed: number;
   /**
-   * Connections that were open when a successor became LIVE and got a response afterwards. `wholeDrains` counts those
+   * Connections that were open when a successor became LIVE and got a response afterwards. `heldForFullDrain` counts those
    * that kept getting responses for the whole drain time.
    */
   readonly heldAcross: number;
-  readonly wholeDrains: number;
+  readonly heldForFullDrain: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly slowestMs: number;
@@ -165,7 +165,7 @@ function protocolRow(
   { marks, bounds }: Measurements,
 ): Row {
   const { title, unit } = PROTOCOLS[protocol];
-  const { sent, answered, toldToGo, idleClosed, latency, longestGapMs, sessions } = counts;
+  const { sent, answered, closeNotices, idleClosed, latency, longestGapMs, sessions } = counts;
   const live = marks.flatMap(({ kind, liveAtMs }) => kind === "handoff" && liveAtMs !== undefined ? [liveAtMs] : []);
   const sessionsOver = (ms: number) =>
     sessions.filter(({ openedAtMs, lastAtMs }) => live.some((at) => openedAtMs < at && lastAtMs >= at + ms)).length;
@@ -176,10 +176,10 @@ function protocolRow(
     sent,
     answered,
     ...countLosses(losses),
-    toldToGo,
+    closeNotices,
     idleClosed,
     heldAcross: sessionsOver(0),
-    wholeDrains: sessionsOver(bounds.drainTimeMs),
+    heldForFullDrain: sessionsOver(bounds.drainTimeMs),
     p50Ms: latency.p50Ms,
     p99Ms: latency.p99Ms,
     slowestMs: latency.maxMs,
@@ -198,10 +198,10 @@ function backgroundLoadRow(load: LoadReport, losses: readonly ReportedLoss[]): R
     sent: took.length + losses.length,
     answered: took.length,
     ...countLosses(losses),
-    toldToGo: load.toldToGo,
+    closeNotices: load.closeNotices,
     idleClosed: 0,
     heldAcross: 0,
-    wholeDrains: 0,
+    heldForFullDrain: 0,
     p50Ms: round(percentile(took, 0.5)),
     p99Ms: round(percentile(took, 0.99)),
     slowestMs: round(percentile(took, 1)),

@@ -36,7 +36,7 @@ export interface Counts {
   readonly sent: number;
   readonly answered: number;
   /** Reconnects requested by the server with GOAWAY or `connection: close`. These are not losses. */
-  readonly toldToGo: number;
+  readonly closeNotices: number;
   /**
    * Reconnects after the server silently closed an idle connection. Not a loss, although a request could race with the
    * close.
@@ -54,7 +54,7 @@ export class Tally {
   readonly #sessions: Session[] = [];
   #sent = 0;
   #answered = 0;
-  #toldToGo = 0;
+  #closeNotices = 0;
   #idleClosed = 0;
   #longestGapMs = 0;
   /** Time of the last response. Gaps are measured from the first response on, to exclude the clients' startup time. */
@@ -85,7 +85,7 @@ export class Tally {
   }
 
   recordGracefulClose(): void {
-    this.#toldToGo++;
+    this.#closeNotices++;
   }
 
   recordIdleClose(): void {
@@ -110,7 +110,7 @@ export class Tally {
     return {
       sent: this.#sent,
       answered: this.#answered,
-      toldToGo: this.#toldToGo,
+      closeNotices: this.#closeNotices,
       idleClosed: this.#idleClosed,
       losses: [...this.#losses],
       sessions: [...this.#sessions],

@@ -139,12 +139,12 @@ export class FileBinaryStore implements BinaryStore {
     return join(this.#files.root, "current", "envoy");
   }
 
-  pathOf(digest: string | undefined): string {
+  getBinaryPath(digest: string | undefined): string {
     return digest === undefined ? this.settings().installed : this.#files.binaryPath(digest);
   }
 
   /** Returns the digest of the stored binary at `path`, or undefined if the path is not in the store. */
-  digestOf(path: string): string | undefined {
+  getStoredDigest(path: string): string | undefined {
     const digest = path.split("/").at(-2) ?? "";
     return isDigest(digest) && this.#files.binaryPath(digest) === path ? digest : undefined;
   }
@@ -235,7 +235,7 @@ export class FileBinaryStore implements BinaryStore {
 
   async pointCurrentAt(binaryPath: string): Promise<string | undefined> {
     const now = await this.#links.readTargets();
-    const digest = this.digestOf(binaryPath);
+    const digest = this.getStoredDigest(binaryPath);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
     const readSymlinkTargets: SymlinkTargets = { current: digest, previous };
@@ -361,7 +361,7 @@ export class FileBinaryStore implements BinaryStore {
       return refusal("signature_invalid", `${signature} has ${entry.info.size} bytes: expected a minisign signature`);
     }
     const text = entry.kind === "there" ? await readText(signature) : undefined;
-    const whole = () => Deno.readFile(path);
-    return await checkSignature(text, keys, { blake2b512: blake2b.digest(), sizeBytes, readAll: whole }, path);
+    const readAll = () => Deno.readFile(path);
+    return await checkSignature(text, keys, { blake2b512: blake2b.digest(), sizeBytes, readAll }, path);
   }
 }

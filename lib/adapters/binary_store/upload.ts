@@ -181,6 +181,6 @@ export function writeErrorToRefusal(path: string, error: unknown): Refusal {
   return refusal(isFull ? "disk_full" : "binary_dir_unwritable", `cannot write ${path}: ${describeError(error)}`);
 }
 
-function refusedResult(why: Refusal): UploadResult {
-  return { kind: "refused", refusal: why };
+function refusedResult(reason: Refusal): UploadResult {
+  return { kind: "refused", refusal: reason };
 }

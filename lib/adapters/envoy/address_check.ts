@@ -75,13 +75,13 @@ type BindObstacle =
   | { readonly kind: "forbidden"; readonly cause: string };
 
 function probeInetAddress(socket: InetSocket, executable: string | undefined): BindObstacle | undefined {
-  const answer = attemptBind(socket);
-  if (answer.kind !== "refused") return undefined;
-  if (answer.errno === EADDRINUSE) return { kind: "in_use" };
-  if (answer.errno === EACCES && executable !== undefined && grantsPrivileges(executable) === false) {
+  const result = attemptBind(socket);
+  if (result.kind !== "refused") return undefined;
+  if (result.errno === EADDRINUSE) return { kind: "in_use" };
+  if (result.errno === EACCES && executable !== undefined && grantsPrivileges(executable) === false) {
     return { kind: "forbidden", cause: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
   }
-  if (answer.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
+  if (result.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
   return { kind: "impossible", cause: "this machine does not have the address" };
 }
 

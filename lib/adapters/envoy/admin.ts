@@ -108,7 +108,7 @@ export class EnvoyAdmin implements Admin {
     if (counters === undefined) return undefined;
     const subscriptions = await this.#addListenerError(admin, pid, parseSubscriptions(stats, counters));
     const found = { listeners, clusters, ...controlPlane, subscriptions };
-    if (envoyAgeMs === undefined || subscriptions.every(({ isAnswered }) => isAnswered)) return found;
+    if (envoyAgeMs === undefined || subscriptions.every(({ hasAcceptedUpdate }) => hasAcceptedUpdate)) return found;
     const now = Date.now();
     const waiting = {
       subscriptions,

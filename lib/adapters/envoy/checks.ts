@@ -191,7 +191,7 @@ class AsyncCache<T> {
   readonly #results = new Map<string, T>();
   readonly #inFlight = new Map<
     string,
-    { readonly answer: Promise<T>; readonly end: AbortController; waiting: number }
+    { readonly promise: Promise<T>; readonly controller: AbortController; waiting: number }
   >();
 
   constructor(private readonly limit: number) {}
@@ -207,22 +207,22 @@ class AsyncCache<T> {
     computation.waiting++;
     const onAbort = () => {
       if (--computation.waiting > 0) return;
-      computation.end.abort();
+      computation.controller.abort();
       // Forget the aborted computation, so that the next caller starts a new one.
       if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);
     };
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort, { once: true });
     try {
-      return { value: await computation.answer, cached: false };
+      return { value: await computation.promise, cached: false };
     } finally {
       signal.removeEventListener("abort", onAbort);
     }
   }
 
   #startComputation(key: string, compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>) {
-    const end = new AbortController();
-    const answer = compute(end.signal).then(({ value, final }) => {
+    const controller = new AbortController();
+    const promise = compute(controller.signal).then(({ value, final }) => {
       if (this.#inFlight.get(key) === computation) this.#inFlight.delete(key);
       if (final) {
         this.#results.set(key, value);
@@ -230,7 +230,7 @@ class AsyncCache<T> {
       }
       return value;
     });
-    const computation = { answer, end, waiting: 0 };
+    const computation = { promise, controller, waiting: 0 };
     this.#inFlight.set(key, computation);
     return computation;
   }

@@ -94,16 +94,19 @@ export class EnvoyPreflight implements Preflight {
       } as const;
       return toRefusedOutcome(refusal(names[binary.why], binary.problem));
     }
-    const looked = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
-    const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, looked });
-    const foreign = checkBinaryHeader(envoyPath);
-    if (foreign !== undefined) return refuse(foreign);
+    const checkedDigests = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
+    const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, checkedDigests });
+    const problem = checkBinaryHeader(envoyPath);
+    if (problem !== undefined) return refuse(problem);
     const read = this.#readBootstrap(bootstrap);
     if (read.kind === "no") return refuse(read.refusal);
     // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
       const layout = async () => {
-        const printed = await this.options.checks.readHotRestartVersion({ ...looked, binaryPath: envoyPath }, signal);
+        const printed = await this.options.checks.readHotRestartVersion(
+          { ...checkedDigests, binaryPath: envoyPath },
+          signal,
+        );
         return printed.kind === "printed" ? printed.version : undefined;
       };
       const obstacle = await this.options.checkFirstStart?.(layout);
@@ -117,7 +120,7 @@ export class EnvoyPreflight implements Preflight {
     const plan: Plan = {
       proof,
       key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
-      ...looked,
+      ...checkedDigests,
       bootstrapPath: snapshot.path,
       binaryPath: envoyPath,
       admin: read.value.admin,
@@ -132,8 +135,8 @@ export class EnvoyPreflight implements Preflight {
       if (missing !== undefined) return toRefusedOutcome(missing);
     }
     if (request.joining) {
-      const foreign = await this.options.checkJoin?.();
-      if (foreign !== undefined) return toRefusedOutcome(foreign);
+      const problem = await this.options.checkJoin?.();
+      if (problem !== undefined) return toRefusedOutcome(problem);
       if (plan.proof !== undefined && plan.proof === request.proven) {
         return this.#recordSuccessfulValidation(plan, files, "runs_elsewhere");
       }
@@ -177,8 +180,8 @@ export class EnvoyPreflight implements Preflight {
       } catch (error) {
         return refusal("snapshot_failed", `write ${bootstrapPath}: ${describeError(error)}`);
       }
-      const asked = { ...plan, bootstrapPath, bootstrapDigest: sha256(text) };
-      const { refusal: found } = await this.options.checks.validate(asked, this.options.flags(), files, signal);
+      const inlinedPlan = { ...plan, bootstrapPath, bootstrapDigest: sha256(text) };
+      const { refusal: found } = await this.options.checks.validate(inlinedPlan, this.options.flags(), files, signal);
       if (found?.name !== "bootstrap_invalid") return undefined;
       return refusal("resource_invalid", `validate ${inlined.files.join(", ")}: ${found.detail}`);
     } finally {
@@ -217,7 +220,7 @@ export class EnvoyPreflight implements Preflight {
     signal: AbortSignal,
   ): Promise<PreflightOutcome> {
     const { checks, flags } = this.options;
-    const looked = { bootstrapDigest: plan.bootstrapDigest, binaryDigest: plan.binaryDigest };
+    const checkedDigests = { bootstrapDigest: plan.bootstrapDigest, binaryDigest: plan.binaryDigest };
     const validate = () => checks.validate(plan, flags(), filesFingerprint, signal);
     // When taking over from another pod, run both checks in parallel: a rollout is waiting, and the new pod's CPUs are
     // idle.
@@ -226,7 +229,7 @@ export class EnvoyPreflight implements Preflight {
       request.joining ? validate() : undefined,
     ]);
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (printed.kind === "refused") return { kind: "refused", refusal: printed.refusal, looked };
+    if (printed.kind === "refused") return { kind: "refused", refusal: printed.refusal, checkedDigests };
     const wanted = request.hotRestartVersion;
     if (wanted !== undefined && wanted !== "" && printed.version !== wanted) {
       const versions =
@@ -235,11 +238,11 @@ export class EnvoyPreflight implements Preflight {
         ? "the new Envoy can start only after the running one has exited"
         : "use `epochd restart --drained` to switch to it";
       const detail = `${versions}: a hot restart between them is not possible; ${advice}`;
-      return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), looked };
+      return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), checkedDigests };
     }
     const verdict = validated ?? await validate();
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, looked };
+    if (verdict.refusal !== undefined) return { kind: "refused", refusal: verdict.refusal, checkedDigests };
     return this.#recordSuccessfulValidation(plan, filesFingerprint, verdict.cached ? "checked_before" : undefined);
   }
 

@@ -282,8 +282,8 @@ export class SharedMemory implements SharedMemorySegment {
     if (await exists(this.path)) return undefined;
     const pids = await findSocketOwnerPids(await this.listSockets(), this.#procDir);
     // The running Envoy may see a different /dev/shm than epochd does, so look through its root directory too.
-    const isThere = await Promise.all(pids.map((pid) => exists(`${this.#procDir}/${pid}/root${this.path}`)));
-    if (pids.length === 0 || isThere.includes(true)) return undefined;
+    const hasSegment = await Promise.all(pids.map((pid) => exists(`${this.#procDir}/${pid}/root${this.path}`)));
+    if (pids.length === 0 || hasSegment.includes(true)) return undefined;
     return refusal(
       "segment_missing",
       `hot restart on base id ${this.baseId}: ${this.path} was removed, and nothing can take over from Envoy ${

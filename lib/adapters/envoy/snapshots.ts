@@ -143,8 +143,8 @@ async function hasContent(path: string, bytes: Uint8Array): Promise<boolean> {
   try {
     const info = await Deno.lstat(path);
     if (!info.isFile || info.size !== bytes.length) return false;
-    const there = await Deno.readFile(path);
-    return there.length === bytes.length && there.every((byte, i) => byte === bytes[i]);
+    const existing = await Deno.readFile(path);
+    return existing.length === bytes.length && existing.every((byte, i) => byte === bytes[i]);
   } catch {
     return false;
   }

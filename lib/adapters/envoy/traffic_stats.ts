@@ -91,8 +91,8 @@ function toFailureCounts(all: number, bad: number): FailureCount {
 
 /** Whether a stat is a breakdown of another one by request origin, such as `cluster.NAME.external.upstream_rq_5xx`. */
 function isBreakdownStat(name: string, stats: ReadonlyMap<string, number>): boolean {
-  const whole = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
-  return whole !== name && stats.has(whole);
+  const aggregateName = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
+  return aggregateName !== name && stats.has(aggregateName);
 }
 
 /**

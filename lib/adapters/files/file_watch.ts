@@ -39,8 +39,8 @@ function createBinaryStrategy(binaries: BinaryDigests): ReadStrategy {
     readAtEvents: false,
     waitsForStableStat: true,
     async read(path) {
-      const look = await binaries.inspect(path);
-      return look.kind === "usable" ? look : { kind: "unusable", problem: look.problem };
+      const inspection = await binaries.inspect(path);
+      return inspection.kind === "usable" ? inspection : { kind: "unusable", problem: inspection.problem };
     },
     onIdle: () => binaries.hashPendingBinaries(),
   };
@@ -89,7 +89,7 @@ export class ContentWatch implements WatchedContent {
   watch(
     path: string,
     onContentChange: ContentListener,
-    mode: (mode: WatchMode, why: string) => void,
+    mode: (mode: WatchMode, reason: string) => void,
   ): { close(): void } {
     const { fallback } = this.given;
     const paths = fallback === undefined ? [path] as const : [path, fallback] as const;
@@ -117,7 +117,7 @@ class PathWatch {
     private readonly strategy: ReadStrategy,
     private readonly options: WatchSettings,
     private readonly report: ContentListener,
-    private readonly onModeChange: (mode: WatchMode, why: string) => void,
+    private readonly onModeChange: (mode: WatchMode, reason: string) => void,
   ) {
     this.#requestCheck("event");
     this.#schedulePoll();
@@ -152,15 +152,15 @@ class PathWatch {
    * Checks the file, one check at a time. Requests that arrive during a check are merged into one more check, so they
    * do not pile up on a hung file system.
    */
-  async #requestCheck(why: "event" | "poll"): Promise<void> {
+  async #requestCheck(reason: "event" | "poll"): Promise<void> {
     if (this.#running) {
-      if (this.#queuedCheck !== "event") this.#queuedCheck = why;
+      if (this.#queuedCheck !== "event") this.#queuedCheck = reason;
       return;
     }
     this.#running = true;
     try {
       for (
-        let next: "event" | "poll" | undefined = why;
+        let next: "event" | "poll" | undefined = reason;
         next !== undefined && !this.#closed;
         next = this.#queuedCheck
       ) {
@@ -213,10 +213,10 @@ class PathWatch {
     return this.#points.paths.has(path) || this.#points.directories.has(path);
   }
 
-  async #checkForChange(why: "event" | "poll"): Promise<void> {
+  async #checkForChange(reason: "event" | "poll"): Promise<void> {
     const stat = await this.#readStatKey();
-    if (stat === this.#lastStat && !(why === "event" && this.strategy.readAtEvents)) {
-      if (why === "poll") await this.strategy.onIdle?.();
+    if (stat === this.#lastStat && !(reason === "event" && this.strategy.readAtEvents)) {
+      if (reason === "poll") await this.strategy.onIdle?.();
       return;
     }
     if (
@@ -273,10 +273,10 @@ class PathWatch {
     });
   }
 
-  #setWatchMode(mode: WatchMode, why: string): void {
+  #setWatchMode(mode: WatchMode, reason: string): void {
     if (this.#mode === mode || this.#closed) return;
     this.#mode = mode;
-    this.onModeChange(mode, why);
+    this.onModeChange(mode, reason);
   }
 }
 

@@ -93,10 +93,10 @@ export class RecordedGate implements FleetGate {
         if (problem !== undefined) return { kind: "away", problem };
       }
       this.#hasRequestedLock = true;
-      const answer = await backend.requestApproval(servingBootstrapDigest, refused);
+      const response = await backend.requestApproval(servingBootstrapDigest, refused);
       // A denial does not release a lock from an earlier request, so clear the record only for a first request.
-      if (answer.kind === "closed" && isFirstRequest) await this.#persistLockState(undefined);
-      return answer;
+      if (response.kind === "closed" && isFirstRequest) await this.#persistLockState(undefined);
+      return response;
     });
   }
 

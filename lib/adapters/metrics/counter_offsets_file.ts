@@ -12,7 +12,7 @@ export interface SavedCounterOffsets {
   /** The epoch to whose counters the offsets are added. */
   readonly epoch: number;
   readonly admin: AdminAddress;
-  readonly sums: CounterOffsets;
+  readonly offsets: CounterOffsets;
 }
 
 /** The schema of the file's first line. The encoded counter offsets follow it. */
@@ -35,20 +35,20 @@ export class CounterOffsetsFile {
       const bytes = await readBytes(this.#path);
       const end = bytes.indexOf(10);
       const { epoch, admin } = headSchema.parse(JSON.parse(new TextDecoder().decode(bytes.subarray(0, end))));
-      const sums = CounterOffsets.decode(bytes.subarray(end + 1));
-      return sums === undefined ? undefined : { epoch, admin, sums };
+      const offsets = CounterOffsets.decode(bytes.subarray(end + 1));
+      return offsets === undefined ? undefined : { epoch, admin, offsets };
     } catch {
       return undefined;
     }
   }
 
   /** Replaces the file atomically. Returns an error message, or undefined on success. */
-  async write({ epoch, admin, sums }: SavedCounterOffsets): Promise<string | undefined> {
+  async write({ epoch, admin, offsets }: SavedCounterOffsets): Promise<string | undefined> {
     const temporary = getTemporaryPath(this.#path);
     try {
       await Deno.writeTextFile(temporary, `${JSON.stringify({ epoch, admin })}\n`, { mode: 0o600 });
       // Append instead of concatenating, to avoid copying the offsets (1.2 MB for 50,000 series).
-      await Deno.writeFile(temporary, sums.encode(), { append: true });
+      await Deno.writeFile(temporary, offsets.encode(), { append: true });
       await Deno.rename(temporary, this.#path);
       return undefined;
     } catch (error) {

@@ -139,7 +139,7 @@ export class EnvoyMetrics {
   ): Promise<ScrapedEpoch> {
     try {
       const finalScrapeConnection = await connectToAdmin(this.options.holder, admin, pid);
-      return { epoch: number, attempt, admin, sums: counterOffsets, connection, finalScrapeConnection };
+      return { epoch: number, attempt, admin, offsets: counterOffsets, connection, finalScrapeConnection };
     } catch (error) {
       connection.close();
       throw error;
@@ -154,7 +154,7 @@ export class EnvoyMetrics {
   }
 
   async #carryCountersOver(
-    { epoch, sums, finalScrapeConnection }: ScrapedEpoch,
+    { epoch, offsets, finalScrapeConnection }: ScrapedEpoch,
     successor: Epoch,
   ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
@@ -166,14 +166,14 @@ export class EnvoyMetrics {
         getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
         getStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
-      await parsePrometheusStream(last, createFinalScrapeParser(sums));
-      sums.startNextEpoch();
-      await parsePrometheusStream(first, createFirstScrapeParser(sums));
+      await parsePrometheusStream(last, createFinalScrapeParser(offsets));
+      offsets.startNextEpoch();
+      await parsePrometheusStream(first, createFirstScrapeParser(offsets));
     } catch (error) {
       connection.close();
       throw error;
     }
-    return await this.#trackEpoch(successor, sums, connection);
+    return await this.#trackEpoch(successor, offsets, connection);
   }
 
   async #saveOffsets(scraped: ScrapedEpoch): Promise<void> {
@@ -184,12 +184,12 @@ export class EnvoyMetrics {
 
 /** Streams Envoy's Prometheus text with the counter offsets of earlier epochs added. */
 async function* streamMetricsWithOffsets(
-  { sums, connection }: ScrapedEpoch,
+  { offsets, connection }: ScrapedEpoch,
   { usedOnly, filter }: ScrapeQuery,
 ): AsyncGenerator<Uint8Array<ArrayBuffer>> {
   const parameters = [...(usedOnly ? ["usedonly"] : []), ...(filter ? [`filter=${encodeURIComponent(filter)}`] : [])];
   const isPartial = parameters.length > 0;
-  const scrape = new ContinuedScrape(sums, { isPartial });
+  const scrape = new ContinuedScrape(offsets, { isPartial });
   const target = isPartial ? `${PROMETHEUS_PATH}?${parameters.join("&")}` : PROMETHEUS_PATH;
   for await (const piece of getStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.push(piece);
   if (!scrape.isComplete) throw new Error("Envoy's response ends in the middle of a line");

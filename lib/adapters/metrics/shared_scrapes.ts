@@ -30,11 +30,11 @@ export class SharedScrapes {
   constructor(private readonly queryEnvoy: QueryEnvoy, private readonly clock: Clock) {}
 
   /** Resolves when the metrics have been read from Envoy, or when the client has disconnected. Never rejects. */
-  scrape({ usedOnly, filter, isAuthenticated, gone }: ScrapeRequest): Promise<EnvoyScrape> {
+  scrape({ usedOnly, filter, isAuthenticated, clientDisconnected }: ScrapeRequest): Promise<EnvoyScrape> {
     const kind = isAuthenticated ? "authenticated" : filter !== "" ? "filtered" : usedOnly ? "usedOnly" : "complete";
     const queue = this.#queues.get(kind) ?? new ScrapeQueue(this.queryEnvoy, this.clock, PAUSE_FACTORS[kind]);
     this.#queues.set(kind, queue);
-    return queue.scrape({ usedOnly, filter }, gone);
+    return queue.scrape({ usedOnly, filter }, clientDisconnected);
   }
 
   /** Ends the pauses between scrapes, since the cached results and measured costs belong to the previous epoch. */

@@ -49,7 +49,7 @@ export class HeartbeatFile {
    * just written its own heartbeat. Returns an error message, or undefined on success.
    */
   async write(
-    beat: HeartbeatRecord,
+    heartbeat: HeartbeatRecord,
     beforeWrite: () => Promise<unknown> = () => Promise.resolve(),
   ): Promise<string | undefined> {
     const temporary = getTemporaryPath(this.#path);
@@ -57,11 +57,11 @@ export class HeartbeatFile {
       if (!await this.#lock.acquire(LOCK_TIMEOUT_MS)) {
         return `cannot write heartbeat ${this.#path}: epoch.lock is held by another process`;
       }
-      if (this.#isFromSuccessor(await this.read(), beat)) return undefined;
+      if (this.#isFromSuccessor(await this.read(), heartbeat)) return undefined;
       await beforeWrite();
-      await Deno.writeTextFile(temporary, `${beat.epoch} ${beat.unixMs}\n`, { mode: 0o644 });
+      await Deno.writeTextFile(temporary, `${heartbeat.epoch} ${heartbeat.unixMs}\n`, { mode: 0o644 });
       await Deno.rename(temporary, this.#path);
-      this.#lastWritten = beat;
+      this.#lastWritten = heartbeat;
       return undefined;
     } catch (error) {
       await Deno.remove(temporary).catch(() => {});

@@ -87,9 +87,9 @@ export class SharedPodState implements PodState {
     this.#wallMs = options.wallMs ?? Date.now;
   }
 
-  async observePeers({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
+  async observePeers({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
     const { sockets, self, baseId } = this.options;
-    const [beat, recordedOwner, socketIndexes, handoffUnderWay, isToEnd] = await Promise.all([
+    const [heartbeat, recordedOwner, socketIndexes, handoffUnderWay, isToEnd] = await Promise.all([
       this.#heartbeat.read(),
       this.#owner.read(),
       sockets(baseId).then(runningSocketIndexes),
@@ -102,7 +102,7 @@ export class SharedPodState implements PodState {
     const owner = isOtherBase ? undefined : recordedOwner;
     const isOtherBaseRunning = isOtherBase && sameBoot &&
       runningSocketIndexes(await sockets(recordedOwner.baseId)).length > 0;
-    const shouldQueryAdmin = admin !== undefined || askOwner === true;
+    const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
     // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
       ...(owner === undefined || !sameBoot ? [] : [owner.admin]),
@@ -115,9 +115,9 @@ export class SharedPodState implements PodState {
       ? await this.#queryServerInfo(addresses, socketIndexes)
       : undefined;
     return {
-      heartbeat: beat === undefined || isOtherBase
+      heartbeat: heartbeat === undefined || isOtherBase
         ? { kind: "none" }
-        : { kind: "beat", epoch: beat.epoch, ageMs: this.#wallMs() - beat.unixMs },
+        : { kind: "beat", epoch: heartbeat.epoch, ageMs: this.#wallMs() - heartbeat.unixMs },
       ...(owner === undefined ? {} : { owner, sameBoot }),
       isOwnRecord: owner?.instance === instance,
       ...(owner !== undefined && sameBoot && owner.pod !== pod && owner.succeeds?.includes(pod) === true
@@ -135,8 +135,8 @@ export class SharedPodState implements PodState {
   writeHeartbeatAndOwner(state: Published): Promise<string | undefined> {
     return this.#publishQueue.run(async () => {
       let owner: string | undefined;
-      const beat = { epoch: state.epoch, unixMs: Math.round(this.#wallMs()) };
-      const problem = await this.#heartbeat.write(beat, async () => {
+      const heartbeat = { epoch: state.epoch, unixMs: Math.round(this.#wallMs()) };
+      const problem = await this.#heartbeat.write(heartbeat, async () => {
         const self = this.options.self();
         this.#succeeds ??= await this.#readPredecessorPods(self.pod);
         owner = await this.#owner.write({ ...self, ...state, succeeds: this.#succeeds });
@@ -174,8 +174,8 @@ export class SharedPodState implements PodState {
     });
   }
 
-  async requestColdTakeover(isAsked: boolean): Promise<void> {
-    if (!isAsked) return this.#takeover.release();
+  async requestColdTakeover(isRequested: boolean): Promise<void> {
+    if (!isRequested) return this.#takeover.release();
     // If the lock cannot be acquired, the pod's other container never sees the request to stop its Envoy, and the wait
     // for that Envoy's exit times out.
     const isHeld = await this.#takeover.acquire(TAKEOVER_LOCK_TIMEOUT_MS).catch(() => false);

@@ -20,7 +20,7 @@ import { describeError, getErrno } from "../../base/errors.ts";
 import { signalName } from "../system/signals.ts";
 
 export interface EnvoyProcessesOptions {
-  readonly flagsOf: (plan: Plan) => EpochFlags;
+  readonly getFlags: (plan: Plan) => EpochFlags;
   /** Returns whether the file's stat still matches the binary with this digest. */
   readonly hasDigest: (path: string, digest: string) => boolean;
   /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
@@ -52,7 +52,7 @@ export class EnvoyProcesses implements Processes {
     this.options.restoreBootstrap?.(plan.bootstrapPath);
     const { sockets, starter = directChildStarter } = this.options;
     const socketPath = sockets?.getSocketPath(epoch);
-    const args = buildEpochArgs(this.options.flagsOf(plan), epoch, plan.bootstrapPath, socketPath);
+    const args = buildEpochArgs(this.options.getFlags(plan), epoch, plan.bootstrapPath, socketPath);
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
     const start = () => starter.start(path, args, env, epoch);
     try {

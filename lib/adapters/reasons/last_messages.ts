@@ -15,7 +15,7 @@ const ABORT_LOG_LINE = /^\[.*?\] ((?:panic|assert failure): .*)/s;
  * saves its last write to stderr. A missing file is never an error.
  */
 export class LastMessages {
-  constructor(private readonly stateDir: string, private readonly flagsOf: (plan: Plan) => EpochFlags) {}
+  constructor(private readonly stateDir: string, private readonly getFlags: (plan: Plan) => EpochFlags) {}
 
   /**
    * Returns the path for a new epoch's last stderr message. Removes any old file, because the preload library does not
@@ -37,7 +37,7 @@ export class LastMessages {
     removeIfExists(path);
     const reason = message.startsWith("[") ? ABORT_LOG_LINE.exec(message)?.[1] : message;
     if (reason === undefined || reason.trim() === "") return undefined;
-    return extractEnvoyError(reason, await loadSecretMasker(plan, this.flagsOf(plan))) || undefined;
+    return extractEnvoyError(reason, await loadSecretMasker(plan, this.getFlags(plan))) || undefined;
   }
 
   #getPath(epoch: number): string {

@@ -47,7 +47,7 @@ export function addFetchDeadlines(state: InitialFetchState): readonly Subscripti
     ? listeners
     : Math.min(...parseConfigDump(state.listeners).flatMap((one) => collectFetchTimeoutsMs(one)));
   return subscriptions.map((one) => {
-    if (one.isAnswered) return one;
+    if (one.hasAcceptedUpdate) return one;
     // Envoy requests clusters first, then listeners, then the routes and secrets that they refer to. Each timer starts
     // when the previous step completes.
     const [timeoutMs, since] = one.name === CLUSTERS

@@ -34,7 +34,7 @@ export function parseSubscriptions(
     const name = gauge.slice(0, -UPDATE_TIME_SUFFIX.length);
     return {
       name,
-      isAnswered: updatedAt > 0,
+      hasAcceptedUpdate: updatedAt > 0,
       accepted: counters.get(`${name}.update_success`) ?? 0,
       rejected: counters.get(`${name}.update_rejected`) ?? 0,
     };

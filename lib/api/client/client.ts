@@ -186,31 +186,31 @@ const DEFAULT_TIMEOUT_MS = 10_000;
  */
 export function createApiClient(
   socketPath: string,
-  { answerMs = DEFAULT_TIMEOUT_MS, reason }: { readonly answerMs?: number; readonly reason?: string } = {},
+  { timeoutMs = DEFAULT_TIMEOUT_MS, reason }: { readonly timeoutMs?: number; readonly reason?: string } = {},
 ): Client {
   const socket: ApiEndpoint = { path: socketPath, reason };
   return {
     status: ({ connections } = { connections: false }) => {
       const target = `/v1/status${connections ? "?connections=true" : ""}`;
-      return callApi(socket, { method: "GET", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "GET", target, timeoutMs });
     },
     restart: (service, { wait, force, drained = false, takeover = false, gated = false }) => {
       const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}${gated ? "&gated=true" : ""}`;
       const query = `wait=${wait}&force=${force}${how}`;
       const target = `/v1/services/${encodeURIComponent(service)}/restart?${query}`;
-      return callApi(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? answerMs : undefined });
+      return callApi(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? timeoutMs : undefined });
     },
     releaseFleetLock: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
-      return callApi(socket, { method: "POST", target, timeoutMs: 2 * answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs: 2 * timeoutMs });
     },
     planRestart: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
-      return callApi(socket, { method: "POST", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs });
     },
     finishDrain: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/drain/finish`;
-      return callApi(socket, { method: "POST", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "POST", target, timeoutMs });
     },
     push: (service, { chunks, sizeBytes, sha256, signature, force, drained }) => {
       const query = `?force=${force}&drained=${drained}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
@@ -232,15 +232,15 @@ export function createApiClient(
     },
     listBinaries: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/binaries`;
-      return callApi(socket, { method: "GET", target, timeoutMs: answerMs });
+      return callApi(socket, { method: "GET", target, timeoutMs });
     },
-    config: () => callApi(socket, { method: "GET", target: "/v1/config", timeoutMs: answerMs }),
+    config: () => callApi(socket, { method: "GET", target: "/v1/config", timeoutMs }),
     reload: (params) => requestConfigChange(socket, "POST", "/v1/config/reload", params),
     putConfig: (config, params) => requestConfigChange(socket, "PUT", "/v1/config", params, config),
     patchConfig: (patch, params) => requestConfigChange(socket, "PATCH", "/v1/config", params, patch),
     rollback: (to, params) =>
       requestConfigChange(socket, "POST", "/v1/config/rollback", params, to === undefined ? undefined : { to }),
-    history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs: answerMs }),
+    history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs }),
     upgrade: (executable, { dryRun }) => {
       const target = `/v1/upgrade?dry_run=${dryRun}`;
       return callApi(socket, {
@@ -250,7 +250,7 @@ export function createApiClient(
         timeoutMs: CHANGE_TIMEOUT_MS,
       });
     },
-    events: (options = {}) => openEventStream(socketPath, options, answerMs),
+    events: (options = {}) => openEventStream(socketPath, options, timeoutMs),
   };
 }
 

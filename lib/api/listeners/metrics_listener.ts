@@ -20,7 +20,7 @@ const path = "/metrics";
 const envoyPath = /^\/v1\/services\/([^/]+)\/envoy\/metrics$/;
 const methods = ["GET", "HEAD"];
 
-type ScrapeEnvoy = (service: string, request: Request, gone: AbortSignal) => Promise<Response>;
+type ScrapeEnvoy = (service: string, request: Request, clientDisconnected: AbortSignal) => Promise<Response>;
 
 /** Serves epochd's and Envoy's metrics on `address`. Keeps retrying if the port is in use. */
 export function listenForMetrics(
@@ -35,13 +35,13 @@ export function listenForMetrics(
   const scraping = new Set<Connection>();
   const serve = (connection: Connection, from: string) => {
     // A scrape of Envoy can take seconds. A quarter of the connections stays free for epochd's own metrics.
-    const scrapeEnvoy: ScrapeEnvoy = async (service, request, gone) => {
+    const scrapeEnvoy: ScrapeEnvoy = async (service, request, clientDisconnected) => {
       if (scraping.size >= limits.connections * 3 / 4) {
         const detail = `${scraping.size} scrapes of Envoy are in progress, try again`;
         return problemResponse({ status: 503, name: "too_many_requests", detail });
       }
       scraping.add(connection);
-      return await envoyMetricsResponse(telemetry, service, request, { isAuthenticated: false, gone });
+      return await envoyMetricsResponse(telemetry, service, request, { isAuthenticated: false, clientDisconnected });
     };
     // Count the scrape against the limit until the connection closes, not just until the request is aborted, because a
     // half-closed client still holds its connection.
@@ -49,7 +49,8 @@ export function listenForMetrics(
       scraping.delete(connection);
       connection.close();
     };
-    const handler: Handler = (request, gone) => handleMetricsRequest(request, telemetry, scrapeEnvoy, address, gone);
+    const handler: Handler = (request, clientDisconnected) =>
+      handleMetricsRequest(request, telemetry, scrapeEnvoy, address, clientDisconnected);
     gate.serve(
       { read: (buffer) => connection.read(buffer), write: (bytes) => connection.write(bytes), close },
       handler,

@@ -55,7 +55,7 @@ async function bindSocketAndSymlink(
       if (error instanceof Deno.errors.AddrInUse) continue;
       return { problem: `cannot bind ${socket}: ${describeError(error)}` };
     }
-    const link = new ApiSocketSymlink({ location: location, socket, log, takeover });
+    const link = new ApiSocketSymlink({ location, socket, log, takeover });
     const problem = restrictToOwner(socket) ?? await link.start();
     if (problem === undefined) return { listener, socket, link };
     listener.close();

@@ -89,7 +89,7 @@ async function handleBinarySwitchRequest(
   switchBinary: (options: BinarySwitchRequestOptions) => Promise<SwitchResult | undefined>,
 ): Promise<Response | undefined> {
   const { binaries, control, limits, telemetry } = context;
-  const { name, query, gone, identity, request } = call;
+  const { name, query, clientDisconnected, identity, request } = call;
   const matches = parseIfMatch(request);
   if (matches !== undefined) {
     const listed = await binaries.list(name);
@@ -99,9 +99,13 @@ async function handleBinarySwitchRequest(
     }
   }
   // Subscribe before triggering the restart, or the restart's first events would be missed.
-  const outcomeWaiter = createOutcomeWaiter(control, gone);
+  const outcomeWaiter = createOutcomeWaiter(control, clientDisconnected);
   try {
-    const switched = await switchBinary({ force: query.force === "true", drained: query.drained === "true", gone });
+    const switched = await switchBinary({
+      force: query.force === "true",
+      drained: query.drained === "true",
+      clientDisconnected,
+    });
     if (switched === undefined) return undefined;
     if (switched.kind === "refused") return buildRefusalResponse(switched.refusal, name);
     const { kind: _, ...result } = switched;
@@ -112,7 +116,15 @@ async function handleBinarySwitchRequest(
     const outcome = until === "accepted"
       ? { kind: "accepted" as const }
       : await outcomeWaiter.waitForOutcome(name, switched.request, until, limits.waitMs);
-    return buildBinarySwitchResponse(name, result, switched.request, outcome, gone, limits.waitMs, queueStatus);
+    return buildBinarySwitchResponse(
+      name,
+      result,
+      switched.request,
+      outcome,
+      clientDisconnected,
+      limits.waitMs,
+      queueStatus,
+    );
   } finally {
     outcomeWaiter.close();
   }

@@ -105,9 +105,9 @@ async function handleConfigChange(
   applyChange: Change,
   service?: string,
 ): Promise<Response> {
-  const { query, identity, request, gone } = call;
+  const { query, identity, request, clientDisconnected } = call;
   const matches = parseIfMatch(request);
-  const waiting = createOutcomeWaiter(context.control, gone);
+  const waiting = createOutcomeWaiter(context.control, clientDisconnected);
   try {
     const outcome = await applyChange({
       who: identity.peer ?? identity.who,
@@ -145,7 +145,7 @@ function buildRefusalResponse(refusal: ConfigRefusal): Response {
 
 async function waitForRestartsAndRespond(
   { control, limits }: ApiContext,
-  { query, gone }: ValidatedRequest,
+  { query, clientDisconnected }: ValidatedRequest,
   appliedChange: ChangeDone,
   outcomeWaiter: OutcomeWaiter,
 ): Promise<Response> {
@@ -172,7 +172,7 @@ async function waitForRestartsAndRespond(
   }));
   const late = outcomes.find(([, outcome]) => outcome === undefined);
   if (late !== undefined) {
-    if (gone.aborted) {
+    if (clientDisconnected.aborted) {
       return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service: late[0] });
     }
     const detail = `the configuration was applied, but service ${late[0]} had no outcome within ${

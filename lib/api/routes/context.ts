@@ -19,7 +19,7 @@ import type { RouteLimits } from "../operations/route_limits.ts";
 
 /** Per-request information that the listener passes to the router. */
 export interface RequestBindings {
-  readonly gone: AbortSignal;
+  readonly clientDisconnected: AbortSignal;
   readonly identify: Identify;
   readonly quota: Quota;
   /** Validates the Host header. Absent with TLS, where the server certificate already restricts the host names. */
@@ -50,7 +50,7 @@ export interface ValidatedRequest {
   readonly query: Query;
   readonly body: unknown;
   readonly identity: Identity;
-  readonly gone: AbortSignal;
+  readonly clientDisconnected: AbortSignal;
   readonly quota: Quota;
 }
 

@@ -68,6 +68,6 @@ export function createEventStream(control: Control, options: EventStreamOptions)
  */
 export function parseLastEventId(lastEventId: string | null, control: Control): number | undefined {
   if (lastEventId === null || !/^\d{1,15}$/.test(lastEventId)) return undefined;
-  const newest = control.recent().at(-1)?.seq ?? 0;
+  const newest = control.getRecentFacts().at(-1)?.seq ?? 0;
   return Number(lastEventId) > newest ? 0 : Number(lastEventId);
 }

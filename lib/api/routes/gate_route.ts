@@ -13,14 +13,17 @@ export function gateHandlers(context: ApiContext): Readonly<Record<string, Route
   return { releaseFleetLock: (call) => releaseFleetLock(context, call) };
 }
 
-async function releaseFleetLock({ control }: ApiContext, { name: service, gone }: ValidatedRequest): Promise<Response> {
+async function releaseFleetLock(
+  { control }: ApiContext,
+  { name: service, clientDisconnected }: ValidatedRequest,
+): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));
   if (services[service]!.gate === undefined) {
     const detail = `service ${service} has no fleet gate; set one with --gate-url or --gate-approved`;
     return problemResponse({ status: 409, name: "no_gate", detail, service });
   }
-  const pendingResult = waitForFleetLockRelease(control, service, gone);
+  const pendingResult = waitForFleetLockRelease(control, service, clientDisconnected);
   control.releaseFleetLock(service);
   const fact = await pendingResult;
   if (fact?.kind === "fleet_lock_released") return jsonResponse({ service, outcome: "released" });

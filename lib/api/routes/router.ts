@@ -100,7 +100,7 @@ async function handleRequest(
   handle: RouteHandler,
   context: ApiContext,
 ): Promise<Response> {
-  const { identify, checkHost, quota, gone } = c.env;
+  const { identify, checkHost, quota, clientDisconnected } = c.env;
   const identity = identify(c.req.raw);
   const browserProblem = checkHost?.(c.req.raw) ?? checkSameOrigin(c.req.raw);
   if (browserProblem !== undefined) return denyRequest(context, identity.who, c, browserProblem);
@@ -111,7 +111,9 @@ async function handleRequest(
       `${operation.method} ${c.req.path} needs the role ${operation.role}, this client has ${identity.role}`;
     return denyRequest(context, identity.who, c, { status: 403, name: "forbidden", detail });
   }
-  if (!quota.acquireRequest(identity.subject, gone)) return denyRequest(context, identity.who, c, tooMany);
+  if (!quota.acquireRequest(identity.subject, clientDisconnected)) {
+    return denyRequest(context, identity.who, c, tooMany);
+  }
   const response = await validateAndHandle(c, operation, handle, identity);
   if (operation.method !== "GET") await auditRequest(context, identity, c, response);
   return response;
@@ -133,15 +135,15 @@ async function validateAndHandle(
     query,
     body: body.value,
     identity,
-    gone: c.env.gone,
+    clientDisconnected: c.env.clientDisconnected,
     quota: c.env.quota,
   });
 }
 
-function denyRequest({ denials }: ApiContext, who: string, c: Context<Env>, problem: HttpProblem): Response {
+function denyRequest({ denials }: ApiContext, caller: string, c: Context<Env>, problem: HttpProblem): Response {
   denials.add({
     kind: "api_audit",
-    who,
+    who: caller,
     action: formatAuditAction(c),
     status: problem.status,
     outcome: problem.name,

@@ -41,7 +41,7 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
       if (done === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
       return "refusal" in done ? refusalResponse(done.refusal, service) : jsonResponse({ service, ...done }, 202);
     },
-    events: ({ request, query, gone: signal, identity, quota }) => {
+    events: ({ request, query, clientDisconnected: signal, identity, quota }) => {
       const { heartbeatMs, backlogEvents } = context.limits;
       const full = quota.acquireStream(identity.subject, signal);
       if (full !== undefined) return problemResponse({ status: 503, name: "too_many_streams", detail: full });
@@ -83,7 +83,7 @@ function readinessResponse({ control }: ApiContext): Response {
 
 async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: ValidatedRequest): Promise<Response> {
   const { control, limits } = context;
-  const { name: service, query, gone, identity, request: { headers } } = call;
+  const { name: service, query, clientDisconnected, identity, request: { headers } } = call;
   const until = query.wait as WaitStage;
   const force = query.force === "true";
   const drained = query.drained === "true";
@@ -100,10 +100,10 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const detail = "Idempotency-Key was already used for a different request: use a new key";
     return problemResponse({ status: 422, name: "idempotency_key_reused", detail, service, request: before.request });
   }
-  const newest = control.recent().at(-1)?.seq ?? 0;
-  const oldest = control.recent()[0]?.seq ?? 0;
+  const newest = control.getRecentFacts().at(-1)?.seq ?? 0;
+  const oldest = control.getRecentFacts()[0]?.seq ?? 0;
   // Subscribe before triggering the restart, or the restart's first events would be missed.
-  const waiting = createOutcomeWaiter(control, gone, before?.afterSeq ?? newest);
+  const waiting = createOutcomeWaiter(control, clientDisconnected, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
       control.trigger(service, "api", { force, drained, ...(takeover && { takeover }), ...(gated && { gated }) })
@@ -116,7 +116,15 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
     const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
     const outcome = await waiting.waitForOutcome(service, request, until, timeoutMs);
-    const response = buildRestartResponse(context, service, request, until, outcome, gone, before === undefined);
+    const response = buildRestartResponse(
+      context,
+      service,
+      request,
+      until,
+      outcome,
+      clientDisconnected,
+      before === undefined,
+    );
     if (before !== undefined) response.headers.set("idempotency-replayed", "true");
     return response;
   } finally {

@@ -25,7 +25,7 @@ export async function envoyMetricsResponse(
   telemetry: TelemetrySource,
   service: string,
   request: Request,
-  client: Pick<ScrapeRequest, "isAuthenticated" | "gone">,
+  client: Pick<ScrapeRequest, "isAuthenticated" | "clientDisconnected">,
 ): Promise<Response> {
   const { services } = telemetry;
   if (!services.includes(service)) return unknownServiceResponse(service, services);
@@ -92,8 +92,8 @@ function acceptsGzip(request: Request): boolean {
 export function telemetryHandlers({ telemetry }: ApiContext): Readonly<Record<string, RouteHandler>> {
   return {
     metrics: () => metricsResponse(telemetry),
-    envoyMetrics: ({ name, request, gone }) =>
-      envoyMetricsResponse(telemetry, name, request, { isAuthenticated: true, gone }),
+    envoyMetrics: ({ name, request, clientDisconnected }) =>
+      envoyMetricsResponse(telemetry, name, request, { isAuthenticated: true, clientDisconnected }),
     page: async ({ request }) => {
       const { statusPage } = await import("../page/page.ts");
       const { html, headers, etag } = await statusPage();

@@ -17,13 +17,13 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
   const client = createApiClient(options.socket);
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
-  const answer = await client.listBinaries(chosen.service);
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json);
+  const response = await client.listBinaries(chosen.service);
+  if (response.kind !== "ok") return reportFailure(response, terminal, options.json);
   if (options.json) {
-    terminal.out(`${JSON.stringify(answer.value)}\n`);
+    terminal.out(`${JSON.stringify(response.value)}\n`);
     return exitCode.ok;
   }
-  const { slots, trial, installed } = answer.value;
+  const { slots, trial, installed } = response.value;
   const rows = slots.map((slot) => [
     slot.digest.slice(0, 16),
     slot.version ?? "unknown",

@@ -59,7 +59,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
   try {
     return await requestBinarySwitch(options, terminal, async (client, service) => {
       const progress = createUploadProgress(terminal, options.json, source.sizeBytes);
-      const answer = await client.push(service, {
+      const response = await client.push(service, {
         chunks: progress.count(source.pieces),
         force: options.force,
         drained: options.drained,
@@ -68,7 +68,7 @@ export async function pushCommand(options: PushOptions, terminal: Terminal): Pro
         signature: source.signature,
       });
       progress.end();
-      return answer;
+      return response;
     }, `push ${options.file}`);
   } catch (error) {
     // Only reading the file can throw. The client returns connection errors as results.
@@ -113,21 +113,21 @@ async function requestBinarySwitch(
   const events = options.wait === undefined ? undefined : await client.events();
   if (events !== undefined && events.kind !== "ok") return reportFailure(events, terminal, options.json);
   try {
-    const answer = await sendRequest(client, chosen.service);
-    if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json, errorPrefix);
-    return await reportBinarySwitch(answer.value, options, events?.value, terminal);
+    const response = await sendRequest(client, chosen.service);
+    if (response.kind !== "ok") return reportFailure(response, terminal, options.json, errorPrefix);
+    return await reportBinarySwitch(response.value, options, events?.value, terminal);
   } finally {
     events?.value.close();
   }
 }
 
 async function reportBinarySwitch(
-  answer: BinarySwitchResponse,
+  response: BinarySwitchResponse,
   { socket, json, wait, drained }: SwitchCommandOptions,
   events: EventStream | undefined,
   terminal: Terminal,
 ): Promise<number> {
-  const { service, outcome, request, digest, version, waiting } = answer;
+  const { service, outcome, request, digest, version, waiting } = response;
   const what = `${digest === undefined ? "the installed binary" : shortDigest(digest)}${
     version === undefined ? "" : ` (${version})`
   }`;
@@ -137,7 +137,7 @@ async function reportBinarySwitch(
       : waiting === undefined
       ? `accepted: service ${service}, ${what}, request ${request}`
       : `queued: service ${service}, ${what}, request ${request}: ${formatQueueStatus(waiting)}`;
-    terminal.out(json ? `${JSON.stringify(answer)}\n` : `${message}\n`);
+    terminal.out(json ? `${JSON.stringify(response)}\n` : `${message}\n`);
     return exitCode.ok;
   }
   if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);

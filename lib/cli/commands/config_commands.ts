@@ -61,10 +61,10 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
 }
 
 async function getConfig(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await createApiClient(getApiSocket(flags)).config();
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
-  const value = field === undefined ? answer.value : getValueAtPath(answer.value, field.split("."));
-  if (value === undefined) return reportUnknownField(field!, answer.value, terminal);
+  const response = await createApiClient(getApiSocket(flags)).config();
+  if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
+  const value = field === undefined ? response.value : getValueAtPath(response.value, field.split("."));
+  if (value === undefined) return reportUnknownField(field!, response.value, terminal);
   if (flags.json === true) terminal.out(`${JSON.stringify(value, undefined, 2)}\n`);
   else if (typeof value !== "object") terminal.out(`${value}\n`);
   else terminal.out((await import("../output/yaml_text.ts")).formatYaml(value));
@@ -133,7 +133,7 @@ const DRY_RUN: ConfigChangeParams = { wait: "accepted", dryRun: true, force: fal
 async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
   const client = createApiClient(getApiSocket(flags));
   const json = flags.json === true;
-  let answer;
+  let response;
   if (file === undefined) {
     const status = await client.status();
     if (status.kind !== "ok") return reportFailure(status, terminal, json);
@@ -143,7 +143,7 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
       );
       return exitCode.usage;
     }
-    answer = await client.reload(DRY_RUN);
+    response = await client.reload(DRY_RUN);
   } else {
     const [{ readConfigFile }, { attributeToFile, formatProblem }] = await Promise.all([
       import("../../config/file/file.ts"),
@@ -156,12 +156,12 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
       }
       return exitCode.usage;
     }
-    answer = await client.putConfig(read.sections, { ...DRY_RUN, persist: false });
+    response = await client.putConfig(read.sections, { ...DRY_RUN, persist: false });
   }
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  const { changes, services } = answer.value;
+  if (response.kind !== "ok") return reportFailure(response, terminal, json);
+  const { changes, services } = response.value;
   const named = Object.entries(services).filter(([, { action }]) => action === "add" || action === "remove");
-  if (json) terminal.out(`${JSON.stringify(answer.value)}\n`);
+  if (json) terminal.out(`${JSON.stringify(response.value)}\n`);
   else {
     if (changes.length + named.length === 0) terminal.out("no differences\n");
     for (const { field, running, asked, lifecycle } of changes) {

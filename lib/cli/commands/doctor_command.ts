@@ -145,8 +145,8 @@ async function queryServingEpoch({ epochs }: ServiceStatus): Promise<ServingEnvo
   const admin = newest === undefined ? undefined : parseAdminAddress(newest.admin);
   if (newest?.pid === undefined || admin === undefined) return undefined;
   const { pid, epoch } = newest;
-  const answer = await new EnvoyAdmin().queryIdentity(admin, pid);
-  return { pid, epoch, admin, identity: answer.kind === "answered" ? answer.identity : undefined };
+  const response = await new EnvoyAdmin().queryIdentity(admin, pid);
+  return { pid, epoch, admin, identity: response.kind === "answered" ? response.identity : undefined };
 }
 
 const colours: Readonly<Record<Finding["verdict"], Colour>> = {

@@ -36,10 +36,10 @@ async function finishDrain(flags: DrainFlags, terminal: Terminal): Promise<numbe
   const client = createApiClient(getApiSocket(flags), { reason: flags.reason });
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
-  const answer = await client.finishDrain(chosen.service);
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  const { service, epoch } = answer.value;
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${service}: terminating epoch ${epoch}\n`);
+  const response = await client.finishDrain(chosen.service);
+  if (response.kind !== "ok") return reportFailure(response, terminal, json);
+  const { service, epoch } = response.value;
+  terminal.out(json ? `${JSON.stringify(response.value)}\n` : `service ${service}: terminating epoch ${epoch}\n`);
   return exitCode.ok;
 }
 

@@ -49,8 +49,8 @@ export async function historyCommand(options: HistoryOptions, terminal: Terminal
 async function readHistory(options: HistoryOptions, terminal: Terminal): Promise<History | number> {
   const { stateDir } = options;
   if (stateDir === undefined) {
-    const answer = await createApiClient(options.socket).history();
-    return answer.kind === "ok" ? answer.value : reportFailure(answer, terminal, options.json);
+    const response = await createApiClient(options.socket).history();
+    return response.kind === "ok" ? response.value : reportFailure(response, terminal, options.json);
   }
   try {
     if (!Deno.statSync(stateDir).isDirectory) throw new Error("is not a directory");

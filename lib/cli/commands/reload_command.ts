@@ -81,13 +81,13 @@ function checkRollbackFlags(to: string | undefined, flags: ChangeFlags & Rollbac
 }
 
 async function listConfigurations(flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const answer = await createApiClient(getApiSocket(flags)).history();
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
+  const response = await createApiClient(getApiSocket(flags)).history();
+  if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
   if (flags.json === true) {
-    terminal.out(`${JSON.stringify(answer.value)}\n`);
+    terminal.out(`${JSON.stringify(response.value)}\n`);
     return exitCode.ok;
   }
-  const rows = answer.value.configurations.map(({ id, at, digest, who, source, why, reason, running }) => [
+  const rows = response.value.configurations.map(({ id, at, digest, who, source, why, reason, running }) => [
     running ? `${id} *` : String(id),
     at.slice(0, 19).replace("T", " "),
     shortDigest(digest),

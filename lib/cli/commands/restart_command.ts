@@ -98,10 +98,10 @@ async function requestRestarts(
 ): Promise<number> {
   let code: number = exitCode.ok;
   for (const service of services) {
-    const answer = await client.restart(service, toRestartRequest(options));
-    if (answer.kind !== "ok") code = reportFailure(answer, terminal, options.json);
-    else if (options.json) terminal.out(`${JSON.stringify(answer.value)}\n`);
-    else terminal.out(formatAccepted(answer.value));
+    const response = await client.restart(service, toRestartRequest(options));
+    if (response.kind !== "ok") code = reportFailure(response, terminal, options.json);
+    else if (options.json) terminal.out(`${JSON.stringify(response.value)}\n`);
+    else terminal.out(formatAccepted(response.value));
   }
   return code;
 }
@@ -126,9 +126,9 @@ async function requestRestartsAndWait(
   let code: number = exitCode.ok;
   const accepted: AcceptedRequest[] = [];
   for (const service of services) {
-    const answer = await client.restart(service, toRestartRequest(options));
-    if (answer.kind === "ok") accepted.push({ service, request: answer.value.request });
-    else code = reportFailure(answer, terminal, options.json);
+    const response = await client.restart(service, toRestartRequest(options));
+    if (response.kind === "ok") accepted.push({ service, request: response.value.request });
+    else code = reportFailure(response, terminal, options.json);
   }
   return Math.max(code, await waitForRestarts(accepted, wait, { ...options, events }, terminal));
 }

@@ -18,13 +18,13 @@ export interface StatusOptions {
 /** Runs `epochd status` and resolves to the exit code. */
 export async function statusCommand(options: StatusOptions, terminal: Terminal): Promise<number> {
   if (options.watch === true) return await (await import("../output/status_watch.ts")).watchStatus(options, terminal);
-  const answer = await createApiClient(options.socket).status();
-  if (options.check === true) return printMonitoringCheck(answer, options, terminal);
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, options.json);
+  const response = await createApiClient(options.socket).status();
+  if (options.check === true) return printMonitoringCheck(response, options, terminal);
+  if (response.kind !== "ok") return reportFailure(response, terminal, options.json);
   terminal.out(
     options.json
-      ? `${JSON.stringify(answer.value, undefined, 2)}\n`
-      : formatStatus(answer.value, Date.now(), createPainter(terminal.colour)),
+      ? `${JSON.stringify(response.value, undefined, 2)}\n`
+      : formatStatus(response.value, Date.now(), createPainter(terminal.colour)),
   );
   return exitCode.ok;
 }
@@ -33,12 +33,16 @@ export async function statusCommand(options: StatusOptions, terminal: Terminal):
  * Prints the result of `status --check` and returns its exit code. Errors also go to stdout, where monitoring reads
  * them.
  */
-function printMonitoringCheck(answer: ApiResult<SupervisorStatus>, options: StatusOptions, terminal: Terminal): number {
-  const { code, text } = answer.kind === "ok" ? toMonitoringCheck(answer.value) : {
+function printMonitoringCheck(
+  response: ApiResult<SupervisorStatus>,
+  options: StatusOptions,
+  terminal: Terminal,
+): number {
+  const { code, text } = response.kind === "ok" ? toMonitoringCheck(response.value) : {
     code: CHECK_FAILED,
-    text: `CRITICAL: ${sanitiseLine(answer.kind === "absent" ? answer.why : answer.problem.detail)}`,
+    text: `CRITICAL: ${sanitiseLine(response.kind === "absent" ? response.why : response.problem.detail)}`,
   };
-  const value = answer.kind === "ok" ? answer.value : undefined;
+  const value = response.kind === "ok" ? response.value : undefined;
   terminal.out(options.json ? `${JSON.stringify({ code, text, status: value }, undefined, 2)}\n` : `${text}\n`);
   return code;
 }

@@ -53,18 +53,18 @@ async function takeoverCommand(flags: TakeoverFlags, terminal: Terminal): Promis
   if (events.kind !== "ok") return reportFailure(events, terminal, json);
   try {
     const drained = flags.drained === true;
-    const question = { wait: "accepted", force: flags.force === true, takeover: true, drained } as const;
-    const answer = await client.restart(service.service, question);
-    if (answer.kind === "problem" && answer.problem.refusal === "unchanged") {
-      const { detail } = answer.problem;
+    const restartRequest = { wait: "accepted", force: flags.force === true, takeover: true, drained } as const;
+    const response = await client.restart(service.service, restartRequest);
+    if (response.kind === "problem" && response.problem.refusal === "unchanged") {
+      const { detail } = response.problem;
       terminal.out(json ? `${JSON.stringify({ ...service, outcome: "unchanged", detail })}\n` : `${detail}\n`);
       return exitCode.ok;
     }
-    if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-    const { request } = answer.value;
+    if (response.kind !== "ok") return reportFailure(response, terminal, json);
+    const { request } = response.value;
     if (flags.wait === undefined) {
       terminal.out(
-        json ? `${JSON.stringify(answer.value)}\n` : `accepted: service ${service.service}, request ${request}\n`,
+        json ? `${JSON.stringify(response.value)}\n` : `accepted: service ${service.service}, request ${request}\n`,
       );
       return exitCode.ok;
     }

@@ -86,13 +86,13 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     );
   }
   if (flags.dryRun === true) {
-    const answer = await client.upgrade(file, { dryRun: true });
-    if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
+    const response = await client.upgrade(file, { dryRun: true });
+    if (response.kind !== "ok") return reportFailure(response, terminal, json);
     const where = skipsInstall ? "no file would be replaced" : `${installed} would be replaced`;
     terminal.out(
       json
-        ? `${JSON.stringify({ outcome: "possible", ...answer.value })}\n`
-        : `possible: epochd ${answer.value.version} can take over from ${version} (pid ${pid}), ${where}\n`,
+        ? `${JSON.stringify({ outcome: "possible", ...response.value })}\n`
+        : `possible: epochd ${response.value.version} can take over from ${version} (pid ${pid}), ${where}\n`,
     );
     return exitCode.ok;
   }
@@ -108,15 +108,15 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     staging = { installed, staged: staged.path };
     progress?.step(`copied to ${staged.path}`, "checks");
   }
-  const answer = await client.upgrade(staging?.staged ?? file, { dryRun: false });
-  if (answer.kind !== "ok") {
+  const response = await client.upgrade(staging?.staged ?? file, { dryRun: false });
+  if (response.kind !== "ok") {
     progress?.end();
     // If there was no response, the staged binary may be running, so keep it.
-    if (answer.kind === "problem" && staging !== undefined) await discardStagedExecutable(staging.staged);
-    return reportFailure(answer, terminal, json);
+    if (response.kind === "problem" && staging !== undefined) await discardStagedExecutable(staging.staged);
+    return reportFailure(response, terminal, json);
   }
-  const newPid = answer.value.pid ?? 0;
-  progress?.step(`epochd ${answer.value.version} started with pid ${newPid}`, "taking over");
+  const newPid = response.value.pid ?? 0;
+  progress?.step(`epochd ${response.value.version} started with pid ${newPid}`, "taking over");
   const ended = await followUpgrade({ socket: getApiSocket(flags), oldPid: pid, newPid, progress });
   if (ended.kind === "failed") {
     progress?.end();
@@ -124,7 +124,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     return refuse("upgrade_failed", ended.detail);
   }
   return await installAndReport(
-    { staging, from: { version, pid }, to: { version: answer.value.version, pid: newPid } },
+    { staging, from: { version, pid }, to: { version: response.value.version, pid: newPid } },
     {
       ended,
       progress,

@@ -41,9 +41,9 @@ export function addGateCommands(parent: Command, terminal: Terminal, setExitCode
 }
 
 async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<number> {
-  const answer = await createApiClient(getApiSocket(flags)).status();
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, flags.json === true);
-  const services = Object.entries(answer.value.services);
+  const response = await createApiClient(getApiSocket(flags)).status();
+  if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
+  const services = Object.entries(response.value.services);
   if (flags.json) {
     const shown = services.map(([service, { gate, waiting }]) => ({
       service,
@@ -73,9 +73,9 @@ async function releaseFleetLock(flags: GateFlags, terminal: Terminal): Promise<n
   const client = connectWithReason(flags);
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
-  const answer = await client.releaseFleetLock(chosen.service);
-  if (answer.kind !== "ok") return reportFailure(answer, terminal, json);
-  terminal.out(json ? `${JSON.stringify(answer.value)}\n` : `service ${chosen.service} holds no fleet lock\n`);
+  const response = await client.releaseFleetLock(chosen.service);
+  if (response.kind !== "ok") return reportFailure(response, terminal, json);
+  terminal.out(json ? `${JSON.stringify(response.value)}\n` : `service ${chosen.service} holds no fleet lock\n`);
   return exitCode.ok;
 }
 

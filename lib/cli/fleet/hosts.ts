@@ -50,14 +50,14 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
   const next = hosts.entries();
   await Promise.all(Array.from({ length: MAX_CONCURRENT_REQUESTS }, async () => {
     for (const [at, { name, host, port }] of next) {
-      const answer = await getFromRemoteSupervisor(
+      const response = await getFromRemoteSupervisor(
         { ...login, host, port, serverName: host },
         "/v1/status",
         REQUEST_TIMEOUT_MS,
       );
-      members[at] = answer.kind === "ok"
-        ? toFleetMembers(name, answer.value)
-        : [{ node: name, state: "silent", problem: answer.why }];
+      members[at] = response.kind === "ok"
+        ? toFleetMembers(name, response.value)
+        : [{ node: name, state: "silent", problem: response.why }];
     }
   }));
   return { members: members.flat() };

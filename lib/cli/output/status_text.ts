@@ -108,12 +108,12 @@ function formatTrafficCheckResult(
     none: paint("yellow", "no verdict"),
     bad: paint("red", "bad verdict"),
   };
-  const then = back === undefined
+  const consequence = back === undefined
     ? ""
     : back.kind === "serves"
     ? `; rolled back in epoch ${back.epoch}`
     : "; rolling back";
-  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${sanitiseLine(why)}${then}`;
+  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${sanitiseLine(why)}${consequence}`;
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */

@@ -63,11 +63,11 @@ async function pollAndRender(
   let handoffs = "";
   let historyUntilMs = 0;
   for (;;) {
-    const answer = await client.status({ connections: true });
-    if (answer.kind === "problem") return reportFailure(answer, terminal, json);
-    if (answer.kind === "ok") {
+    const response = await client.status({ connections: true });
+    if (response.kind === "problem") return reportFailure(response, terminal, json);
+    if (response.kind === "ok") {
       const now = JSON.stringify(
-        Object.values(answer.value.services).map((service) => [service.handoffs, service.step]),
+        Object.values(response.value.services).map((service) => [service.handoffs, service.step]),
       );
       if (now !== handoffs) historyUntilMs = performance.now() + HISTORY_SETTLE_MS;
       handoffs = now;
@@ -75,11 +75,11 @@ async function pollAndRender(
         const past = await client.history();
         if (past.kind === "ok") history = past.value;
       }
-      renderer.renderStatus(answer.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
+      renderer.renderStatus(response.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
     } else if (!terminal.interactive || json) {
       terminal.err("the supervisor has exited\n");
       return exitCode.ok;
-    } else renderer.renderUnreachable(answer.why);
+    } else renderer.renderUnreachable(response.why);
     if (!interrupt.wasReceived && terminal.isPipeClosed !== true) await notifier.wait(POLL_INTERVAL_MS);
     if (interrupt.wasReceived || terminal.isPipeClosed === true) return exitCode.ok;
   }
@@ -139,7 +139,7 @@ function subscribeToEvents(client: Client, notify: () => void): { close(): void 
 
 interface Renderer {
   renderStatus(renderStatus: SupervisorStatus, handoffs: readonly PastHandoff[]): void;
-  renderUnreachable(why: string): void;
+  renderUnreachable(reason: string): void;
   end(): void;
 }
 
@@ -167,8 +167,8 @@ function createScreenRenderer(terminal: Terminal): Renderer {
           formatRecentHandoffs(handoffs, paint)
         }`,
       ),
-    renderUnreachable: (why) =>
-      draw(`${paint("red", "no response")}: ${sanitiseLine(why)}\n\nretrying every second, press Ctrl-C to exit\n`),
+    renderUnreachable: (reason) =>
+      draw(`${paint("red", "no response")}: ${sanitiseLine(reason)}\n\nretrying every second, press Ctrl-C to exit\n`),
     end: () => terminal.out("\x1b[?7h\x1b[?25h\x1b[?1049l"),
   };
 }

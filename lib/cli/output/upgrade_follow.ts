@@ -32,7 +32,7 @@ export async function followUpgrade(
     new: [supervisorSocketPath(location, newPid, 0), socket],
   };
   const report = createTakeoverReporter(progress, newPid);
-  let silentSinceMs: number | undefined;
+  let unresponsiveSinceMs: number | undefined;
   for (;;) {
     const old = await querySupervisorStatus(sockets.old, oldPid);
     const upgrade = old?.upgrade?.pid === newPid ? old.upgrade : undefined;
@@ -54,13 +54,13 @@ export async function followUpgrade(
           return { kind: "done" };
         }
       }
-      silentSinceMs ??= performance.now();
-      if (performance.now() - silentSinceMs > unresponsiveTimeoutMs) {
+      unresponsiveSinceMs ??= performance.now();
+      if (performance.now() - unresponsiveSinceMs > unresponsiveTimeoutMs) {
         const detail =
           `the old supervisor (pid ${oldPid}) has exited, and the new one (pid ${newPid}) has not reported that it is serving`;
         return { kind: "failed", detail, isAlive: true };
       }
-    } else silentSinceMs = undefined;
+    } else unresponsiveSinceMs = undefined;
     await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 }
@@ -68,8 +68,8 @@ export async function followUpgrade(
 /** Returns the status of the supervisor with this pid, trying each socket in turn. Undefined if it responds on none. */
 async function querySupervisorStatus(sockets: readonly string[], pid: number): Promise<SupervisorStatus | undefined> {
   for (const socket of sockets) {
-    const answer = await createApiClient(socket).status();
-    if (answer.kind === "ok" && answer.value.pid === pid) return answer.value;
+    const response = await createApiClient(socket).status();
+    if (response.kind === "ok" && response.value.pid === pid) return response.value;
   }
   return undefined;
 }

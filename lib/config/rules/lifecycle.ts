@@ -34,10 +34,10 @@ export type ServiceAction = "none" | "dynamic" | "hot_restart" | "add" | "remove
 export type ChangeImpact = "unchanged" | "dynamic" | "hot_restart" | "refused";
 
 /** Returns the changed settings and the added and removed services. */
-export function diffConfigs(running: SerializedConfig, asked: SerializedConfig): ConfigDiff {
+export function diffConfigs(running: SerializedConfig, requested: SerializedConfig): ConfigDiff {
   const before = Object.keys(running.services);
-  const after = Object.keys(asked.services);
-  const both = before.filter((name) => Object.hasOwn(asked.services, name));
+  const after = Object.keys(requested.services);
+  const both = before.filter((name) => Object.hasOwn(requested.services, name));
   return {
     changes: [
       ...both.flatMap((name) =>
@@ -45,14 +45,14 @@ export function diffConfigs(running: SerializedConfig, asked: SerializedConfig):
           serviceFieldDescriptions,
           `services.${name}`,
           running.services[name]!,
-          asked.services[name]!,
+          requested.services[name]!,
           name,
         )
       ),
-      ...sectionNames.flatMap((name) => diffFields(sectionFields[name], name, running[name], asked[name])),
+      ...sectionNames.flatMap((name) => diffFields(sectionFields[name], name, running[name], requested[name])),
     ],
     added: after.filter((name) => !Object.hasOwn(running.services, name)),
-    removed: before.filter((name) => !Object.hasOwn(asked.services, name)),
+    removed: before.filter((name) => !Object.hasOwn(requested.services, name)),
   };
 }
 

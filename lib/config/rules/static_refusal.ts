@@ -30,11 +30,11 @@ export function explainOverriddenChange(
   field: string,
   overridingFlag: string,
   running: SerializedValue | undefined,
-  asked: unknown,
+  requested: unknown,
 ): StaticField {
-  const given = typeof asked === "string" || typeof asked === "number" || typeof asked === "boolean"
-    ? asked
-    : JSON.stringify(asked);
+  const given = typeof requested === "string" || typeof requested === "number" || typeof requested === "boolean"
+    ? requested
+    : JSON.stringify(requested);
   return {
     field,
     ...omitUnsetValues(running, given),
@@ -53,6 +53,6 @@ export function formatStaticRefusal(fields: readonly StaticField[]): string {
   return `nothing was changed: ${texts.join(". ")}`;
 }
 
-function omitUnsetValues(running: SerializedValue | undefined, asked: SerializedValue | undefined) {
-  return { ...(running === undefined ? {} : { running }), ...(asked === undefined ? {} : { asked }) };
+function omitUnsetValues(running: SerializedValue | undefined, requested: SerializedValue | undefined) {
+  return { ...(running === undefined ? {} : { running }), ...(requested === undefined ? {} : { asked: requested }) };
 }

@@ -37,8 +37,8 @@ export function epochToPublish(phase: Phase): Epoch | undefined {
 export function publishChangesToPeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
-  const isAsked = needsOtherSlotStopped(phase);
-  if (isAsked !== needsOtherSlotStopped(before.phase)) b.addEffects({ kind: "request_slot_stop", isAsked });
+  const isRequested = needsOtherSlotStopped(phase);
+  if (isRequested !== needsOtherSlotStopped(before.phase)) b.addEffects({ kind: "request_slot_stop", isRequested });
   const was = epochToPublish(before.phase);
   const is = epochToPublish(phase);
   const wasReady = readyEpoch(before) !== undefined;
@@ -125,13 +125,13 @@ function needsOtherSlotStopped(phase: Phase): boolean {
 }
 
 /**
- * Polls for a peer's successor and schedules the next poll. If `mode` is "ask", it also queries the admin endpoint,
+ * Polls for a peer's successor and schedules the next poll. If `mode` is "admin", it also queries the admin endpoint,
  * which costs Envoy more.
  */
-export function observePeers(b: StepBuilder, newest: Epoch, mode: "ask" | "sockets" = "sockets"): void {
+export function observePeers(b: StepBuilder, newest: Epoch, mode: "admin" | "sockets" = "sockets"): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
-  b.addEffects({ kind: "observe_peers", admin: mode === "ask" ? newest.plan.admin : undefined, ...question });
+  b.addEffects({ kind: "observe_peers", admin: mode === "admin" ? newest.plan.admin : undefined, ...question });
   b.setTimer("observe_peers", PEER_POLL_MS);
 }
 
@@ -169,6 +169,6 @@ function needsHandoffLock(phase: Phase): boolean {
 export function successorWaitTimeoutMs(b: StepBuilder): number {
   const { liveTimeoutMs, gracePeriodMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
   if (gracePeriodMs === 0) return liveTimeoutMs;
-  const restMs = gracePeriodMs - Math.max(drainTimeMs, parentShutdownTimeMs) - KILL_AFTER_MS;
-  return Math.max(0, Math.min(liveTimeoutMs, restMs));
+  const remainingMs = gracePeriodMs - Math.max(drainTimeMs, parentShutdownTimeMs) - KILL_AFTER_MS;
+  return Math.max(0, Math.min(liveTimeoutMs, remainingMs));
 }

@@ -58,11 +58,11 @@ export function reapDrainingEnvoy(
     reportHandoffDone(b, predecessor, exit);
     return "predecessor";
   }
-  const gone = thirdGenerations.find(({ epoch }) => epoch.attempt === attempt);
-  if (gone === undefined) return undefined;
-  const others = thirdGenerations.filter((one) => one !== gone);
+  const exited = thirdGenerations.find(({ epoch }) => epoch.attempt === attempt);
+  if (exited === undefined) return undefined;
+  const others = thirdGenerations.filter((one) => one !== exited);
   b.setEnvoys({ thirdGenerations: others });
-  reportHandoffDone(b, gone, exit);
+  reportHandoffDone(b, exited, exit);
   return "third_generation";
 }
 

@@ -40,7 +40,7 @@ export function queryRemainingConnections(b: StepBuilder): void {
     attempt,
     admin,
     ...by,
-    isDeaf: emptying?.closedAtFlush !== undefined,
+    hasClosedListeners: emptying?.closedAtFlush !== undefined,
   });
 }
 
@@ -65,8 +65,14 @@ export function queryRemainingDuringHandover(
   }
   const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
   if (b.settings.drain !== "until_empty" || b.nowMs < mayEndAtMs) return emptying;
-  const isDeaf = emptying?.closedAtFlush !== undefined;
-  b.addEffects({ kind: "query_remaining_connections", attempt, admin, successorAdmin: owner.admin, isDeaf });
+  const hasClosedListeners = emptying?.closedAtFlush !== undefined;
+  b.addEffects({
+    kind: "query_remaining_connections",
+    attempt,
+    admin,
+    successorAdmin: owner.admin,
+    hasClosedListeners,
+  });
   return emptying;
 }
 

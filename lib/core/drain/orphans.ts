@@ -70,9 +70,9 @@ export function killStuckOrphan(b: StepBuilder, seen: PeerObservation): void {
 function killStartingOrphan(
   b: StepBuilder,
   { epoch, pid }: StartingEnvoy,
-  why: "not_live" | "stop" = "not_live",
+  reason: "not_live" | "stop" = "not_live",
 ): void {
-  b.report({ kind: "orphan_ending", epoch, pid, signal: "SIGKILL", why });
+  b.report({ kind: "orphan_ending", epoch, pid, signal: "SIGKILL", why: reason });
   b.addEffects({ kind: "signal_orphan", pid, signal: "SIGKILL", unlessLive: true });
 }
 
@@ -94,7 +94,7 @@ export function beginTerminatingOrphans(b: StepBuilder, phase: Stopping): void {
 }
 
 function pollForOrphans(b: StepBuilder): void {
-  b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: true });
+  b.addEffects({ kind: "observe_peers", queryOwnerAdmin: true, probeLock: true });
   b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
@@ -104,7 +104,7 @@ function pollForOrphans(b: StepBuilder): void {
 export function handleOrphanTermination(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
   if (event.kind === "timer" && event.name === "observe_peers") pollForOrphans(b);
   if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) escalateOrphanStop(b, phase, step);
-  if (event.kind !== "peers_observed" || event.askedAtMs < step.sinceMs) return false;
+  if (event.kind !== "peers_observed" || event.sentAtMs < step.sinceMs) return false;
   const { launches, handoffUnderWay } = event.observation;
   const newest = launches?.orphans[0];
   const isOver = step.stage !== "draining" && b.nowMs - step.sinceMs > b.settings.drainTimeMs + UNKILLABLE_AFTER_MS;

@@ -31,10 +31,10 @@ export function trackPeerEpoch(b: StepBuilder, peerEpoch: PeerEpoch | undefined,
 }
 
 /** Reports, once, that the peer's draining epoch has exited or is overdue. */
-export function checkDrainingPeerEpoch(b: StepBuilder, askedAtMs: number, seen: PeerObservation): void {
+export function checkDrainingPeerEpoch(b: StepBuilder, sentAtMs: number, seen: PeerObservation): void {
   const { peerEpoch } = b.state.envoys;
   const newest = newestEpoch(b.state);
-  if (peerEpoch === undefined || newest === undefined || askedAtMs < peerEpoch.sinceMs) return;
+  if (peerEpoch === undefined || newest === undefined || sentAtMs < peerEpoch.sinceMs) return;
   const { overdueAfterMs: timeoutMs, epoch, orphanPid, sinceMs } = peerEpoch;
   const drainedMs = b.nowMs - sinceMs;
   const isRelieved = peerEpochWithStandIn(b.state) === epoch;

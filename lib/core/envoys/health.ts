@@ -35,24 +35,24 @@ export function healthAfterAdminResponse(
   b: StepBuilder,
   epoch: Epoch,
   health: Health,
-  askedAtMs: number,
-  answer: IdentityResult,
+  sentAtMs: number,
+  response: IdentityResult,
 ): Health {
   // Ignore a request that was sent before LIVE or before the current problem began.
-  if (askedAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
-  if (answer.kind === "answered" && answer.identity.epoch === epoch.number) {
+  if (sentAtMs < (health.kind === "answering" ? epoch.liveAtMs : health.sinceMs)) return health;
+  if (response.kind === "answered" && response.identity.epoch === epoch.number) {
     if (health.kind === "hung" || health.kind === "admin_lost") {
       b.report({ kind: "admin_restored", epoch: epoch.number, unresponsiveMs: b.nowMs - health.sinceMs });
     }
     return { kind: "answering" };
   }
   if (health.kind === "admin_lost" || health.kind === "hung") return health;
-  if (answer.kind === "silent" && answer.why === "unasked") return health;
+  if (response.kind === "silent" && response.why === "unasked") return health;
   // Only Envoy's main thread is blocked, on writing its log. The workers still serve, so do not kill Envoy or mark it
   // unready.
-  if (answer.kind === "silent" && answer.why === "timeout" && answer.stalled !== undefined) return health;
+  if (response.kind === "silent" && response.why === "timeout" && response.stalled !== undefined) return health;
   // Count from the first failed request, so that Envoy is not blamed for time in which the supervisor was paused.
-  const sinceMs = health.kind === "silent" ? health.sinceMs : askedAtMs;
+  const sinceMs = health.kind === "silent" ? health.sinceMs : sentAtMs;
   // The epoch may have been unresponsive for one poll interval before that request.
   const { watchdogMs } = b.settings;
   if (b.nowMs - sinceMs < watchdogMs - watchdogTickMs(watchdogMs)) return { kind: "silent", sinceMs, lost: undefined };
@@ -60,7 +60,7 @@ export function healthAfterAdminResponse(
     b,
     epoch,
     sinceMs,
-    answer.kind === "silent" ? answer.detail : `epoch ${answer.identity.epoch} responds instead`,
+    response.kind === "silent" ? response.detail : `epoch ${response.identity.epoch} responds instead`,
   );
 }
 

@@ -37,7 +37,7 @@ export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, even
       return { kind: "going", seen: { ...seen, deadlineAtMs: b.nowMs } };
     case "identity":
       return event.attempt === child.attempt
-        ? onAdminResponse(b, seen, event.askedAtMs, event.answer)
+        ? onAdminResponse(b, seen, event.sentAtMs, event.response)
         : { kind: "nothing" };
     default:
       return { kind: "nothing" };
@@ -47,7 +47,7 @@ export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, even
 function onAdminResponse(
   b: StepBuilder,
   seen: InitialisingChild,
-  askedAtMs: number,
+  sentAtMs: number,
   result: IdentityResult,
 ): StartupProgress {
   const { child, lastResponse, deadlineAtMs } = seen;
@@ -63,14 +63,14 @@ function onAdminResponse(
     return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
   }
   if (deadlineAtMs !== undefined) {
-    return askedAtMs < deadlineAtMs ? { kind: "nothing" } : buildLiveTimeoutFailure(b, child, lastState, result);
+    return sentAtMs < deadlineAtMs ? { kind: "nothing" } : buildLiveTimeoutFailure(b, child, lastState, result);
   }
   b.setTimer("poll", livePollIntervalMs(tookMs));
   if (childIdentity === undefined) return { kind: "nothing" };
   if (childIdentity.state !== lastState) {
     b.report({ kind: "epoch_progress", epoch: child.number, state: childIdentity.state, tookMs });
   }
-  return { kind: "going", seen: { ...seen, lastResponse: { identity: childIdentity, askedAtMs } } };
+  return { kind: "going", seen: { ...seen, lastResponse: { identity: childIdentity, sentAtMs } } };
 }
 
 function buildLiveTimeoutFailure(

@@ -84,9 +84,9 @@ function rejectedSubscriptions(
   before: KnownInventory | undefined,
 ): readonly string[] {
   const was = new Map(before?.last.subscriptions?.map((one) => [one.name, one]));
-  const isRejected = ({ name, isAnswered, accepted, rejected }: Subscription) => {
+  const isRejected = ({ name, hasAcceptedUpdate, accepted, rejected }: Subscription) => {
     const last = was.get(name);
-    if (!isAnswered || last === undefined || accepted > last.accepted) return false;
+    if (!hasAcceptedUpdate || last === undefined || accepted > last.accepted) return false;
     return rejected > last.rejected || before?.rejected.includes(name) === true;
   };
   return subscriptions.filter(isRejected).map(({ name }) => name);
@@ -98,16 +98,19 @@ function rejectedSubscriptions(
  * busy machine.
  */
 export function subscriptionsAboutToTimeOut(predecessor: Inventory, successor: Inventory): readonly string[] {
-  const lacks = missingSubscriptions(predecessor, successor);
+  const missing = missingSubscriptions(predecessor, successor);
   return (successor.subscriptions ?? []).filter(({ name, givesUp }) =>
-    lacks.includes(name) && givesUp !== undefined && givesUp.inMs <= givesUp.ofMs / 4
+    missing.includes(name) && givesUp !== undefined && givesUp.inMs <= givesUp.ofMs / 4
   ).map(({ name }) => name);
 }
 
 /** Returns the xDS subscriptions for which the predecessor has received a response but the successor has not. */
 export function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
-  const had = new Set(predecessor.subscriptions?.filter(({ isAnswered }) => isAnswered).map(({ name }) => name));
-  return (successor.subscriptions ?? []).filter(({ name, isAnswered }) => !isAnswered && had.has(name)).map((
-    { name },
-  ) => name);
+  const had = new Set(
+    predecessor.subscriptions?.filter(({ hasAcceptedUpdate }) => hasAcceptedUpdate).map(({ name }) => name),
+  );
+  return (successor.subscriptions ?? []).filter(({ name, hasAcceptedUpdate }) => !hasAcceptedUpdate && had.has(name))
+    .map((
+      { name },
+    ) => name);
 }

@@ -7,7 +7,7 @@
  */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
-import type { Inventory, ProcessCheckResult } from "../model/event.ts";
+import { type Inventory, type ProcessCheckResult } from "../model/event.ts";
 import { lastKnownResources, queryLoadedResources, recordLoadedResources } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -91,7 +91,9 @@ function updateListenerHealthFromStats(
   epoch: Epoch,
   { listeners, subscriptions = [] }: Inventory,
 ): void {
-  const hasLdsResponse = subscriptions.some(({ name, isAnswered }) => name === LDS_SUBSCRIPTION && isAnswered);
+  const hasLdsResponse = subscriptions.some(({ name, hasAcceptedUpdate }) =>
+    name === LDS_SUBSCRIPTION && hasAcceptedUpdate
+  );
   const isAwaited = listeners === 0 && !hasLdsResponse && mustAwaitXdsListeners(b, epoch);
   const listenerHealth = currentListenerHealth(b.state, epoch);
   const areBack = listeners > 0 && lastKnownResources(b.state, epoch)?.last.listeners === 0;

@@ -37,9 +37,9 @@ export function chooseFirstBootstrap({ own, fleet, starts }: ApprovedBootstraps)
     ...(own === undefined ? [] : [{ from: "own", snapshot: own } as const]),
     ...(fleet === undefined || fleet === own ? [] : [{ from: "fleet", snapshot: fleet } as const]),
   ];
-  const turn = starts % (approved.length * STARTS_PER_BOOTSTRAP + 1);
-  const at = Math.floor(turn / STARTS_PER_BOOTSTRAP);
-  const before = turn > 0 && turn % STARTS_PER_BOOTSTRAP === 0 ? approved[at - 1] : undefined;
+  const position = starts % (approved.length * STARTS_PER_BOOTSTRAP + 1);
+  const at = Math.floor(position / STARTS_PER_BOOTSTRAP);
+  const before = position > 0 && position % STARTS_PER_BOOTSTRAP === 0 ? approved[at - 1] : undefined;
   return {
     ...(approved[at] ?? { from: "configured" } as const),
     givenUp: before?.snapshot,

@@ -145,30 +145,30 @@ export function onAdminChecked(
   b: StepBuilder,
   phase: Replacing,
   step: CheckingAdmin,
-  askedAtMs: number,
-  answer: IdentityResult,
+  sentAtMs: number,
+  response: IdentityResult,
 ): void {
   const { from, health } = phase;
   // Ignore a watchdog request that was sent before the successor was reaped.
-  if (askedAtMs < step.sinceMs) return;
-  if (answer.kind === "answered" && answer.identity.epoch === from.number) {
+  if (sentAtMs < step.sinceMs) return;
+  if (response.kind === "answered" && response.identity.epoch === from.number) {
     if (health.kind === "admin_lost") {
       b.report({ kind: "admin_restored", epoch: from.number, unresponsiveMs: b.nowMs - health.sinceMs });
     }
     return finishFailedHandoff(b, phase, step.refusal, step.plan, { kind: "answering" });
   }
   const lost = lostAdminState(health);
-  if (answer.kind === "silent" && answer.why !== "refused" && (lost === undefined || health.kind === "hung")) {
-    const heard = health.kind === "silent" || health.kind === "hung" ? health : undefined;
+  if (response.kind === "silent" && response.why !== "refused" && (lost === undefined || health.kind === "hung")) {
+    const unresponsive = health.kind === "silent" || health.kind === "hung" ? health : undefined;
     return finishFailedHandoff(
       b,
       phase,
       step.refusal,
       step.plan,
-      heard ?? { kind: "silent", sinceMs: askedAtMs, lost },
+      unresponsive ?? { kind: "silent", sinceMs: sentAtMs, lost },
     );
   }
-  const isRefused = answer.kind === "silent";
+  const isRefused = response.kind === "silent";
   if (isRefused && step.isClean && lost === undefined) return onSuccessorDiedBeforeSeenLive(b, phase, step);
   if (b.nowMs - step.sinceMs < ADMIN_CHECK_MS) return b.setTimer("admin_poll", ADMIN_CHECK_POLL_MS);
   onAdminLost(b, phase, step.plan, step.refusal);

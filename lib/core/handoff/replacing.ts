@@ -69,7 +69,7 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
   if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreflightAndControlPlaneWait(step)) {
     return b.setPhase({
       ...phase,
-      health: healthAfterAdminResponse(b, phase.from, phase.health, event.askedAtMs, event.answer),
+      health: healthAfterAdminResponse(b, phase.from, phase.health, event.sentAtMs, event.response),
     });
   }
   switch (step.kind) {
@@ -93,7 +93,7 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
       return;
     case "checking_admin":
       if (event.kind === "identity" && event.attempt === phase.from.attempt) {
-        onAdminChecked(b, phase, step, event.askedAtMs, event.answer);
+        onAdminChecked(b, phase, step, event.sentAtMs, event.response);
       } else if (event.kind === "timer" && event.name === "admin_poll") checkServingEpochAdmin(b, phase, step);
       return;
   }
@@ -107,7 +107,7 @@ function handlePreflight(
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
     b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-    return failBeforeSpawn(b, phase, event.refusal, event.looked);
+    return failBeforeSpawn(b, phase, event.refusal, event.checkedDigests);
   }
   if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
   const { plan } = event;
@@ -192,8 +192,8 @@ function handleControlPlaneWait(
       "run `epochd restart --force`";
     return failBeforeSpawn(b, phase, refusal("resource_rejected", detail), step.plan);
   }
-  const away = event.inventory?.controlPlaneConnected === false;
-  if (!away || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, event.inventory);
+  const isDisconnected = event.inventory?.controlPlaneConnected === false;
+  if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, event.inventory);
   if (b.state.pending?.force === true) {
     // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;
@@ -226,7 +226,7 @@ function handleHandoffLockStep(b: StepBuilder, phase: Replacing, step: StepOf<"l
     if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
     return spawnSuccessor(b, phase, step);
   }
-  if (event.kind !== "peers_observed" || lockedAtMs === undefined || event.askedAtMs < lockedAtMs) return;
+  if (event.kind !== "peers_observed" || lockedAtMs === undefined || event.sentAtMs < lockedAtMs) return;
   // A peer may have been killed while its child was starting. The INITIALIZING flag left by that child would make ours
   // exit.
   b.setPhase({ ...phase, step: { ...step, isRepairing: true } });
@@ -282,8 +282,8 @@ function querySlowSuccessor(
   { child, lastResponse, before }: StepOf<"initialising">,
 ): void {
   const ageMs = b.nowMs - child.spawnedAtMs;
-  const isAskedFor = handoff.force && !isRecoveryHandoff(handoff);
-  if (lastResponse === undefined || isAskedFor || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
+  const isForced = handoff.force && !isRecoveryHandoff(handoff);
+  if (lastResponse === undefined || isForced || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
     return;
   }
   b.addEffects({ kind: "query_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
@@ -299,10 +299,10 @@ function onSuccessorResourcesPolled(
   { child, before }: StepOf<"initialising">,
   seen: Inventory,
 ): void {
-  const lacks = before === undefined ? [] : subscriptionsAboutToTimeOut(before, seen);
-  if (lacks.length === 0) return;
+  const missing = before === undefined ? [] : subscriptionsAboutToTimeOut(before, seen);
+  if (missing.length === 0) return;
   const detail = `epoch ${child.number} got no response from its control plane for ${
-    lacks.join(", ")
+    missing.join(", ")
   }, and would soon serve without it`;
   killSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
 }
@@ -312,8 +312,8 @@ function handleSuccessorKill(b: StepBuilder, phase: Replacing, step: StepOf<"end
   if (event.kind === "timer" && event.name === "kill") {
     return killSuccessor(b, phase, child, refusal, tookAdmin);
   }
-  if (event.kind !== "identity" || event.attempt !== child.attempt || event.answer.kind !== "answered") return;
-  if (event.answer.identity.epoch === child.number) b.setPhase({ ...phase, step: { ...step, tookAdmin: true } });
+  if (event.kind !== "identity" || event.attempt !== child.attempt || event.response.kind !== "answered") return;
+  if (event.response.identity.epoch === child.number) b.setPhase({ ...phase, step: { ...step, tookAdmin: true } });
 }
 
 /**

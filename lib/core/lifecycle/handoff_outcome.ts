@@ -8,7 +8,7 @@ import { revertFailedSwitch } from "../probation/trial.ts";
  * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the
  * handoff.
  */
-export function reportHandoffFailed(b: StepBuilder, phase: Replacing, why: Refusal): void {
+export function reportHandoffFailed(b: StepBuilder, phase: Replacing, reason: Refusal): void {
   const { handoff, from } = phase;
   b.report({
     kind: "handoff_failed",
@@ -16,9 +16,9 @@ export function reportHandoffFailed(b: StepBuilder, phase: Replacing, why: Refus
     from: from.number,
     to: handoff.drained ? 0 : from.number + 1,
     requests: handoff.requests,
-    refusal: why,
+    refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  holdLockAfterFailure(b, why);
-  revertFailedSwitch(b, handoff.requests, why, from.plan);
+  holdLockAfterFailure(b, reason);
+  revertFailedSwitch(b, handoff.requests, reason, from.plan);
 }

@@ -162,7 +162,7 @@ export function inferChildLiveTimeFromParentExit(
   exit: Exit,
 ): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
-  return mayBeCleanExit(exit) && atMs >= (lastResponse?.askedAtMs ?? child.spawnedAtMs) ? atMs : undefined;
+  return mayBeCleanExit(exit) && atMs >= (lastResponse?.sentAtMs ?? child.spawnedAtMs) ? atMs : undefined;
 }
 
 /**

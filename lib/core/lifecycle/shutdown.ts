@@ -203,12 +203,12 @@ export function onThirdGenerationExited(b: StepBuilder): void {
 function finishShutdownDrain(
   b: StepBuilder,
   phase: Stopping,
-  why: "quiet" | "time_over",
+  reason: "quiet" | "time_over",
   last: Connections | undefined,
 ): void {
   const epoch = nextToTerminate(b, phase)?.epoch.number;
   if (epoch === undefined) return finishShutdown(b, phase);
-  b.report({ kind: "drain_ended", epoch, connections: last?.active, why });
+  b.report({ kind: "drain_ended", epoch, connections: last?.active, why: reason });
   // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
   if (phase.newest !== undefined && !hasNoDrainingPredecessor(b.state.envoys)) {
     return b.setPhase({ ...phase, step: { kind: "awaiting_predecessor" } });
@@ -238,7 +238,7 @@ export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): v
     case "child_exited":
       return onChildExited(b, phase, event.attempt, event.exit);
     case "peers_observed":
-      return onPeersObserved(b, phase, event.askedAtMs, event.observation);
+      return onPeersObserved(b, phase, event.sentAtMs, event.observation);
     case "handoff_lock":
       if (phase.step.kind !== "verifying" || event.attempt !== nextToTerminate(b, phase)?.epoch.attempt) return;
       b.setPhase({ ...phase, step: { kind: "verifying", lockedAtMs: b.nowMs } });
@@ -277,7 +277,7 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
  * Checks for a peer's successor during a cross-pod shutdown. Hands over to one that has attached, and waits for one
  * that is about to start.
  */
-function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, seen: PeerObservation): void {
+function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
   const last = nextToTerminate(b, phase)?.epoch;
   if (last === undefined || child !== undefined || step.kind === "terminating") return;
@@ -290,13 +290,13 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, askedAtMs: number, see
     return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, hasClosedListeners });
   }
   if (step.kind === "verifying") {
-    if (step.lockedAtMs !== undefined && askedAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);
+    if (step.lockedAtMs !== undefined && sentAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);
     return;
   }
   if (step.kind === "awaiting_predecessor" && hasNoDrainingPredecessor(b.state.envoys)) {
     return terminateNextEnvoy(b, phase);
   }
-  if (step.kind !== "awaiting_successor" || askedAtMs < step.sinceMs) return;
+  if (step.kind !== "awaiting_successor" || sentAtMs < step.sinceMs) return;
   const timeoutMs = successorWaitTimeoutMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
   // The pod's other slot reads in owner.json that this one is stopping, and takes over unless it is stopping too.

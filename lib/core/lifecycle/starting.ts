@@ -119,7 +119,7 @@ function handleHandoffLockStep(
     b.setPhase({ ...phase, step: { ...step, lockedAtMs: b.nowMs } });
     return b.addEffects({ kind: "observe_peers", probeLock: false });
   }
-  if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.askedAtMs < step.lockedAtMs) return;
+  if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.sentAtMs < step.lockedAtMs) return;
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return startEpochAfterSuccessorCleanup(b, goal);
   const { epoch } = predecessor;
@@ -245,8 +245,8 @@ function handleDiagnosticPreflightResult(
  * needs. The stand-in process for a dead Envoy was holding that socket.
  */
 function skipRestartBackoffIfPossible(b: StepBuilder, goal: StartGoal): void {
-  const isAfresh = goal.cause === "crash" || goal.cause === "drained";
-  if (!isAfresh || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
+  const startsAtEpochZero = goal.cause === "crash" || goal.cause === "drained";
+  if (!startsAtEpochZero || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
   freeSocketName(b, 0);
   if (!canSpawnEpoch(b.state, 0)) return;
   beginEpochZero(b, goal);

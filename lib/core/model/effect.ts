@@ -74,7 +74,7 @@ export type Effect =
     readonly successor?: number;
     readonly successorAdmin: AdminAddress;
     /** True once the predecessor is known to have closed its listeners, which it never reopens. */
-    readonly isDeaf: boolean;
+    readonly hasClosedListeners: boolean;
   }
   /** Query an epoch's request and error counters. */
   | ({ readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
@@ -126,7 +126,7 @@ export type Effect =
   | { readonly kind: "take_handoff_lock"; readonly attempt: number; readonly waitMs: number }
   | { readonly kind: "release_handoff_lock" }
   /** Set or withdraw the request that the pod's other slot stop its Envoy. */
-  | { readonly kind: "request_slot_stop"; readonly isAsked: boolean }
+  | { readonly kind: "request_slot_stop"; readonly isRequested: boolean }
   /** Read the peers' heartbeat, owner.json, hot restart sockets and admin endpoint. */
   | ({ readonly kind: "observe_peers" } & PeerQuery)
   /** Write the heartbeat file and owner.json for peers. */

@@ -103,7 +103,7 @@ export interface Subscription {
    */
   readonly name: string;
   /** True once this epoch has accepted an update, even an empty one. */
-  readonly isAnswered: boolean;
+  readonly hasAcceptedUpdate: boolean;
   /** The numbers of accepted and rejected updates. A successor inherits part of its predecessor's counts. */
   readonly accepted: number;
   readonly rejected: number;
@@ -204,7 +204,7 @@ export type EventData =
    * has a gate.
    */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
-  | { readonly kind: "gate_response"; readonly answer: GateResponse }
+  | { readonly kind: "gate_response"; readonly response: GateResponse }
   | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
   /** An operator asked to release this node's fleet lock. */
   | { readonly kind: "force_release_fleet_lock" }
@@ -226,18 +226,23 @@ export type EventData =
     readonly attempt: number;
     readonly refusal: Refusal;
     /** The digests that were checked, if both files were readable. They are remembered to prevent a retry loop. */
-    readonly looked?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
+    readonly checkedDigests?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
   }
   /** A background check refused the watched content before its handoff started. This affects only queued triggers. */
   | {
     readonly kind: "checked_early";
     readonly refusal: Refusal;
-    readonly looked: { readonly bootstrapDigest: string; readonly binaryDigest: string };
+    readonly checkedDigests: { readonly bootstrapDigest: string; readonly binaryDigest: string };
   }
   | { readonly kind: "spawned"; readonly attempt: number; readonly pid: number }
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }
   | { readonly kind: "child_exited"; readonly attempt: number; readonly exit: Exit }
-  | { readonly kind: "identity"; readonly attempt: number; readonly askedAtMs: number; readonly answer: IdentityResult }
+  | {
+    readonly kind: "identity";
+    readonly attempt: number;
+    readonly sentAtMs: number;
+    readonly response: IdentityResult;
+  }
   /**
    * The result of querying an Envoy's listeners, clusters and xDS subscriptions. `inventory` is undefined if the admin
    * request failed.
@@ -245,7 +250,7 @@ export type EventData =
   | {
     readonly kind: "inventory";
     readonly attempt: number;
-    readonly askedAtMs: number;
+    readonly sentAtMs: number;
     readonly inventory: Inventory | undefined;
   }
   | { readonly kind: "connections"; readonly attempt: number; readonly connections: Connections | undefined }
@@ -255,7 +260,7 @@ export type EventData =
   | {
     readonly kind: "traffic";
     readonly attempt: number;
-    readonly askedAtMs: number;
+    readonly sentAtMs: number;
     readonly traffic: TrafficCounters | undefined;
   }
   /** A predecessor's remaining connections, or undefined if they cannot be determined. */
@@ -271,7 +276,7 @@ export type EventData =
   | { readonly kind: "binary_not_kept"; readonly attempt: number; readonly problem: string }
   | { readonly kind: "links_written" }
   | { readonly kind: "handoff_lock"; readonly attempt: number; readonly taken: boolean; readonly problem?: string }
-  | { readonly kind: "peers_observed"; readonly askedAtMs: number; readonly observation: PeerObservation }
+  | { readonly kind: "peers_observed"; readonly sentAtMs: number; readonly observation: PeerObservation }
   | { readonly kind: "published"; readonly problem: string | undefined }
   | { readonly kind: "timer"; readonly name: TimerName };
 

@@ -87,7 +87,7 @@ export interface PeerQuery {
   /** An admin address to query in addition to the one in owner.json. If absent, no admin endpoint is queried. */
   readonly admin?: AdminAddress;
   /** Query the admin address in owner.json even if `admin` is absent. */
-  readonly askOwner?: boolean;
+  readonly queryOwnerAdmin?: boolean;
   /** Check whether another supervisor holds handoff.lock. */
   readonly probeLock: boolean;
   /** Check whether the pod's other slot is asking this one to stop its Envoy. */

@@ -49,7 +49,7 @@ export interface InitialisingChild {
    * The child's last /server_info response. The first one shows that it has attached to its parent and taken the admin
    * endpoint.
    */
-  readonly lastResponse: { readonly identity: Identity; readonly askedAtMs: number } | undefined;
+  readonly lastResponse: { readonly identity: Identity; readonly sentAtMs: number } | undefined;
   /**
    * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
    * LIVE.

@@ -74,8 +74,8 @@ export function awaitOtherSlotExit(
 ): void {
   if (seen.socketIndexes.length === 0) {
     const gapSinceMs = b.nowMs;
-    const wish = { cause: "drained", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
-    return beginJoining(b, 0, { restartGoal: wish, takeover, gapSinceMs });
+    const goal = { cause: "drained", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
+    return beginJoining(b, 0, { restartGoal: goal, takeover, gapSinceMs });
   }
   const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
   const timeoutMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;

@@ -97,7 +97,7 @@ export function handleHandingOver(b: StepBuilder, phase: HandingOver, event: Eve
       reportSegmentRepair(b, event.outcome);
       return resumeAfterSuccessorVanished(b, phase);
     case "timer":
-      if (event.name === "observe_peers") observePeers(b, phase.epoch, "ask");
+      if (event.name === "observe_peers") observePeers(b, phase.epoch, "admin");
       return;
     default:
       return;
@@ -110,13 +110,13 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
   const isPresent = hasPeerSuccessor(b.state, epoch, seen);
   if (seen.handoffUnderWay !== true) killStuckOrphan(b, seen);
   const successor = seen.identity !== undefined && seen.identity.epoch > epoch.number ? seen.identity : undefined;
-  const answers = successor?.state === "LIVE";
+  const isSuccessorLive = successor?.state === "LIVE";
   // A successor that is not LIVE may be a replacement that was started between two polls.
-  const isReplacement = successor !== undefined && !answers;
+  const isReplacement = successor !== undefined && !isSuccessorLive;
   const presentSinceMs = isPresent ? (isReplacement ? undefined : phase.presentSinceMs) ?? b.nowMs : undefined;
   // Ignore heartbeats from before this successor appeared.
-  const beats = presentSinceMs !== undefined && hasLaterHeartbeat(epoch, seen, b.nowMs - presentSinceMs);
-  const successorLive = isPresent && !isReplacement && (phase.successorLive || answers || beats);
+  const hasHeartbeat = presentSinceMs !== undefined && hasLaterHeartbeat(epoch, seen, b.nowMs - presentSinceMs);
+  const successorLive = isPresent && !isReplacement && (phase.successorLive || isSuccessorLive || hasHeartbeat);
   // Allow a LIVE successor time to show itself, by its admin endpoint or heartbeat, before acting on closed listeners.
   const isClosed = phase.closedSinceMs !== undefined &&
     (!isPresent || b.nowMs - phase.closedSinceMs >= CLOSED_LISTENERS_WAIT_MS);
@@ -217,9 +217,9 @@ function killOlderEpochsAndExit(b: StepBuilder, { reason, times }: NonNullable<H
 /** Handles an event after a peer's successor has taken over. */
 export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event): void {
   if (event.kind === "timer" && event.name === "observe_peers") {
-    return observePeers(b, phase.epoch, phase.markerHeld ? "ask" : "sockets");
+    return observePeers(b, phase.epoch, phase.markerHeld ? "admin" : "sockets");
   }
-  if (event.kind !== "peers_observed" || event.askedAtMs < phase.sinceMs) return;
+  if (event.kind !== "peers_observed" || event.sentAtMs < phase.sinceMs) return;
   const seen = event.observation;
   const { epoch } = phase;
   const isPresent = seen.socketIndexes.length > 0 || seen.handoffUnderWay === true;

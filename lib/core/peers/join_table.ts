@@ -80,15 +80,15 @@ export function newestSocketIndex(socketIndexes: readonly number[]): number | un
 /** Reduces an observation to the three inputs of the decision table. */
 export function classifyObservation(
   seen: PeerObservation,
-): { readonly sockets: SocketCount; readonly answer: AdminState; readonly beat: HeartbeatState } {
+): { readonly sockets: SocketCount; readonly admin: AdminState; readonly heartbeat: HeartbeatState } {
   const { heartbeat, identity, socketIndexes, sameBoot } = seen;
   // A DRAINING Envoy can still be joined, since its listeners are open.
   const serves = identity?.state === "LIVE" || identity?.state === "DRAINING";
   const fits = serves && socketIndexes.includes(identity.epoch % 3);
   return {
     sockets: socketIndexes.length === 0 ? "none" : socketIndexes.length === 1 ? "one" : "several",
-    answer: identity === undefined ? "silent" : fits ? "fits" : "odd",
-    beat: heartbeat.kind === "none"
+    admin: identity === undefined ? "silent" : fits ? "fits" : "odd",
+    heartbeat: heartbeat.kind === "none"
       ? "none"
       : heartbeat.ageMs <= HEARTBEAT_STALE_MS && heartbeat.ageMs >= -HEARTBEAT_MAX_SKEW_MS && sameBoot !== false
       ? "fresh"
@@ -98,8 +98,8 @@ export function classifyObservation(
 
 /** Looks up an observation in the decision table. */
 export function decideJoin(seen: PeerObservation): JoinDecision {
-  const { sockets, answer, beat } = classifyObservation(seen);
-  return JOIN_TABLE[sockets][answer][beat];
+  const { sockets, admin, heartbeat } = classifyObservation(seen);
+  return JOIN_TABLE[sockets][admin][heartbeat];
 }
 
 /** Returns the number of the epoch to succeed under this decision, or undefined for a fresh start. */

@@ -68,7 +68,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
   const { step, attempt } = phase;
   if (event.kind === "timer") {
     if (step.kind === "looking" && event.name === "observe_peers") {
-      b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: false });
+      b.addEffects({ kind: "observe_peers", queryOwnerAdmin: true, probeLock: false });
     }
     if (step.kind === "deciding" && event.name === "observe_peers") pollPeersAgain(b, step.plan);
     if (step.kind === "standing_back" && event.name === "observe_peers") {
@@ -83,7 +83,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     return;
   }
   if (!("attempt" in event)) {
-    if (event.kind !== "peers_observed" || event.askedAtMs < phase.sinceMs) return;
+    if (event.kind !== "peers_observed" || event.sentAtMs < phase.sinceMs) return;
     if (step.kind === "standing_back") {
       if (isReplacedByLivePod(event.observation)) return b.setTimer("observe_peers", PEER_POLL_MS);
       return beginJoining(b, phase.tries, { takeover: phase.takeover });
@@ -138,7 +138,7 @@ function failJoin(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason
 }
 
 function pollPeersAgain(b: StepBuilder, { admin }: Plan): void {
-  b.addEffects({ kind: "observe_peers", admin, askOwner: true, probeLock: false });
+  b.addEffects({ kind: "observe_peers", admin, queryOwnerAdmin: true, probeLock: false });
 }
 
 function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: string | undefined): void {
@@ -152,7 +152,7 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
     return b.addEffects({ kind: "take_handoff_lock", attempt: phase.attempt, waitMs: b.settings.liveTimeoutMs });
   }
   b.setPhase({ ...phase, sinceMs: b.nowMs, step: { kind: "looking" } });
-  b.addEffects({ kind: "observe_peers", askOwner: true, probeLock: false });
+  b.addEffects({ kind: "observe_peers", queryOwnerAdmin: true, probeLock: false });
 }
 
 /**
@@ -203,7 +203,8 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
  * the old bootstrap and stall the rollout.
  */
 function isReplacedByLivePod(seen: PeerObservation): boolean {
-  return seen.hasSucceededUs === true && seen.socketIndexes.length > 0 && classifyObservation(seen).beat === "fresh";
+  return seen.hasSucceededUs === true && seen.socketIndexes.length > 0 &&
+    classifyObservation(seen).heartbeat === "fresh";
 }
 
 /** Starts epoch 0 and drops any settings adopted from a peer. A slot uses the bootstrap that served last. */
@@ -305,7 +306,7 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
     epochNumberSourceFor(decision) === "admin"
   ) {
     const admin = seen.sameBoot === true && seen.owner !== undefined ? seen.owner.admin : plan.admin;
-    const asking = {
+    const nextStep = {
       kind: "awaiting_control_plane",
       plan,
       admin,
@@ -313,8 +314,8 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
       sinceMs: b.nowMs,
       hasReportedWait: false,
     } as const;
-    b.setPhase({ ...phase, step: asking });
-    return queryPeerControlPlane(b, phase.attempt, asking);
+    b.setPhase({ ...phase, step: nextStep });
+    return queryPeerControlPlane(b, phase.attempt, nextStep);
   }
   const orphan = seen.launches?.orphans.find((one) => one.epoch % 3 === epoch % 3);
   if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {

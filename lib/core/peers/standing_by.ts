@@ -62,7 +62,7 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
 }
 
 function pollOtherSlot(b: StepBuilder, queryAdmin: boolean): void {
-  b.addEffects({ kind: "observe_peers", askOwner: queryAdmin, probeLock: false, probeTakeover: true });
+  b.addEffects({ kind: "observe_peers", queryOwnerAdmin: queryAdmin, probeLock: false, probeTakeover: true });
   b.setTimer("observe_peers", STANDBY_POLL_MS);
 }
 
@@ -76,7 +76,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
       if (event.name !== "observe_peers") return;
       return pollOtherSlot(b, isCheckDue(b, check) || (check.kind === "able" && phase.hotRestartVersion === undefined));
     case "peers_observed":
-      if (event.askedAtMs < phase.sinceMs) return;
+      if (event.sentAtMs < phase.sinceMs) return;
       if (drained !== undefined) {
         return drained.plan && awaitOtherSlotExit(b, phase, { ...drained, plan: drained.plan }, event.observation);
       }

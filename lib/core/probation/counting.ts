@@ -21,7 +21,7 @@ export const NOTHING: FailureCount = { all: 0, bad: 0 };
  * parent's counters to its own (1.38.3 to 1.40.0), so intervals that span a flush are skipped while it has a parent.
  */
 export function sumTrafficBetweenSamples(samples: readonly Sample[]): Traffic {
-  const sums = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<
+  const totals = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<
     Signal,
     Writable<FailureCount>
   >;
@@ -31,12 +31,12 @@ export function sumTrafficBetweenSamples(samples: readonly Sample[]): Traffic {
     if (last === undefined || isMerged) continue;
     for (const signal of SIGNALS) {
       const { all, bad } = counterIncrease(last[signal], now[signal]);
-      sums[signal].all += all;
-      sums[signal].bad += bad;
+      totals[signal].all += all;
+      totals[signal].bad += bad;
     }
   }
   const slowRequests = countSlowRequests(samples);
-  return { ...sums, ...(slowRequests && { slowRequests }), failedListeners: samples.at(-1)?.failedListeners ?? 0 };
+  return { ...totals, ...(slowRequests && { slowRequests }), failedListeners: samples.at(-1)?.failedListeners ?? 0 };
 }
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] };

@@ -154,14 +154,14 @@ export function closeObsoleteErrorRateCheck(b: StepBuilder): void {
  */
 function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, waitMs = 0): void {
   const { epoch, handoff, requests, back } = verdict;
-  const goesBack = result.outcome === "bad" && back !== undefined;
+  const willRollBack = result.outcome === "bad" && back !== undefined;
   b.report({
     kind: "epoch_judged",
     epoch,
     handoff,
     requests,
     ...result,
-    backInMs: goesBack ? waitMs : undefined,
+    backInMs: willRollBack ? waitMs : undefined,
   });
   closeVerdict(b, verdict, result, b.nowMs);
   if (result.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", result.why));

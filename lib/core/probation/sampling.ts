@@ -48,16 +48,16 @@ export function queryTraffic(b: StepBuilder): void {
 /** Stores a traffic sample, if the query succeeded, and schedules the next one. */
 export function onTrafficSample(
   b: StepBuilder,
-  { attempt, askedAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
+  { attempt, sentAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
 ): void {
   const { verdict: settings } = b.settings;
   const epoch = sampledEpoch(b);
   if (settings === undefined || epoch?.attempt !== attempt) return;
-  const isKept = traffic !== undefined && askedAtMs >= epoch.liveAtMs;
+  const isKept = traffic !== undefined && sentAtMs >= epoch.liveAtMs;
   if (isKept) {
     storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasDrainingParent(b.state) }, settings.windowMs);
   }
-  const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - askedAtMs), settings.windowMs / LEAST_SAMPLES) : 0;
+  const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - sentAtMs), settings.windowMs / LEAST_SAMPLES) : 0;
   b.setTimer(
     "traffic",
     Math.round(Math.min(Math.max(sampleIntervalMs(b.state, settings.windowMs), costMs), timeUntilVerdictMs(b))),

@@ -35,18 +35,18 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       if (event.attempt === phase.epoch.attempt) onServingEpochExited(b, phase, event.exit);
       return;
     case "peers_observed":
-      return onPeersObserved(b, phase, event.askedAtMs, event.observation);
+      return onPeersObserved(b, phase, event.sentAtMs, event.observation);
     case "identity":
       if (event.attempt !== phase.epoch.attempt) return;
-      if (event.answer.kind === "silent") {
+      if (event.response.kind === "silent") {
         sendSigcontToPredecessor(b);
         sendSigcontToOrphanedPeerEpoch(b);
-      } else if (event.answer.identity.epoch === phase.epoch.number) {
-        onServerState(b, phase.epoch, event.answer.identity);
+      } else if (event.response.identity.epoch === phase.epoch.number) {
+        onServerState(b, phase.epoch, event.response.identity);
       }
       return b.setPhase({
         ...phase,
-        health: healthAfterAdminResponse(b, phase.epoch, phase.health, event.askedAtMs, event.answer),
+        health: healthAfterAdminResponse(b, phase.epoch, phase.health, event.sentAtMs, event.response),
       });
     case "vitals":
       if (event.attempt !== phase.epoch.attempt) return;
@@ -54,7 +54,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       return onProcessChecked(b, phase, event);
     case "inventory":
       // A response to a request sent before LIVE may describe the predecessor.
-      if (event.attempt !== phase.epoch.attempt || event.askedAtMs < phase.epoch.liveAtMs) return;
+      if (event.attempt !== phase.epoch.attempt || event.sentAtMs < phase.epoch.liveAtMs) return;
       onLoadedResourcesPolled(b, phase, event.inventory);
       return;
     case "timer":
@@ -88,8 +88,8 @@ function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void 
 }
 
 /** Checks whether a peer has started a successor. None can start while a peer's epoch is still draining. */
-function onPeersObserved(b: StepBuilder, { epoch }: Serving, askedAtMs: number, seen: PeerObservation): void {
-  if (askedAtMs < epoch.liveAtMs || b.state.envoys.peerEpoch !== undefined) return;
+function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, seen: PeerObservation): void {
+  if (sentAtMs < epoch.liveAtMs || b.state.envoys.peerEpoch !== undefined) return;
   if (hasPeerSuccessor(b.state, epoch, seen)) return b.requestPhase({ kind: "hand_over", epoch, stop: undefined });
   const { slot } = b.settings;
   if (seen.isStopRequested && slot !== undefined && b.state.envoys.predecessor === undefined) {
@@ -164,17 +164,17 @@ function reportMissingResources(
   predecessorResources: Inventory,
   currentResources: Inventory,
 ): void {
-  const lacks = missingSubscriptions(predecessorResources, currentResources);
+  const missing = missingSubscriptions(predecessorResources, currentResources);
   if (
     currentResources.listeners >= predecessorResources.listeners &&
-    currentResources.clusters >= predecessorResources.clusters && lacks.length === 0
+    currentResources.clusters >= predecessorResources.clusters && missing.length === 0
   ) return;
   b.report({
     kind: "successor_has_fewer",
     epoch,
     listeners: [predecessorResources.listeners, currentResources.listeners],
     clusters: [predecessorResources.clusters, currentResources.clusters],
-    lacks,
+    lacks: missing,
   });
 }
 

@@ -57,9 +57,10 @@ function isRefusalCurrent(
   { requestedLiveAtMs, seen }: State,
   { atMs, bootstrapDigest, binaryDigest }: RefusedContent,
 ): boolean {
-  const isGone = (digest: string | undefined, content: Content | undefined) =>
+  const isReplaced = (digest: string | undefined, content: Content | undefined) =>
     digest !== undefined && content?.kind === "usable" && content.digest !== digest;
-  return atMs >= requestedLiveAtMs && !isGone(bootstrapDigest, seen.bootstrap) && !isGone(binaryDigest, seen.binary);
+  return atMs >= requestedLiveAtMs && !isReplaced(bootstrapDigest, seen.bootstrap) &&
+    !isReplaced(binaryDigest, seen.binary);
 }
 
 function currentStep({ phase, envoys }: State): string | undefined {

@@ -182,9 +182,9 @@ function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, strin
 export function onEarlyCheckRefused(
   b: StepBuilder,
   reason: Refusal,
-  looked: { readonly bootstrapDigest: string; readonly binaryDigest: string },
+  checkedDigests: { readonly bootstrapDigest: string; readonly binaryDigest: string },
 ): void {
-  if (refusalPolicy(reason).decidedBy === "content") b.set({ earlyRefusal: { refusal: reason, ...looked } });
+  if (refusalPolicy(reason).decidedBy === "content") b.set({ earlyRefusal: { refusal: reason, ...checkedDigests } });
 }
 
 /**

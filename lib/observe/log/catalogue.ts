@@ -267,8 +267,8 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", listeners: "pair", clusters: "pair", lacks: "list" },
     message: (fact) => {
       const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters.join(" to ")}`;
-      const lacks = fact.lacks.length === 0 ? "" : `; no xDS response yet for ${fact.lacks.join(", ")}`;
-      return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${lacks}`;
+      const missing = fact.lacks.length === 0 ? "" : `; no xDS response yet for ${fact.lacks.join(", ")}`;
+      return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${missing}`;
     },
   },
   epoch_judged: {
@@ -288,8 +288,8 @@ export const catalogue: LogDefinitions<Fact> = {
       const after = backInMs === 0
         ? "immediately"
         : `once its predecessor has drained (within ${formatDuration(backInMs ?? 0)})`;
-      const then = backInMs === undefined ? "there is nothing to roll back to" : `rolling back ${after}`;
-      return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${then}`;
+      const consequence = backInMs === undefined ? "there is nothing to roll back to" : `rolling back ${after}`;
+      return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${consequence}`;
     },
   },
   verdict_withdrawn: {

@@ -62,7 +62,7 @@ export interface BinarySwitchRequestOptions {
   readonly force: boolean;
   /** Use a cold restart, for a binary that cannot hot restart from the running one. */
   readonly drained: boolean;
-  readonly gone: AbortSignal;
+  readonly clientDisconnected: AbortSignal;
 }
 
 /** Operations on a service's binary store. Each resolves to undefined if the service does not exist. */

@@ -44,8 +44,8 @@ export interface PendingSwitch {
 /** The binary store of one service. Methods resolve to an error message or a refusal on failure, and never reject. */
 export interface BinaryStore {
   readonly directory: string;
-  pathOf(digest: string | undefined): string;
-  digestOf(path: string): string | undefined;
+  getBinaryPath(digest: string | undefined): string;
+  getStoredDigest(path: string): string | undefined;
   verify(digest: string): Promise<Refusal | undefined>;
   receive(upload: Upload): Promise<ReceivedBinary>;
   /** Moves an upload into the store. Resolves to a refusal on failure. */

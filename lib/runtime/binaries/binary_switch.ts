@@ -42,7 +42,7 @@ export class EnvoyBinarySwitcher {
   async push(upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
     const { force } = options;
     const receiving = new AbortController();
-    const ends = AbortSignal.any([receiving.signal, options.gone]);
+    const ends = AbortSignal.any([receiving.signal, options.clientDisconnected]);
     return await this.#runWithStoreLock(async () => {
       const { store } = this.options;
       if (!force && upload.sha256 !== undefined && await this.#isBinarySelectedAndServing(upload.sha256)) {
@@ -82,7 +82,8 @@ export class EnvoyBinarySwitcher {
       if (!force && await this.#isBinarySelectedAndServing(digest)) return { kind: "unchanged", digest };
       const problem = digest === undefined ? undefined : await store.verify(digest);
       if (problem !== undefined) return refuseSwitch(problem);
-      const checked = this.#findReasonToRefuseSwitch() ?? await this.options.check(store.pathOf(digest), options);
+      const checked = this.#findReasonToRefuseSwitch() ??
+        await this.options.check(store.getBinaryPath(digest), options);
       if ("detail" in checked) return refuseSwitch(checked);
       return await this.#repointSymlinksAndRestart(digest, "rollback", options, checked.version);
     });
@@ -95,7 +96,7 @@ export class EnvoyBinarySwitcher {
       kind: "listed",
       list: {
         directory: store.directory,
-        installed: store.pathOf(undefined),
+        installed: store.getBinaryPath(undefined),
         trial: trial && { to: trial.digest, live: getSwitchState() === "on_trial" },
         slots: await store.list(getServingPlan()?.binaryPath),
       },
@@ -150,7 +151,7 @@ export class EnvoyBinarySwitcher {
       // The service's state may have changed while the binary store's symlinks were being updated.
       const late = this.#findReasonToRefuseSwitch();
       if (late !== undefined) return late;
-      log({ kind: "binary_switched", service, to: digest ?? store.pathOf(undefined), version, source });
+      log({ kind: "binary_switched", service, to: digest ?? store.getBinaryPath(undefined), version, source });
       return trigger(source, { force, drained, gated: source === "push" }) ??
         refusal("push_not_now", `service ${service} no longer exists`);
     });
@@ -170,7 +171,7 @@ export class EnvoyBinarySwitcher {
   async #isBinarySelectedAndServing(digest: string | undefined): Promise<boolean> {
     const { store, getServingPlan } = this.options;
     return (await store.readSymlinkTargets()).current === digest &&
-      getServingPlan()?.binaryPath === store.pathOf(digest);
+      getServingPlan()?.binaryPath === store.getBinaryPath(digest);
   }
 
   async #resolveRollbackTarget(

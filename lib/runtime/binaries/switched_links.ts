@@ -86,27 +86,27 @@ export class BinarySymlinkManager implements BinarySymlinks {
     });
   }
 
-  revertBinarySwitch(why: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void> {
+  revertBinarySwitch(reason: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void> {
     const trial = this.#trial;
-    this.#revertReason = why;
+    this.#revertReason = reason;
     return this.#enqueueUpdateAndLogError(async () => {
       const isOpen = trial !== undefined && trial === this.#trial;
       if (isOpen) {
         this.#trial = undefined;
         // Another hot restart has already started the new binary, so keep the switch instead of reverting it.
-        if (servingPath === this.store.pathOf(trial.digest)) return await this.store.commitSwitch();
+        if (servingPath === this.store.getBinaryPath(trial.digest)) return await this.store.commitSwitch();
         const undone = await this.store.revertSwitch(trial);
         if (typeof undone === "string") return undone;
         // An external tool has repointed the `current` symlink since the switch, so leave it alone.
         if (!undone) return undefined;
-        const back = servingPath === undefined ? trial.before.current : this.store.digestOf(servingPath);
+        const back = servingPath === undefined ? trial.before.current : this.store.getStoredDigest(servingPath);
         const [from, to] = [this.#formatBinaryName(trial.digest), this.#formatBinaryName(back)];
-        this.log({ kind: "binary_rolled_back", service: this.service, from, to, why });
+        this.log({ kind: "binary_rolled_back", service: this.service, from, to, why: reason });
       }
       // Leave the `current` symlink alone if it no longer points to the crashed binary. An external tool may have
       // pointed it at a newer one.
       const isNewer = !isOpen && crashedBinaryPath !== undefined &&
-        (await this.store.readSymlinkTargets()).current !== this.store.digestOf(crashedBinaryPath);
+        (await this.store.readSymlinkTargets()).current !== this.store.getStoredDigest(crashedBinaryPath);
       if (isNewer) return undefined;
       return servingPath === undefined
         ? undefined
@@ -123,7 +123,7 @@ export class BinarySymlinkManager implements BinarySymlinks {
   }
 
   #formatBinaryName(digest: string | undefined): string {
-    return digest ?? this.store.pathOf(undefined);
+    return digest ?? this.store.getBinaryPath(undefined);
   }
 
   async #enqueueUpdateAndLogError(updateSymlinks: () => Promise<string | undefined>): Promise<void> {

@@ -182,7 +182,7 @@ export class Configuration {
     const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", isApiEdit);
     if (checked.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, checked, options);
     const { diff, requested } = checked;
-    const leaving = diff.added.find((name) => runningServices.stateOf(name) === "leaving");
+    const leaving = diff.added.find((name) => runningServices.getServiceState(name) === "leaving");
     if (leaving !== undefined) {
       return refuseChange(
         "service_leaving",
@@ -268,7 +268,7 @@ export class Configuration {
     const requests: Record<string, string> = {};
     for (const [name, service] of Object.entries(config.services)) {
       const action = getServiceAction(diff, name);
-      const isDown = runningServices.stateOf(name) === "ended" && (restartAll || action !== "none");
+      const isDown = runningServices.getServiceState(name) === "ended" && (restartAll || action !== "none");
       if (action === "add" || isDown) {
         const problem = await runningServices.add(name, service);
         if (problem !== undefined) log({ kind: "service_not_added", name, problem });

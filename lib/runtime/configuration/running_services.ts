@@ -8,7 +8,7 @@ export interface RunningServices {
    * Returns a service's state. `leaving` means removed but still draining. `ended` means added after startup and
    * stopped without ever becoming LIVE.
    */
-  stateOf(name: string): "absent" | "running" | "leaving" | "ended";
+  getServiceState(name: string): "absent" | "running" | "leaving" | "ended";
   /** Runs the preflight checks for this configuration without starting an epoch. */
   preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined>;
   /** Returns the serving epoch's open connections, or undefined if Envoy does not respond. */

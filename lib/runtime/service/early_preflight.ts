@@ -2,7 +2,7 @@ import type { Content } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { Preflight, PreflightOutcome } from "./ports.ts";
 
-type CheckedDigests = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }>["looked"]>;
+type CheckedDigests = NonNullable<Extract<PreflightOutcome, { readonly kind: "refused" }>["checkedDigests"]>;
 
 /**
  * Validates a changed file during its debounce delay, so that the result is cached by the time the handoff starts. The
@@ -20,7 +20,7 @@ export class EarlyPreflight {
   constructor(
     private readonly preflight: Preflight,
     private readonly provenKey: () => string | undefined,
-    private readonly onRefused: (refusal: Refusal, looked: CheckedDigests) => void = () => {},
+    private readonly onRefused: (refusal: Refusal, checkedDigests: CheckedDigests) => void = () => {},
   ) {}
 
   /**
@@ -43,8 +43,8 @@ export class EarlyPreflight {
     this.#current = abort;
     const request = { depth: "full", provenKeys: [provenKey], joining: false } as const;
     this.preflight.run(request, abort.signal).then((outcome) => {
-      if (abort.signal.aborted || outcome.kind !== "refused" || outcome.looked === undefined) return;
-      this.onRefused(outcome.refusal, outcome.looked);
+      if (abort.signal.aborted || outcome.kind !== "refused" || outcome.checkedDigests === undefined) return;
+      this.onRefused(outcome.refusal, outcome.checkedDigests);
     }).catch(() => {});
   }
 

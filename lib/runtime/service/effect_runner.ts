@@ -28,7 +28,7 @@ export interface ServicePorts {
   readonly preflight: Preflight;
   readonly segment: SharedMemorySegment;
   readonly standIns: StandIns;
-  readonly heldBy: InspectPredecessor;
+  readonly inspectPredecessor: InspectPredecessor;
   /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
@@ -82,9 +82,9 @@ export class EffectRunner {
       case "query_identity": {
         const { attempt } = effect;
         return this.#runOneQueryAtATime(`identity ${attempt}`, () => {
-          const askedAtMs = this.clock.nowMs();
-          return this.ports.admin.queryIdentity(effect.admin, this.#getEnvoyPid(attempt)).then((answer) => {
-            this.submit({ kind: "identity", attempt, askedAtMs, answer });
+          const sentAtMs = this.clock.nowMs();
+          return this.ports.admin.queryIdentity(effect.admin, this.#getEnvoyPid(attempt)).then((response) => {
+            this.submit({ kind: "identity", attempt, sentAtMs, response });
           });
         });
       }
@@ -93,18 +93,18 @@ export class EffectRunner {
         // Run one query for Envoy's listeners and clusters at a time. With thousands of listeners, the response is
         // large and slow.
         return this.#runOneQueryAtATime(`inventory ${attempt}`, async () => {
-          const askedAtMs = this.clock.nowMs();
+          const sentAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.queryLoadedResources(
             admin,
             controlPlaneClusters,
             this.#getEnvoyPid(attempt),
             ageMs,
           );
-          this.submit({ kind: "inventory", attempt, askedAtMs, inventory });
+          this.submit({ kind: "inventory", attempt, sentAtMs, inventory });
         });
       }
       case "query_remaining_connections": {
-        const { attempt, admin, successor, successorAdmin, isDeaf } = effect;
+        const { attempt, admin, successor, successorAdmin, hasClosedListeners } = effect;
         return this.#runOneQueryAtATime(`held ${attempt}`, async () => {
           const pid = this.#getEnvoyPid(attempt);
           const by = successor === undefined ? undefined : this.#getEnvoyPid(successor);
@@ -112,16 +112,20 @@ export class EffectRunner {
           this.submit({
             kind: "held",
             attempt,
-            held: await this.ports.heldBy({ pid, admin }, { pid: by, admin: successorAdmin }, isDeaf),
+            held: await this.ports.inspectPredecessor(
+              { pid, admin },
+              { pid: by, admin: successorAdmin },
+              hasClosedListeners,
+            ),
           });
         });
       }
       case "query_traffic": {
         const { attempt, admin } = effect;
         return this.#runOneQueryAtATime(`traffic ${attempt}`, async () => {
-          const askedAtMs = this.clock.nowMs();
+          const sentAtMs = this.clock.nowMs();
           const traffic = await this.ports.admin.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
-          this.submit({ kind: "traffic", attempt, askedAtMs, traffic });
+          this.submit({ kind: "traffic", attempt, sentAtMs, traffic });
         });
       }
       case "query_connections": {
@@ -225,7 +229,7 @@ export class EffectRunner {
       case "release_handoff_lock":
         return pods.releaseHandoffLock();
       case "request_slot_stop":
-        pods.requestColdTakeover(effect.isAsked).catch((error) => this.onBug(effect.kind, error));
+        pods.requestColdTakeover(effect.isRequested).catch((error) => this.onBug(effect.kind, error));
         return;
       case "signal_orphan":
         pods.signalOrphan(effect).catch((error) => this.onBug(effect.kind, error));
@@ -248,12 +252,12 @@ export class EffectRunner {
         );
       }
       case "observe_peers": {
-        const askedAtMs = this.clock.nowMs();
+        const sentAtMs = this.clock.nowMs();
         const { kind, ...question } = effect;
         return this.#submitResultAsEvent(
           kind,
           pods.observePeers(question),
-          (observation) => ({ kind: "peers_observed", askedAtMs, observation }),
+          (observation) => ({ kind: "peers_observed", sentAtMs, observation }),
         );
       }
     }
@@ -328,8 +332,8 @@ export class EffectRunner {
             known: outcome.known,
           });
         }
-        const { refusal, looked } = outcome;
-        this.submit({ kind: "preflight_refused", attempt, refusal, looked });
+        const { refusal, checkedDigests } = outcome;
+        this.submit({ kind: "preflight_refused", attempt, refusal, checkedDigests });
       });
   }
 

@@ -39,7 +39,7 @@ export function performPersistentStateEffect(
     case "request_approval":
       return submitResult(
         gate?.requestApproval(effect.serving, effect.refused),
-        (answer) => ({ kind: "gate_response", answer }),
+        (response) => ({ kind: "gate_response", response }),
       );
     case "release_fleet_lock":
       return submitResult(gate?.releaseLock(), (problem) => ({ kind: "fleet_lock_released", problem }));

@@ -93,7 +93,7 @@ export interface Admin {
     ageMs?: number,
   ): Promise<Inventory | undefined>;
   queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
-  queryTraffic(admin: AdminAddress, pid?: number, question?: TrafficQuery): Promise<TrafficCounters | undefined>;
+  queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
   drain(
     admin: AdminAddress,
     form: "fail_health" | "listeners",
@@ -130,7 +130,7 @@ export type PreflightOutcome =
   | {
     readonly kind: "refused";
     readonly refusal: Refusal;
-    readonly looked?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
+    readonly checkedDigests?: { readonly bootstrapDigest: string; readonly binaryDigest: string };
   };
 
 export interface Preflight {
@@ -154,7 +154,7 @@ export interface FleetGate {
   requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
   /** Releases the fleet lock. Resolves to an error message on failure. */
   releaseLock(): Promise<string | undefined>;
-  recordFailure(why: string): Promise<void>;
+  recordFailure(reason: string): Promise<void>;
   recordApproved(bootstrap: string): Promise<void>;
 }
 
@@ -224,7 +224,7 @@ export interface BinarySymlinks {
    * Points the binary store's symlinks back at the previous Envoy binary. `servingPath` is the binary that serves
    * instead of the failed one.
    */
-  revertBinarySwitch(why: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void>;
+  revertBinarySwitch(reason: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void>;
 }
 
 export interface ReadyMarker {
@@ -240,13 +240,13 @@ export interface WatchedContent {
   watch(
     path: string,
     report: (content: Content) => void,
-    mode: (mode: WatchMode, why: string) => void,
+    mode: (mode: WatchMode, reason: string) => void,
   ): { close(): void };
 }
 
 /** Coordinates supervisors that share a base id, through files in their common state directory. */
 export interface PodState {
-  observePeers(question: PeerQuery): Promise<PeerObservation>;
+  observePeers(query: PeerQuery): Promise<PeerObservation>;
   /** Writes the heartbeat file and owner.json. Resolves to an error message on failure. */
   writeHeartbeatAndOwner(state: Published): Promise<string | undefined>;
   /**
@@ -259,7 +259,7 @@ export interface PodState {
    * Acquires or releases takeover.lock, which one of a pod's two epochd containers holds while it waits for the other
    * container's Envoy to exit.
    */
-  requestColdTakeover(isAsked: boolean): Promise<void>;
+  requestColdTakeover(isRequested: boolean): Promise<void>;
   /** Signals an Envoy whose supervisor has exited. The next `observePeers` call shows whether that Envoy has exited. */
   signalOrphan(
     orphan: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },

@@ -77,7 +77,7 @@ export class Upgrade implements UpgradeControl {
     return this.#status;
   }
 
-  async begin(executable: string, who: string, dryRun: boolean): Promise<UpgradeOutcome> {
+  async begin(executable: string, caller: string, dryRun: boolean): Promise<UpgradeOutcome> {
     const { log } = this.ports;
     if (this.#isBusy || this.#successor !== undefined) {
       const what = this.#status === undefined || this.#status.phase === "failed"
@@ -92,12 +92,12 @@ export class Upgrade implements UpgradeControl {
         log({
           kind: "upgrade_refused",
           executable,
-          who,
+          who: caller,
           refusal: outcome.refusal.name,
           detail: outcome.refusal.detail,
         });
       } else if (outcome.kind === "started") {
-        log({ kind: "upgrade_began", executable, who, version: outcome.version, pid: outcome.pid });
+        log({ kind: "upgrade_began", executable, who: caller, version: outcome.version, pid: outcome.pid });
       }
       return outcome;
     } finally {

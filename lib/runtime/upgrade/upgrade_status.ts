@@ -62,5 +62,5 @@ export interface UpgradeControl {
   readonly status: UpgradeStatus | undefined;
   /** Path of this supervisor's executable, or "" if it is not a compiled epochd. */
   readonly runningExecutable: string;
-  begin(executable: string, who: string, dryRun: boolean): Promise<UpgradeOutcome>;
+  begin(executable: string, caller: string, dryRun: boolean): Promise<UpgradeOutcome>;
 }

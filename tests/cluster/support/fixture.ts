@@ -32,7 +32,7 @@ export interface ClusterTestOptions {
 export async function clusterTest(
   name: string,
   { level, nodes }: ClusterTestOptions,
-  act: (scene: ClusterFixture) => Promise<void>,
+  act: (fixture: ClusterFixture) => Promise<void>,
 ): Promise<void> {
   const skipReason = await clusterSkipReason();
   Deno.test({

@@ -175,7 +175,7 @@ for (const version of ENVOY_VERSIONS) {
     const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.plan.admin, ["xds"]) ??
       {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
-    deepStrictEqual(subscriptions.map(({ name, isAnswered }) => [name, isAnswered]), [
+    deepStrictEqual(subscriptions.map(({ name, hasAcceptedUpdate }) => [name, hasAcceptedUpdate]), [
       ["cluster_manager.cds", false],
       ["listener_manager.lds", false],
     ]);

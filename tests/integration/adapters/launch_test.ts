@@ -117,7 +117,7 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
   await using dir = tempDir();
   const trySpawn = (path: string, launch: Launcher | undefined) => {
     const spawned = new EnvoyProcesses({
-      flagsOf: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
+      getFlags: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
       hasDigest: () => true,
       starter: launch,
     }).spawn({

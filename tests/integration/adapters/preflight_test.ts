@@ -113,8 +113,8 @@ Deno.test("BinaryDigests: different Envoy versions have different digests, and a
   const digests = new BinaryDigests();
   try {
     const hashBinary = async (path: string) => {
-      const look = await digests.inspect(path);
-      return look.kind === "usable" ? look.digest : look.problem;
+      const inspection = await digests.inspect(path);
+      return inspection.kind === "usable" ? inspection.digest : inspection.problem;
     };
     const known = new Set<string>();
     for (const version of ENVOY_VERSIONS) known.add(await hashBinary(envoyPath(version)));

@@ -82,11 +82,11 @@ Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being 
   const path = envoy.dir.at("envoy");
   Deno.writeFileSync(path, bytes, { mode: 0o755 });
   const digests = new BinaryDigests();
-  const look = await digests.inspect(path);
-  strictEqual(look.kind === "unusable" && look.why, "not_executable");
+  const inspection = await digests.inspect(path);
+  strictEqual(inspection.kind === "unusable" && inspection.why, "not_executable");
   bytes.set([183, 0], 18);
   Deno.writeFileSync(path, bytes, { mode: 0o755 });
-  const spawned = new EnvoyProcesses({ flagsOf: () => envoy.flags, hasDigest: () => true })
+  const spawned = new EnvoyProcesses({ getFlags: () => envoy.flags, hasDigest: () => true })
     .spawn({ epoch: 0, plan: { ...envoy.plan, binaryPath: path } });
   deepStrictEqual(spawned.kind === "failed" && spawned.refusal, {
     name: "binary_wrong_architecture",

@@ -65,7 +65,7 @@ export class RealEnvoy implements AsyncDisposable {
       binaryPath: envoyPath(version),
       admin: address,
     };
-    this.processes = new EnvoyProcesses({ flagsOf: () => this.flags, hasDigest: () => this.isStill });
+    this.processes = new EnvoyProcesses({ getFlags: () => this.flags, hasDigest: () => this.isStill });
   }
 
   start(epoch: number, { plan, sameBinaryAsPid }: StartOptions = {}): ChildProcess {

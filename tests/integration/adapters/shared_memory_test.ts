@@ -14,8 +14,8 @@ for (const version of ENVOY_VERSIONS) {
     const dead = envoy.start(1, { plan: { bootstrapPath: broken } });
     strictEqual((await dead.exit).code !== 0, true);
     strictEqual(segmentFlags(envoy.baseId) & 1n, 1n);
-    const look = await envoy.segment.inspect();
-    strictEqual(look.kind === "present" && look.initializing, true);
+    const inspection = await envoy.segment.inspect();
+    strictEqual(inspection.kind === "present" && inspection.initializing, true);
     strictEqual((await envoy.start(1).exit).code !== 0, true, "Envoy started although INITIALIZING was still set");
     deepStrictEqual(await envoy.segment.clearInitializingFlag(), { kind: "cleared" });
     strictEqual(segmentFlags(envoy.baseId), 0n);

@@ -30,7 +30,7 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
     );
   }
   for (const protocol of ["h1-keep-alive", "h2", "tls", "load"] as const) {
-    assert.ok(findProtocolRow(restart, protocol).toldToGo > 0, `${protocol} never got a graceful close from Envoy`);
+    assert.ok(findProtocolRow(restart, protocol).closeNotices > 0, `${protocol} never got a graceful close from Envoy`);
   }
   for (const protocol of TESTED_PROTOCOLS.filter((name) => name !== "h1-new")) {
     assert.ok(

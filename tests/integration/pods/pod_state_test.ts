@@ -145,7 +145,7 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
     buildPublication(4, true, ELSEWHERE),
   );
   const b = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
-  const seen = await b.state.observePeers({ admin: ADMIN, askOwner: true, probeLock: false });
+  const seen = await b.state.observePeers({ admin: ADMIN, queryOwnerAdmin: true, probeLock: false });
   assert.deepEqual([seen.sameBoot, seen.identity?.epoch], [false, 1]);
   assert.deepEqual(b.host.queriedPorts, [9901]);
 });
@@ -153,11 +153,11 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
 Deno.test("SharedPodState: state of another base id is ignored, except to report that its Envoy is running", async () => {
   await using dir = tempDir();
   await createPodState(dir, "a", {}, "boot", 8).state.writeHeartbeatAndOwner(buildPublication(4));
-  for (const lives of [true, false]) {
-    const b = createPodState(dir, "b", { slots: { 7: [0], 8: lives ? [1] : [] } });
+  for (const isRunning of [true, false]) {
+    const b = createPodState(dir, "b", { slots: { 7: [0], 8: isRunning ? [1] : [] } });
     const seen = await b.state.observePeers({ probeLock: false });
     assert.deepEqual([seen.heartbeat, seen.owner, seen.isOwnRecord], [{ kind: "none" }, undefined, false]);
-    assert.deepEqual(seen.otherBase, lives ? { baseId: 8, pod: "pod-a" } : undefined);
+    assert.deepEqual(seen.otherBase, isRunning ? { baseId: 8, pod: "pod-a" } : undefined);
   }
 });
 
@@ -252,7 +252,7 @@ Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request
   };
   try {
     const { state } = createPodState(dir, "a");
-    for (let look = 0; look < 3; look++) {
+    for (let poll = 0; poll < 3; poll++) {
       assert.equal((await state.observePeers({ probeLock: true, probeTakeover: true })).isStopRequested, undefined);
     }
   } finally {

@@ -52,15 +52,15 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
     Deno.writeFileSync(fixture.directory.at(name), bytes);
     return fixture.directory.at(name);
   };
-  const foreign = real.slice();
+  const otherArchitecture = real.slice();
   // e_machine 183: aarch64.
-  foreign.set([183, 0], 18);
+  otherArchitecture.set([183, 0], 18);
   const other = 'case "$*" in *--hot-restart-version*) echo 99.1; exit 0;; esac';
   const invalid = 'case "$*" in *--mode*validate*) echo "error: no" >&2; exit 1;; esac';
   const hangs = 'case "$*" in *--version*) sleep 60;; esac';
   const cases: readonly (readonly [readonly string[], RegExp])[] = [
     [[envoyPath("1.40.0"), "--sha256", "0".repeat(64)], /digest.differs.*expected 0000/],
-    [[write("foreign", foreign)], /binary.wrong.architecture.*aarch64/],
+    [[write("foreign", otherArchitecture)], /binary.wrong.architecture.*aarch64/],
     [[write("short", real.subarray(0, 50_000_000))], /binary.not.executable.*truncated/],
     [
       [fixture.directory.write("text", "hello, I am no executable at all")],
@@ -300,10 +300,10 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
     assert.notEqual(readBinaryStoreSymlink(fixture, "current"), before[0]);
     const undone = findEvents(epochd, "binary_rolled_back").length;
-    const lives = findEvents(epochd, "epoch_live").length;
+    const liveCount = findEvents(epochd, "epoch_live").length;
     Deno.writeTextFileSync(crash, "");
     await until("the push is rolled back", () => findEvents(epochd, "binary_rolled_back").length > undone);
-    await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > lives);
+    await until("the previous binary is LIVE again", () => findEvents(epochd, "epoch_live").length > liveCount);
     assert.deepEqual(
       [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")],
       before,

@@ -168,20 +168,20 @@ export class Pod {
       }
       case "query_identity": {
         const { attempt } = effect;
-        const askedAtMs = node.scheduler.nowMs;
+        const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           const identity = node.adminServerInfo();
-          const answer = identity === undefined
+          const response = identity === undefined
             ? { kind: "silent", why: "refused", detail: "refused" } as const
             : { kind: "answered", identity } as const;
-          this.submit({ kind: "identity", attempt, askedAtMs, answer });
+          this.submit({ kind: "identity", attempt, sentAtMs, response });
         });
       }
       case "query_inventory": {
-        const askedAtMs = node.scheduler.nowMs;
+        const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           const inventory = node.adminServerInfo() === undefined ? undefined : { listeners: 1, clusters: 1 };
-          this.submit({ kind: "inventory", attempt: effect.attempt, askedAtMs, inventory });
+          this.submit({ kind: "inventory", attempt: effect.attempt, sentAtMs, inventory });
         });
       }
       case "query_connections":
@@ -232,7 +232,7 @@ export class Pod {
         return this.#lock.release();
       case "request_slot_stop":
         return this.#scheduleAfterRandomDelay(0, 5, () => {
-          if (effect.isAsked && !this.hasExited) node.stopRequestedBy = this.index;
+          if (effect.isRequested && !this.hasExited) node.stopRequestedBy = this.index;
           else if (node.stopRequestedBy === this.index) node.stopRequestedBy = undefined;
         });
       case "observe_peers":
@@ -300,10 +300,10 @@ export class Pod {
     });
   }
 
-  #observePeers({ admin, askOwner, probeLock, probeTakeover }: PeerQuery): void {
+  #observePeers({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): void {
     const { node } = this;
-    const asks = admin !== undefined || askOwner === true;
-    const askedAtMs = node.scheduler.nowMs;
+    const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
+    const sentAtMs = node.scheduler.nowMs;
     // Read the files and query the admin at different times, because the real observation is not atomic either.
     this.#scheduleAfterRandomDelay(0, 5, () => {
       const { beat, owner } = node.files;
@@ -311,7 +311,7 @@ export class Pod {
       const isLocked = node.lockedBy !== undefined && node.lockedBy !== this.index;
       const isToEnd = node.stopRequestedBy !== undefined && node.stopRequestedBy !== this.index;
       this.#scheduleAfterRandomDelay(0, 20, () => {
-        const identity = asks && slots.length > 0 ? node.adminServerInfo() : undefined;
+        const identity = shouldQueryAdmin && slots.length > 0 ? node.adminServerInfo() : undefined;
         const observation: PeerObservation = {
           heartbeat: beat === undefined
             ? { kind: "none" }
@@ -326,7 +326,7 @@ export class Pod {
           ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
           ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#findOrphanedAndStartingEnvoys() } : {}),
         };
-        this.submit({ kind: "peers_observed", askedAtMs, observation });
+        this.submit({ kind: "peers_observed", sentAtMs, observation });
       });
     });
   }

@@ -22,7 +22,7 @@ export type FileContents = Readonly<Record<WatchedFile, Content>>;
 export type PreflightResult = { readonly kind: "passed"; readonly plan: Plan } | {
   readonly kind: "refused";
   readonly refusal: Refusal;
-  readonly looked?: Pick<Plan, "bootstrapDigest" | "binaryDigest">;
+  readonly checkedDigests?: Pick<Plan, "bootstrapDigest" | "binaryDigest">;
 };
 
 const storedBinaryPath = (digest: string): string => `/slots/${digest}`;
@@ -78,18 +78,18 @@ export class SimulatedFiles {
 }
 
 export function simulatePreflight({ bootstrap, binary }: FileContents, depth: "first" | "full"): PreflightResult {
-  const looked = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
+  const checkedDigests = { bootstrapDigest: bootstrap.digest, binaryDigest: binary.digest };
   const behaviours = [bootstrap.behaviour, binary.behaviour];
   if (!bootstrap.usable || !binary.usable || behaviours.includes("unreadable")) {
     return { kind: "refused", refusal: refusal("bootstrap_unreadable", "it is a directory") };
   }
   if (depth === "full" && behaviours.includes("refused")) {
-    return { kind: "refused", refusal: refusal("bootstrap_invalid", "no such field: 'foo'"), looked };
+    return { kind: "refused", refusal: refusal("bootstrap_invalid", "no such field: 'foo'"), checkedDigests };
   }
   return {
     kind: "passed",
     plan: {
-      ...looked,
+      ...checkedDigests,
       key: `${bootstrap.digest}+${binary.digest}`,
       bootstrapPath: `/state/${bootstrap.digest}`,
       binaryPath: storedBinaryPath(binary.digest),

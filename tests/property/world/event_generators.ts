@@ -92,14 +92,14 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
       kind: kind("preflight_refused"),
       attempt,
       refusal: why,
-      looked: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
+      checkedDigests: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
     },
     { requiredKeys: ["kind", "attempt", "refusal"] },
   ),
   checked_early: fc.record({
     kind: kind("checked_early"),
     refusal: why,
-    looked: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
+    checkedDigests: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
   }),
   held: fc.record({
     kind: kind("held"),
@@ -121,7 +121,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   traffic: fc.record({
     kind: kind("traffic"),
     attempt,
-    askedAtMs: fc.nat({ max: 100_000 }),
+    sentAtMs: fc.nat({ max: 100_000 }),
     traffic: fc.option(
       fc.record({
         flush: fc.nat(9),
@@ -152,8 +152,8 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   identity: fc.record({
     kind: kind("identity"),
     attempt,
-    askedAtMs: fc.nat({ max: 200_000 }),
-    answer: fc.oneof(
+    sentAtMs: fc.nat({ max: 200_000 }),
+    response: fc.oneof(
       fc.record({
         kind: kind("answered"),
         identity: fc.record({
@@ -173,7 +173,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   inventory: fc.record({
     kind: kind("inventory"),
     attempt,
-    askedAtMs: fc.nat({ max: 200_000 }),
+    sentAtMs: fc.nat({ max: 200_000 }),
     inventory: fc.option(
       fc.record({ controlPlaneConnected: fc.boolean(), listeners: fc.nat({ max: 2 }), clusters: fc.nat({ max: 2 }) }),
       { nil: undefined },
@@ -217,7 +217,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   }),
   gate_response: fc.record({
     kind: kind("gate_response"),
-    answer: fc.oneof(
+    response: fc.oneof(
       fc.record({ kind: kind("open"), digest: fc.option(digest, { nil: undefined }) }),
       fc.record({ kind: kind("closed"), why: text }),
       fc.record({ kind: kind("away"), problem: text }),
@@ -228,7 +228,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   settings: fc.record({ kind: kind("settings") }),
   links_written: fc.record({ kind: kind("links_written") }),
   handoff_lock: fc.record({ kind: kind("handoff_lock"), attempt, taken: fc.boolean() }),
-  peers_observed: fc.record({ kind: kind("peers_observed"), askedAtMs: fc.nat({ max: 200_000 }), observation }),
+  peers_observed: fc.record({ kind: kind("peers_observed"), sentAtMs: fc.nat({ max: 200_000 }), observation }),
   published: fc.record({ kind: kind("published"), problem: fc.option(text, { nil: undefined }) }),
   timer: fc.record({ kind: kind("timer"), name: fc.constantFrom(...TIMER_NAMES) }),
 };

@@ -38,7 +38,7 @@ export class Responder {
     private readonly drains: DrainingEnvoys,
     private readonly random: Random,
     private readonly seesSockets: boolean,
-    private readonly submit: (answer: EventData) => void,
+    private readonly submit: (event: EventData) => void,
   ) {}
 
   /** Number of responses that have not been delivered yet. */
@@ -52,25 +52,25 @@ export class Responder {
 
   respondTo(query: Query): void {
     const { attempt } = query;
-    const askedAtMs = this.#nowMs;
+    const sentAtMs = this.#nowMs;
     switch (query.kind) {
       case "query_identity": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "identity",
           attempt,
-          askedAtMs,
-          answer: typeof answer === "string"
-            ? { kind: "silent", why: answer, detail: answer }
-            : { kind: "answered", identity: answer },
+          sentAtMs,
+          response: typeof result === "string"
+            ? { kind: "silent", why: result, detail: result }
+            : { kind: "answered", identity: result },
         }));
       }
       case "query_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "inventory",
           attempt,
-          askedAtMs,
-          inventory: typeof answer === "string" ? undefined : { ...connected, listeners: 1, clusters: 2 },
+          sentAtMs,
+          inventory: typeof result === "string" ? undefined : { ...connected, listeners: 1, clusters: 2 },
         }));
       }
       case "query_remaining_connections": {
@@ -87,14 +87,14 @@ export class Responder {
         return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), () => {
           const { adminHolder: envoy } = this.envoys;
           const traffic = envoy?.attempt === attempt ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
-          return { kind: "traffic", attempt, askedAtMs, traffic };
+          return { kind: "traffic", attempt, sentAtMs, traffic };
         });
       }
       case "query_connections": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "connections",
           attempt,
-          connections: typeof answer === "string" ? undefined : { active: this.connections, total: 10 },
+          connections: typeof result === "string" ? undefined : { active: this.connections, total: 10 },
         }));
       }
       case "query_vitals": {
@@ -107,34 +107,34 @@ export class Responder {
         });
       }
       case "drain": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (answer) => ({
+        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "drain_result",
           attempt,
-          ok: typeof answer !== "string",
+          ok: typeof result !== "string",
           detail: "drain",
         }));
       }
     }
   }
 
-  #queryAdmin<T>(read: () => T | "timeout", toEvent: (answer: T | "timeout") => EventData): void {
+  #queryAdmin<T>(read: () => T | "timeout", toEvent: (response: T | "timeout") => EventData): void {
     this.respondAfter(1, 30, () => {
-      const answer = read();
-      const delayMs = answer === "timeout"
+      const response = read();
+      const delayMs = response === "timeout"
         ? ADMIN_TIMEOUT_MS
         : this.random.chance(0.03)
         ? this.random.between(100, 900)
         : 0;
-      this.respondAfter(delayMs, delayMs, () => this.submit(toEvent(answer)));
+      this.respondAfter(delayMs, delayMs, () => this.submit(toEvent(response)));
     });
   }
 
   /** Schedules a response after a random delay in the given range, and counts it as pending until then. */
-  respondAfter(fromMs: number, toMs: number, answer: () => void): void {
+  respondAfter(fromMs: number, toMs: number, respond: () => void): void {
     this.#pending++;
     this.schedule(fromMs, toMs, () => {
       this.#pending--;
-      answer();
+      respond();
     });
   }
 

@@ -57,8 +57,8 @@ export interface SimulatedGate {
   readonly scheduler: Scheduler;
   readonly record: GateRecord;
   /** Requests the fleet lock, and delivers the response after a delay. */
-  acquire(serving: string | undefined, answer: (answer: GateResponse) => void): void;
-  release(answer: (problem: string | undefined) => void): void;
+  acquire(serving: string | undefined, respond: (response: GateResponse) => void): void;
+  release(respond: (problem: string | undefined) => void): void;
   persistLock(why: string): void;
   persistApproved(bootstrap: string): void;
 }
@@ -118,7 +118,7 @@ export class SupervisorSimulation {
       this.#drains,
       this.#random,
       seesSockets,
-      (answer) => this.submitEvent(answer),
+      (event) => this.submitEvent(event),
     );
     this.#notifyCoreOfFileContent("bootstrap");
     this.#notifyCoreOfFileContent("binary");
@@ -177,8 +177,8 @@ export class SupervisorSimulation {
   /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
   pushBinary(digest: string, behaviour: Behaviour, request: string): void {
     const { phase, switched } = this.state;
-    const mayAsk = switched === undefined || switched.kind === "on_trial";
-    if (!mayAsk || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
+    const canRequest = switched === undefined || switched.kind === "on_trial";
+    if (!canRequest || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
     this.contents.pushBinary({ digest, behaviour, usable: true });
     this.#notifyCoreOfFileContent("binary");
     this.triggerRestart("push", [request]);
@@ -280,7 +280,10 @@ export class SupervisorSimulation {
         });
       }
       case "request_approval":
-        return this.fleet?.acquire(effect.serving, (answer) => this.submitEvent({ kind: "gate_response", answer }));
+        return this.fleet?.acquire(
+          effect.serving,
+          (response) => this.submitEvent({ kind: "gate_response", response }),
+        );
       case "release_fleet_lock":
         return this.fleet?.release((problem) => this.submitEvent({ kind: "fleet_lock_released", problem }));
       case "save_fleet_lock":

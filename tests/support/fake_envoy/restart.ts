@@ -113,7 +113,7 @@ export class ChildSide {
 
   #onDisconnect(): void {
     if (!this.#terminateSent) this.#onLost();
-    for (const answer of this.#pendingResponses.splice(0)) answer();
+    for (const respond of this.#pendingResponses.splice(0)) respond();
   }
 }
 

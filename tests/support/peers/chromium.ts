@@ -70,7 +70,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   await within("the DevTools WebSocket to open", new Promise((resolve) => socket.onopen = resolve));
   const errors: string[] = [];
   const requests: string[] = [];
-  const waiting = new Map<number, (answer: DevToolsResponse) => void>();
+  const waiting = new Map<number, (response: DevToolsResponse) => void>();
   const loads = new Set<() => void>();
   let last = 0;
   socket.onmessage = ({ data }) => {
@@ -87,7 +87,7 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
   };
   const send = async (method: string, params: Record<string, unknown> = {}): Promise<Record<string, unknown>> => {
     const id = ++last;
-    const answer = await within(
+    const response = await within(
       method,
       new Promise<DevToolsResponse>((resolve) => {
         waiting.set(id, resolve);
@@ -95,8 +95,8 @@ export async function openBrowser(size = { width: 1280, height: 1500 }): Promise
       }),
     );
     waiting.delete(id);
-    if (answer.error !== undefined) throw new Error(`${method}: ${answer.error.message}`);
-    return answer.result ?? {};
+    if (response.error !== undefined) throw new Error(`${method}: ${response.error.message}`);
+    return response.result ?? {};
   };
   for (const domain of ["Page", "Runtime", "Log", "Network"]) await send(`${domain}.enable`);
   return {

@@ -60,8 +60,8 @@ Deno.test("the API client fetches the status and requests restarts", async () =>
 
 Deno.test("the API client returns problem responses unchanged", async () => {
   await using api = await startTestApi();
-  const answer = await createApiClient(api.path).restart("nobody", { wait: "accepted", force: false });
-  assert.equal(answer.kind === "problem" && answer.problem.status, 404);
+  const response = await createApiClient(api.path).restart("nobody", { wait: "accepted", force: false });
+  assert.equal(response.kind === "problem" && response.problem.status, 404);
 });
 
 Deno.test("the API client distinguishes a missing socket from one that no supervisor listens on", async () => {
@@ -89,7 +89,7 @@ Deno.test("the API client distinguishes a missing socket from one that no superv
 Deno.test("the API client times out if the supervisor hangs", async () => {
   await using dir = tempDir();
   await using unresponsive = startStubServer(dir, undefined);
-  const client = createApiClient(unresponsive.path, { answerMs: 30 });
+  const client = createApiClient(unresponsive.path, { timeoutMs: 30 });
   assert.match(
     expectUnreachableReason(await within("the status request to time out", client.status())),
     /did not respond within 0.03 s/,

@@ -86,7 +86,7 @@ Deno.test("HTTP/1.1 meter client: `connection: close` is a graceful close, not a
     hasResponses(5),
   );
   assert.deepEqual(counts.losses, []);
-  assert.ok(counts.toldToGo >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
+  assert.ok(counts.closeNotices >= 4 && counts.idleClosed === 0, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is counted separately, not as a loss", async () => {
@@ -95,7 +95,7 @@ Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is c
     conn.close();
   };
   const counts = await runClientAgainstScript(runKeepAliveClient, script, (tally) => tally.counts().idleClosed >= 3);
-  assert.deepEqual([counts.losses, counts.toldToGo], [[], 0]);
+  assert.deepEqual([counts.losses, counts.closeNotices], [[], 0]);
 });
 
 Deno.test("HTTP/1.1 meter client: a connection closed before the response is a reset", async () => {
@@ -172,7 +172,7 @@ Deno.test("HTTP/2 meter client: a GOAWAY after the response is a graceful close,
     await write(conn, Uint8Array.of(...SETTINGS, ...RESPONSE_THEN_GOAWAY));
   }, hasResponses(4));
   assert.deepEqual(counts.losses, []);
-  assert.ok(counts.toldToGo >= 3, JSON.stringify(counts));
+  assert.ok(counts.closeNotices >= 3, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/2 meter client: a request that a GOAWAY marks as unprocessed is retried", async () => {
@@ -182,7 +182,7 @@ Deno.test("HTTP/2 meter client: a request that a GOAWAY marks as unprocessed is 
     await write(conn, Uint8Array.of(...SETTINGS, ...frames));
   }, hasResponses(1));
   assert.deepEqual([counts.losses, counts.sent], [[], counts.answered]);
-  assert.ok(counts.toldToGo >= 1, JSON.stringify(counts));
+  assert.ok(counts.closeNotices >= 1, JSON.stringify(counts));
 });
 
 Deno.test("HTTP/2 meter client: REFUSED_STREAM is a graceful close, and any other RST_STREAM is a reset", async () => {
@@ -193,7 +193,7 @@ Deno.test("HTTP/2 meter client: REFUSED_STREAM is a graceful close, and any othe
   };
   const refused = await runClientAgainstScript(runHttp2Client, resetStreamWith(7), hasResponses(1));
   assert.deepEqual([refused.losses, refused.sent], [[], refused.answered]);
-  assert.ok(refused.toldToGo >= 1, JSON.stringify(refused));
+  assert.ok(refused.closeNotices >= 1, JSON.stringify(refused));
   assert.deepEqual(listLossKinds(await runClientAgainstScript(runHttp2Client, resetStreamWith(2), hasLoss)), ["reset"]);
 });
 

@@ -208,8 +208,8 @@ Deno.test("graceful and idle closes are not losses, and a withdrawn request does
   tally.recordSent();
   tally.recordLoss(makeLostRequest("reset", 500));
   tally.finish(900);
-  const { sent, answered, toldToGo, idleClosed, losses, longestGapMs } = tally.counts();
-  assert.deepEqual([sent, answered, toldToGo, idleClosed, losses.length], [4, 3, 1, 1, 1]);
+  const { sent, answered, closeNotices, idleClosed, losses, longestGapMs } = tally.counts();
+  assert.deepEqual([sent, answered, closeNotices, idleClosed, losses.length], [4, 3, 1, 1, 1]);
   assert.equal(longestGapMs, 450, "the gap runs from the last response to the end of the run");
 });
 
@@ -230,7 +230,7 @@ const LOAD: LoadReport = {
   endMs: 20_000,
   responses: Array.from({ length: 1_100 }, (_, at) => ({ atMs: 9_005 + 10 * at, tookMs: 1 })),
   wrong: [{ sentAtMs: 12_000, atMs: 12_001, status: 503 }],
-  toldToGo: 16,
+  closeNotices: 16,
   errors: { refused: 40_000, reset: 2, unanswered: 0 },
   restartsAtMs: [],
 };
@@ -270,7 +270,7 @@ Deno.test("the scenario report counts connections held across a handoff and thro
   const sessions = [[9_000, 10_100], [9_000, 12_000], [9_500, 13_300], [10_300, 14_000]] as const;
   const [row] =
     buildReport([HANDOFF], [], LOAD, sessions.map(([openedAtMs, lastAtMs]) => ({ openedAtMs, lastAtMs }))).rows;
-  assert.deepEqual([row?.heldAcross, row?.wholeDrains], [2, 1]);
+  assert.deepEqual([row?.heldAcross, row?.heldForFullDrain], [2, 1]);
 });
 
 Deno.test("the scenario report counts each kind of load error, and wrk's reconnect attempts once per connection and handoff", () => {
@@ -295,7 +295,7 @@ Deno.test("the load log is parsed into responses, wrong responses and graceful c
   const log = parseLog("1000000\t200\t1500\t0\n1002000\t503\t700\t0\n1003000\t200\t100\t1\n1004000\t20");
   assert.deepEqual(log.responses, [{ atMs: 1_001.5, tookMs: 1.5 }, { atMs: 1_003.1, tookMs: 0.1 }]);
   assert.deepEqual(log.wrong, [{ sentAtMs: 1_002, atMs: 1_002.7, status: 503 }]);
-  assert.equal(log.toldToGo, 1);
+  assert.equal(log.closeNotices, 1);
 });
 
 Deno.test("socket errors are parsed from wrk's summary, and are zero if it lists none", () => {

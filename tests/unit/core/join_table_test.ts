@@ -76,7 +76,7 @@ for (const [sockets, adminResponse, heartbeat, expected, epoch] of CASES) {
     });
     // Without hot restart sockets, an admin response cannot come from an epoch of this base id.
     const expectedResponse = sockets === "none" && adminResponse === "fits" ? "odd" : adminResponse;
-    assert.deepEqual(classifyObservation(observation), { sockets, answer: expectedResponse, beat: heartbeat });
+    assert.deepEqual(classifyObservation(observation), { sockets, admin: expectedResponse, heartbeat });
     assert.equal(decideJoin(observation), expected);
     assert.equal(epochToJoin(observation, expected), epoch);
   });
@@ -84,10 +84,10 @@ for (const [sockets, adminResponse, heartbeat, expected, epoch] of CASES) {
 
 Deno.test("epoch 0 is never started while a parent socket exists", () => {
   for (const socketIndexes of [[0], [1], [2], [0, 1], [0, 2], [1, 2], [0, 1, 2]]) {
-    for (const answer of Object.values(ADMIN_RESPONSES)) {
+    for (const response of Object.values(ADMIN_RESPONSES)) {
       for (const heartbeat of Object.values(HEARTBEATS)) {
         for (const sameBoot of [true, false]) {
-          const observation = makeObservation({ socketIndexes, heartbeat, sameBoot, ...answer });
+          const observation = makeObservation({ socketIndexes, heartbeat, sameBoot, ...response });
           assert.notEqual(decideJoin(observation), "fresh_start");
           assert.equal(typeof epochToJoin(observation, decideJoin(observation)), "number");
         }
@@ -98,7 +98,7 @@ Deno.test("epoch 0 is never started while a parent socket exists", () => {
 
 Deno.test("a heartbeat is fresh only if it is neither too old nor too far in the future, and from this boot", () => {
   const classifyHeartbeat = (ageMs: number, sameBoot?: boolean) =>
-    classifyObservation(makeObservation({ heartbeat: makeHeartbeat(0, ageMs), sameBoot })).beat;
+    classifyObservation(makeObservation({ heartbeat: makeHeartbeat(0, ageMs), sameBoot })).heartbeat;
   assert.equal(classifyHeartbeat(HEARTBEAT_STALE_MS), "fresh");
   assert.equal(classifyHeartbeat(HEARTBEAT_STALE_MS + 1), "unfit");
   assert.equal(classifyHeartbeat(-HEARTBEAT_MAX_SKEW_MS), "fresh");
@@ -109,11 +109,11 @@ Deno.test("a heartbeat is fresh only if it is neither too old nor too far in the
 
 Deno.test("a DRAINING Envoy can be joined, but an INITIALIZING one cannot", () => {
   assert.equal(
-    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "DRAINING") })).answer,
+    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "DRAINING") })).admin,
     "fits",
   );
   assert.equal(
-    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "INITIALIZING") })).answer,
+    classifyObservation(makeObservation({ socketIndexes: [1], ...makeAdminResponse(4, "INITIALIZING") })).admin,
     "odd",
   );
 });

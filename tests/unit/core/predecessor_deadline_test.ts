@@ -42,7 +42,7 @@ const initialising = makeState({
     child: makeChild(3, 1, long),
     lastResponse: {
       identity: { epoch: 1, state: "INITIALIZING", version: "x", hotRestartVersion: "11.104" },
-      askedAtMs: 1_000,
+      sentAtMs: 1_000,
     },
     deadlineAtMs: undefined,
     before: undefined,
@@ -54,8 +54,8 @@ Deno.test("an overdue predecessor is logged with the deadline that its timer was
   const live = applyEvent(initialising, {
     kind: "identity",
     attempt: 3,
-    askedAtMs: 2_900,
-    answer: { kind: "answered", identity },
+    sentAtMs: 2_900,
+    response: { kind: "answered", identity },
   });
   assert.equal(live.getTimerMs("predecessor"), DEADLINE_MS);
   const overdue = applyEvent(live.next, { kind: "timer", name: "predecessor" }, 3_000 + DEADLINE_MS);
@@ -98,7 +98,7 @@ Deno.test("a superseded supervisor kills its third generation and waits for it b
   };
   const { state, effects } = transition(
     superseded,
-    { kind: "peers_observed", askedAtMs: 2_500, observation, atMs: 2_600 },
+    { kind: "peers_observed", sentAtMs: 2_500, observation, atMs: 2_600 },
     exits,
   );
   assert.ok(effects.some((effect) => effect.kind === "signal" && effect.attempt === 2 && effect.signal === "SIGKILL"));

@@ -64,8 +64,8 @@ Deno.test("if the parent crashes or exits before parent shutdown time, its child
 Deno.test("an admin request that epochd itself failed to send does not affect Envoy's health", () => {
   let state = makeServingState();
   for (let atMs = 10_000; atMs < 60_000; atMs += 1_000) {
-    const answer = { kind: "silent", why: "unasked", detail: "Too many open files" } as const;
-    const step = transition(state, { kind: "identity", attempt: 2, askedAtMs: atMs - 1, answer, atMs }, settings);
+    const response = { kind: "silent", why: "unasked", detail: "Too many open files" } as const;
+    const step = transition(state, { kind: "identity", attempt: 2, sentAtMs: atMs - 1, response, atMs }, settings);
     assert.deepEqual(step.facts, []);
     state = step.state;
   }

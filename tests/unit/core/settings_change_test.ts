@@ -115,8 +115,8 @@ Deno.test("shortening parent_shutdown_time does not shorten the deadline of a ha
   const live = applyEventAndCollectTimers(replacing, {
     kind: "identity",
     attempt: 2,
-    askedAtMs: 900,
-    answer: { kind: "answered", identity },
+    sentAtMs: 900,
+    response: { kind: "answered", identity },
   } as EventData, { parentShutdownTimeMs: 15_000 });
   assert.ok(live.set.predecessor! > 600_000, JSON.stringify(live.set));
 });

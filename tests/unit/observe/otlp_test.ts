@@ -112,8 +112,8 @@ Deno.test("the OTLP exporter does not retry a 401, and closes promptly if the co
   absent.otlp.send(entry);
   await absent.otlp.close();
   assert.equal(absent.problems.length, 1);
-  const { promise: answer, resolve } = Promise.withResolvers<Response>();
-  collector.respond = () => answer;
+  const { promise, resolve } = Promise.withResolvers<Response>();
+  collector.respond = () => promise;
   const hangs = createExporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
   hangs.otlp.send(entry);
   try {

@@ -9,7 +9,7 @@ import type { SwitchResult, Upload } from "../../../lib/runtime/binaries/binarie
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
-const options = { force: false, drained: false, gone: new AbortController().signal };
+const options = { force: false, drained: false, clientDisconnected: new AbortController().signal };
 
 function makeUpload(text: string): Upload {
   return {
@@ -76,7 +76,7 @@ async function createSwitchFixture() {
     async pushAndGoLive(text: string): Promise<string> {
       const switched = await change.push(makeUpload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
-      world.binaryPath = slots.pathOf(switched.digest);
+      world.binaryPath = slots.getBinaryPath(switched.digest);
       world.switched = "on_trial";
       return switched.digest!;
     },
@@ -114,7 +114,7 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
-  await fixture.undo(fixture.slots.pathOf(one));
+  await fixture.undo(fixture.slots.getBinaryPath(one));
   const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
   deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: one });
@@ -206,7 +206,7 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
-  await fixture.undo(fixture.slots.pathOf(one));
+  await fixture.undo(fixture.slots.getBinaryPath(one));
   deepStrictEqual([await fixture.slots.readSymlinkTargets(), fixture.loggedKinds()], [{ current: one }, [
     "binary_switched",
   ]]);
@@ -237,7 +237,7 @@ Deno.test("after a rollback from a binary that another tool linked, `current` po
   await fixture.slots.add(received, "1");
   await fixture.slots.switchTo(received.digest);
   await fixture.slots.commitSwitch();
-  await fixture.undo(fixture.slots.pathOf(one));
+  await fixture.undo(fixture.slots.getBinaryPath(one));
   strictEqual((await fixture.slots.readSymlinkTargets()).current, one);
 });
 
@@ -254,8 +254,8 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     if (isNewer) await slots.switchTo(received.digest);
     // Run two rollbacks of the binary concurrently, because the state machine can request both in one transition.
     await Promise.all([
-      links.revertBinarySwitch("superseded_by_crash", slots.pathOf(one)),
-      links.revertBinarySwitch("it died", "/envoy", slots.pathOf(one)),
+      links.revertBinarySwitch("superseded_by_crash", slots.getBinaryPath(one)),
+      links.revertBinarySwitch("it died", "/envoy", slots.getBinaryPath(one)),
     ]);
     strictEqual((await slots.readSymlinkTargets()).current, isNewer ? received.digest : undefined);
   }

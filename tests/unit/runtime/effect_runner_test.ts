@@ -15,7 +15,7 @@ for (const kind of ["query_identity", "query_inventory"] as const) {
       { admin: { queryIdentity: fakeAdminRequest, queryInventory: fakeAdminRequest } } as unknown as ServicePorts,
       clock,
       new Timers(clock, () => {}),
-      (happening) => events.push(happening),
+      (event) => events.push(event),
       (where, error) => assert.fail(`${where}: ${error}`),
     );
     const makeRequestEffect = (attempt: number): Effect => ({ kind, attempt, admin: { kind: "unix", path: "/none" } });
@@ -29,7 +29,7 @@ for (const kind of ["query_identity", "query_inventory"] as const) {
     responders[2]!();
     await nextTick();
     assert.equal(responders.length, 3);
-    const [first, second] = events.map((one) => "askedAtMs" in one ? one.askedAtMs : NaN);
+    const [first, second] = events.map((one) => "sentAtMs" in one ? one.sentAtMs : NaN);
     assert.ok(first! < second!, "the timestamp must be when the request was sent, not when it was queued");
   });
 }

@@ -17,7 +17,7 @@ export class FakeServices implements RunningServices {
     for (const name of names) this.states.set(name, "running");
   }
 
-  stateOf(name: string) {
+  getServiceState(name: string) {
     return this.states.get(name) ?? "absent";
   }
 

@@ -83,12 +83,12 @@ export const scenarios: readonly Scenario[] = [
       const raw = context.use(await HttpConnection.open({ port: tcpProxyPort }));
       assert.equal((await raw.request({ path: "/" })).status, 200);
       await stream.opened;
-      const askedMs = performance.now();
+      const requestedMs = performance.now();
       fixture.epochd.signal("SIGTERM");
       await assertExitsWithZero(fixture);
       const ended = await fixture.waitForEvent("drain_ended", undefined, 0);
       assert.deepEqual([ended.why, ended.connections], ["time_over", 2]);
-      assert.ok(performance.now() - askedMs >= 2_000, "epochd exited before the drain time");
+      assert.ok(performance.now() - requestedMs >= 2_000, "epochd exited before the drain time");
       assert.equal((await stream.outcome).kind, "broken");
       return "2 connections cut at the drain time and logged";
     },

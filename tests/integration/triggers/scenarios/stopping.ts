@@ -92,8 +92,8 @@ export const scenarios: readonly Scenario[] = [
   {
     name: "SIGTERM while the first epoch initialises exits with 0",
     async run(context) {
-      const silent = context.use(startBlackHole(freePort()));
-      const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
+      const blackHole = context.use(startBlackHole(freePort()));
+      const xds = { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 0 } as const;
       const fixture = context.startEpochd({ bootstrap: { xds } });
       await fixture.waitForEvent("epoch_progress", undefined, 0);
       await assertCleanShutdown(fixture);

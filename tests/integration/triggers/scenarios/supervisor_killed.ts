@@ -46,8 +46,8 @@ export const scenarios: readonly Scenario[] = [
       assert.equal(sockets.length, 1);
 
       // Keep the next Envoy from becoming LIVE, so that only stale state could make the service look ready.
-      const silent = context.use(startBlackHole(freePort()));
-      const xds = { kind: "ads", port: silent.port, initialFetchTimeoutMs: 0 } as const;
+      const blackHole = context.use(startBlackHole(freePort()));
+      const xds = { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 0 } as const;
       const { baseId } = first.epochd;
       const second = context.startEpochd({ directory, baseId, bootstrap: { xds } });
       await second.waitForEvent("stale_marker_removed", undefined, 0);

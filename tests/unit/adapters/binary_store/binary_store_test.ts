@@ -111,8 +111,8 @@ Deno.test("pruning the binary store keeps the current, previous and running bina
     await store.switchTo(digest);
     await store.commitSwitch();
   }
-  await store.prune([store.pathOf(digests[3])]);
-  const listed = await store.list(store.pathOf(digests[3]));
+  await store.prune([store.getBinaryPath(digests[3])]);
+  const listed = await store.list(store.getBinaryPath(digests[3]));
   deepStrictEqual(listed.map(({ digest }) => digests.indexOf(digest)), [7, 6, 5, 3, 1, 0]);
   deepStrictEqual(listed.filter(({ running }) => running).map(({ digest }) => digest), [digests[3]]);
   deepStrictEqual(listStoreEntries(directory).length, 6 + 2);

@@ -163,7 +163,7 @@ Deno.test("an invalid bootstrap is refused with Envoy's reason and the checked d
     for (let i = 0; i < 2; i++) {
       const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
       deepStrictEqual(outcome.refusal, { name: "bootstrap_invalid", detail: "it is bad" });
-      deepStrictEqual(outcome.looked, {
+      deepStrictEqual(outcome.checkedDigests, {
         bootstrapDigest: sha256(`${BOOTSTRAP}bad: true\n`),
         binaryDigest: good.binaryDigest,
       });
@@ -179,7 +179,7 @@ Deno.test("a binary with another hot restart version is refused before validatio
     const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
     strictEqual(outcome.refusal.name, "hot_restart_version_differs");
     match(outcome.refusal.detail, /prints hot restart version 12\.200, the serving epoch has 11\.104/);
-    strictEqual(outcome.looked?.bootstrapDigest, sha256(BOOTSTRAP));
+    strictEqual(outcome.checkedDigests?.bootstrapDigest, sha256(BOOTSTRAP));
     deepStrictEqual(fixture.runs, ["--hot-restart-version"]);
     fixture.installEnvoy("echo oops; exit 1");
     strictEqual(expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted)).refusal.name, "spawn_failed");
@@ -190,14 +190,14 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
     const { dir, preflight } = fixture;
     const name = async () => {
       const outcome = expectRefused(await preflight.run(FIRST_START, neverAborted));
-      return `${outcome.refusal.name}${outcome.looked === undefined ? "" : " (looked)"}`;
+      return `${outcome.refusal.name}${outcome.checkedDigests === undefined ? "" : " (with digests)"}`;
     };
     fixture.writeBootstrap("");
     strictEqual(await name(), "bootstrap_invalid");
     fixture.writeBootstrap("admin: {address");
-    strictEqual(await name(), "bootstrap_invalid (looked)");
+    strictEqual(await name(), "bootstrap_invalid (with digests)");
     fixture.writeBootstrap("admin: {}");
-    strictEqual(await name(), "admin_address_missing (looked)");
+    strictEqual(await name(), "admin_address_missing (with digests)");
     Deno.removeSync(dir.at("envoy.yaml"));
     strictEqual(await name(), "bootstrap_missing");
     Deno.mkdirSync(dir.at("envoy.yaml"));
@@ -208,7 +208,7 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
     strictEqual(await name(), "binary_not_executable");
     Deno.writeTextFileSync(dir.at("envoy"), "neither ELF nor script");
     Deno.chmodSync(dir.at("envoy"), 0o755);
-    strictEqual(await name(), "binary_not_elf (looked)");
+    strictEqual(await name(), "binary_not_elf (with digests)");
     Deno.removeSync(dir.at("envoy"));
     strictEqual(await name(), "binary_missing");
   }));
@@ -267,7 +267,7 @@ Deno.test("a failure to write the snapshot is not blamed on the bootstrap's cont
     fixture.dir.write("state", "a file in the way");
     const outcome = expectRefused(await fixture.preflight.run(FULL_PREFLIGHT, neverAborted));
     strictEqual(outcome.refusal.name, "snapshot_failed");
-    strictEqual(outcome.looked, undefined);
+    strictEqual(outcome.checkedDigests, undefined);
   }));
 
 Deno.test("a base id that is in use is refused only in the preflight of a first start", async () => {
@@ -293,7 +293,7 @@ Deno.test("aborting a preflight promptly kills the process that it started", () 
       fixture.preflight.run(FULL_PREFLIGHT, AbortSignal.timeout(100)),
     );
     strictEqual(expectRefused(outcome).refusal.name, "stopping");
-    strictEqual(expectRefused(outcome).looked, undefined);
+    strictEqual(expectRefused(outcome).checkedDigests, undefined);
   }));
 
 Deno.test("pruning removes the snapshots of bootstraps that are no longer needed", () =>

@@ -119,13 +119,13 @@ Deno.test("a file watch detects repeated ConfigMap symlink swaps", async () => {
 Deno.test("a file watch keeps using inotify if a directory disappears just before it is watched", async () => {
   await using dir = tempDir();
   Deno.symlinkSync(dir.write("old/envoy.yaml", "one"), dir.at("envoy.yaml"));
-  const watchAfterSwap: typeof watchDirectories = (directories, hear) => {
+  const watchAfterSwap: typeof watchDirectories = (directories, onEvents) => {
     if (directories.includes(dir.at("old"))) {
       Deno.symlinkSync(dir.write("new/envoy.yaml", "two"), dir.at("next"));
       Deno.renameSync(dir.at("next"), dir.at("envoy.yaml"));
       Deno.removeSync(dir.at("old"), { recursive: true });
     }
-    return watchDirectories(directories, hear);
+    return watchDirectories(directories, onEvents);
   };
   using watched = new WatchRecorder(dir.at("envoy.yaml"), { watchDirectories: watchAfterSwap });
   await watched.waitForContent("two");
@@ -192,9 +192,9 @@ Deno.test("a file watch survives its directory being removed, recreated or repla
 Deno.test("a file watch falls back to polling if inotify fails, and returns to inotify later", async () => {
   await using dir = tempDir();
   let failing = true;
-  const watchOrFail: typeof watchDirectories = (directories, hear) => {
+  const watchOrFail: typeof watchDirectories = (directories, onEvents) => {
     if (failing) throw new Error("Too many open files (os error 24)");
-    return watchDirectories(directories, hear);
+    return watchDirectories(directories, onEvents);
   };
   using watched = new WatchRecorder(dir.write("envoy.yaml", "one"), { pollMs: 20, watchDirectories: watchOrFail });
   await watched.waitForContent("one");

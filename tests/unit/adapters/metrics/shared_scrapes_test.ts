@@ -29,8 +29,8 @@ function simulateEnvoy(queryMs: number) {
     /** Starts a scrape and returns an object that is filled in when the scrape finishes. */
     scrape(request: Partial<ScrapeRequest> = {}) {
       const result: { query?: string; atMs?: number } = {};
-      const { signal: gone } = new AbortController();
-      void scrapes.scrape({ usedOnly: false, filter: "", isAuthenticated: false, gone, ...request })
+      const { signal: clientDisconnected } = new AbortController();
+      void scrapes.scrape({ usedOnly: false, filter: "", isAuthenticated: false, clientDisconnected, ...request })
         .then((scrape) => Object.assign(result, { query: "problem" in scrape && scrape.problem, atMs: nowMs }));
       return result;
     },
@@ -94,7 +94,7 @@ Deno.test("a queue of filtered scrapes delays neither unfiltered nor authenticat
 Deno.test("a query is not sent if all its clients have disconnected", async () => {
   const envoy = simulateEnvoy(1_000);
   const client = new AbortController();
-  for (const filter of ["a", "b"]) envoy.scrape({ filter, gone: client.signal });
+  for (const filter of ["a", "b"]) envoy.scrape({ filter, clientDisconnected: client.signal });
   envoy.scrape({ filter: "c" });
   client.abort();
   await envoy.advance(20_000);

@@ -13,7 +13,7 @@ function computeFetchDeadlines(
   return addFetchDeadlines({
     subscriptions: names.map((name) => ({
       name,
-      isAnswered: name in updateTimeBySubscription,
+      hasAcceptedUpdate: name in updateTimeBySubscription,
       accepted: 0,
       rejected: 0,
     })),

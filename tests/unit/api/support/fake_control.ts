@@ -83,7 +83,7 @@ export class FakeControl implements Control {
     return () => this.#observers.delete(observer);
   }
 
-  recent(): readonly RecordedFact[] {
+  getRecentFacts(): readonly RecordedFact[] {
     return this.#ring.all();
   }
 
