@@ -39,7 +39,7 @@ Deno.test("a second supervisor with the same arguments is refused and leaves the
 
   const same = await run(first.readyMarker);
   assert.equal(same.code, 2, same.stderr);
-  assert.match(same.stderr, new RegExp(`held by pid ${first.pid}, .*give another --ready-marker`));
+  assert.match(same.stderr, new RegExp(`held by pid ${first.pid}, .*use a different --ready-marker`));
   assert.equal(await fetchApiOwnerPid(first), first.pid);
   assert.equal(Deno.readTextFileSync(first.readyMarker).trim().split(" ")[2], String(first.pid));
 

@@ -238,8 +238,8 @@ export class FileBinaryStore implements BinaryStore {
     const digest = this.getStoredDigest(binaryPath);
     if (now.current === digest) return undefined;
     const previous = now.previous === digest ? undefined : now.previous;
-    const readSymlinkTargets: SymlinkTargets = { current: digest, previous };
-    return await this.#links.setTargets(readSymlinkTargets).then(() => undefined, describeError);
+    const targets: SymlinkTargets = { current: digest, previous };
+    return await this.#links.setTargets(targets).then(() => undefined, describeError);
   }
 
   async list(runningPath: string | undefined): Promise<readonly StoredBinary[]> {

@@ -296,8 +296,8 @@ export class SharedMemory implements SharedMemorySegment {
   async #waitForSocketsToClose(): Promise<HotRestartSocket[]> {
     const deadline = performance.now() + this.#exitWaitMs;
     for (;;) {
-      const listSockets = await this.listSockets();
-      if (listSockets.length === 0 || performance.now() >= deadline) return listSockets;
+      const sockets = await this.listSockets();
+      if (sockets.length === 0 || performance.now() >= deadline) return sockets;
       await new Promise((resolve) => setTimeout(resolve, 25));
     }
   }

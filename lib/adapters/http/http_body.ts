@@ -69,15 +69,15 @@ class BufferedReader {
 
   /** Reads one line and returns it without the line terminator. */
   async readLine(): Promise<string> {
-    let readLine = "";
+    let line = "";
     for (;;) {
       if (this.buffered.length === 0) await this.#refill();
       const end = this.buffered.indexOf(10);
       const part = end < 0 ? this.buffered : this.buffered.subarray(0, end);
-      readLine += String.fromCharCode(...part.subarray(0, MAX_LINE_BYTES));
+      line += String.fromCharCode(...part.subarray(0, MAX_LINE_BYTES));
       this.buffered = this.buffered.subarray(end < 0 ? part.length : end + 1);
-      if (readLine.length > MAX_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
-      if (end >= 0) return readLine.replace(/\r$/, "");
+      if (line.length > MAX_LINE_BYTES) throw new Error("a chunk-size or trailer line is too long");
+      if (end >= 0) return line.replace(/\r$/, "");
     }
   }
 

@@ -138,7 +138,7 @@ function subscribeToEvents(client: Client, notify: () => void): { close(): void 
 }
 
 interface Renderer {
-  renderStatus(renderStatus: SupervisorStatus, handoffs: readonly PastHandoff[]): void;
+  renderStatus(status: SupervisorStatus, handoffs: readonly PastHandoff[]): void;
   renderUnreachable(reason: string): void;
   end(): void;
 }

@@ -15,7 +15,7 @@ export interface SystemdNotifierOptions {
   readonly status: () => ManagedStatus;
   /** Calls back once every service has processed the events that are currently queued. */
   readonly checkEventQueues: (onProcessed: () => void) => void;
-  readonly onError: (onError: string) => void;
+  readonly onError: (problem: string) => void;
   readonly pid: number;
   /** Returns false while the supervisor that started this one is still the unit's main process. */
   readonly isMain: () => boolean;

@@ -6,7 +6,7 @@ import { version } from "../../base/version.ts";
 import { getErrorMessage } from "../../base/errors.ts";
 
 export interface OtlpOptions extends OtelSettings {
-  readonly onError: (onError: string) => void;
+  readonly onError: (problem: string) => void;
   readonly retryMs?: number;
 }
 

@@ -107,7 +107,7 @@ const CASES: readonly Case[] = [
     input: "no bootstrap",
     flags: { "--envoy-config": undefined },
     code: 2,
-    stderrPatterns: [/--envoy-config: missing \(Envoy's bootstrap/],
+    stderrPatterns: [/--envoy-config: missing \(Path of Envoy's bootstrap/],
   },
   {
     input: "a bootstrap that does not exist",
@@ -168,7 +168,7 @@ const CASES: readonly Case[] = [
     input: "--envoy-arg that disables hot restart",
     extraArgs: ["--envoy-arg", "--disable-hot-restart"],
     code: 2,
-    stderrPatterns: [/--envoy-arg --disable-hot-restart: expected no such flag: without hot restart/],
+    stderrPatterns: [/--envoy-arg --disable-hot-restart: expected no such flag: epochd requires hot restart/],
   },
   {
     input: "an admin address without a port",
@@ -235,7 +235,7 @@ const CASES: readonly Case[] = [
     flags: { "--api-socket": "DIR/file/api.sock", "--log-file": "DIR/epochd.log" },
     prepare: (directory) => directory.write("file", ""),
     code: 2,
-    stderrPatterns: [/API socket DIR\/file\/api\.sock: DIR\/file .*; --api-optional starts without the API/],
+    stderrPatterns: [/API socket DIR\/file\/api\.sock: cannot use DIR\/file: .*; --api-optional starts without the API/],
   },
   {
     input: "an API socket path that is a regular file",

@@ -60,7 +60,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   await waitForHandoff(epochd, 5, "done");
   const result = await epochd.command("restart", "--wait=verdict");
   assert.equal(result.code, 0, result.stderr);
-  assert.match(result.stdout, /no verdict: epoch 5 serves: \d+ requests, expected at least 20/);
+  assert.match(result.stdout, /no verdict: epoch 5 is serving: \d+ requests, expected at least 20/);
   assert.deepEqual(findEvents(epochd, "epoch_ending", "serving_epoch_died", "third_generation"), []);
 });
 

@@ -111,7 +111,7 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   const { pid: newest } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
   Deno.kill(Number(newest), "SIGSTOP");
   const open = await epochd.command("history").finally(() => Deno.kill(Number(newest), "SIGCONT"));
-  assert.match(open.stdout, /envoy 1 -> 2 +under way +signal +SIGHUP/);
+  assert.match(open.stdout, /envoy 1 -> 2 +in progress +signal +SIGHUP/);
   assert.match(
     open.stdout,
     /envoy 0 -> 1 +done +api +uid .*, pid \d+ \(\S+\) +LIVE after .*, drained .*, 2 connections drained, 2 cut, Envoy 1\.40\.0/,

@@ -31,7 +31,7 @@ Deno.test("restart --drained switches to an Envoy with an incompatible hot resta
   assert.equal((await serverInfo(fixture.admin)).version, "1.40.0", "a dry run must not restart Envoy");
   const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
-  assert.match(stdout, /^a drained restart of envoy ends \d+ connections?, given 1 s to leave/);
+  assert.match(stdout, /^a drained restart of envoy closes \d+ connections? after draining for 1 s/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version, info.state], [0, "1.39.3", "LIVE"]);
   assert.equal((await held.outcome).kind, "broken", "a stream that outlasts the drain must be cut");
