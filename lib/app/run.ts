@@ -294,7 +294,7 @@ async function serveApi(
       path,
       control: supervisor,
       configuration,
-      telemetry: telemetry,
+      telemetry,
       binaries,
       upgrade,
       log,

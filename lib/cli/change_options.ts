@@ -5,7 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { type ApiResult, type ConfigChangeParams, type ConfigChangeResponse } from "../api/client/client.ts";
+import type { ApiResult, ConfigChangeParams, ConfigChangeResponse } from "../api/client/client.ts";
 import type { WaitFlagValue } from "../api/routes/outcome.ts";
 import { formatConfigChange } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";

@@ -28,9 +28,12 @@ export async function checkBaseId(
   }
   const indexes = listSocketIndexes(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
-  const otherIndexes = indexes.filter((slot) => !own.has(slot));
+  const otherIndexes = indexes.filter((socketIndex) => !own.has(socketIndex));
   if (otherIndexes.length > 0) {
-    const pids = await findSocketOwnerPids(sockets.filter(({ slot }) => otherIndexes.includes(slot)), `${root}/proc`);
+    const pids = await findSocketOwnerPids(
+      sockets.filter(({ socketIndex }) => otherIndexes.includes(socketIndex)),
+      `${root}/proc`,
+    );
     const owner = pids.length > 0
       ? `process ${pids.map((pid) => describeProcess(root, pid)).join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
@@ -109,7 +112,7 @@ export function checkNetworkNamespace(
 }
 
 function listSocketIndexes(sockets: readonly HotRestartSocket[]): readonly number[] {
-  return [...new Set(sockets.filter(({ udp }) => !udp).map(({ slot }) => slot))].sort();
+  return [...new Set(sockets.filter(({ udp }) => !udp).map(({ socketIndex }) => socketIndex))].sort();
 }
 
 function readNetworkNamespace(root: string, process: string): string | undefined {

@@ -15,8 +15,8 @@ import { currentTrustContext, findUntrustedComponent } from "../adapters/files/t
 /** Checks that epochd can detect changes to the bootstrap and the binary that it is configured to watch. */
 export function checkFileWatches({ root, config }: CheckedService): readonly CheckResult[] {
   const { watchConfig, watchBinary, envoyConfig, envoyPath, binaryDir } = config;
-  const slots = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
-  const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...slots] : [])];
+  const storeLinks = binaryDir === undefined ? [] : [`${binaryDir}/envoy/current`];
+  const watched = [...(watchConfig ? [envoyConfig] : []), ...(watchBinary ? [envoyPath, ...storeLinks] : [])];
   if (watched.length === 0) return [ok("no files are watched")];
   const findings: CheckResult[] = [];
   // kubelet updates a ConfigMap by swapping its directory. A single file mounted with subPath is never updated.

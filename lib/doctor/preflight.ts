@@ -13,11 +13,11 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
   const directory = await Deno.makeTempDir({ prefix: "epochd-doctor-" });
-  const slots = createBinaryStore(config);
+  const binaryStore = createBinaryStore(config);
   try {
     const preflight = new EnvoyPreflight({
       envoyPath: config.envoyPath,
-      executable: slots && (() => slots.resolveExecutable()),
+      executable: binaryStore && (() => binaryStore.resolveExecutable()),
       bootstrapPath: config.envoyConfig,
       flags: () => ({
         baseId: config.baseId,

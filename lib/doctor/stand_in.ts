@@ -9,12 +9,12 @@ import { type CheckResult, ok, warn } from "./check.ts";
 export function checkStandIn(program: string = standInProgram()): CheckResult {
   try {
     accessSync(program, constants.X_OK);
-    return ok(`${program} is there for a predecessor that dies while it drains`);
+    return ok(`${program} is installed, and protects the serving Envoy if its draining predecessor dies`);
   } catch (error) {
-    const why = (error as { code?: string }).code === "ENOENT" ? "is not there" : "can't be executed";
+    const why = (error as { code?: string }).code === "ENOENT" ? "is missing" : "cannot be executed";
     return warn(
-      `${program} ${why}: a predecessor that dies while it drains takes the serving Envoy along`,
-      "bring it with epochd install, or copy it there from where epochd came from",
+      `${program} ${why}: the serving Envoy will abort if its draining predecessor dies`,
+      "run epochd install, or copy it from the release that epochd came from",
     );
   }
 }

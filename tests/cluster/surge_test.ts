@@ -5,7 +5,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { type EnvoyVersion } from "../support/envoy/envoys.ts";
+import type { EnvoyVersion } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { NODE_ADDRESS } from "./support/cluster.ts";
 import { listOnNode, processesOfPod } from "./support/node.ts";

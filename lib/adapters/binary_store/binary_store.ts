@@ -17,7 +17,7 @@ import type {
 } from "../../runtime/binaries/binary_store.ts";
 import { buildStatKey, readText } from "../../base/content.ts";
 import { FileLock } from "../files/flock.ts";
-import { type MinisignKey } from "../../base/minisign.ts";
+import type { MinisignKey } from "../../base/minisign.ts";
 import { readPublicKeys } from "./minisign_keys.ts";
 import { StoreSymlinks } from "./links.ts";
 import { isDigest, StoreLayout } from "./store_layout.ts";

@@ -16,7 +16,7 @@ export interface HotRestartSocket {
   readonly role: Role;
   readonly udp: boolean;
   /** The epoch modulo 3. Envoy reuses socket names every three epochs. */
-  readonly slot: number;
+  readonly socketIndex: number;
   /** The socket's inode. It is 0 if unknown, as for a socket file that was bound under a different path. */
   readonly inode: number;
 }
@@ -42,12 +42,12 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
     const fields = line.trim().split(/\s+/);
     const match = ABSTRACT_SOCKET_NAME.exec(fields[7] ?? "");
     if (match === null) continue;
-    const slot = SOCKET_INDEXES.find((one) => computeSocketNumber(baseId, one) === match[3]);
-    if (slot === undefined) continue;
+    const socketIndex = SOCKET_INDEXES.find((one) => computeSocketNumber(baseId, one) === match[3]);
+    if (socketIndex === undefined) continue;
     found.push({
       role: match[2] === "parent" ? "parent" : "child",
       udp: match[1] !== undefined,
-      slot,
+      socketIndex,
       inode: Number(fields[6]),
     });
   }
@@ -91,19 +91,24 @@ export async function readHotRestartSockets(
   const abstract = parseHotRestartSockets(text, baseId);
   if (path === undefined) return abstract;
   const files = findSocketFiles(text, baseId, path);
-  const hasFiles = (slot: number) => files.some((file) => file.slot === slot && file.role === "child");
-  return [...files, ...abstract.filter(({ slot }) => !hasFiles(slot))];
+  const hasFiles = (socketIndex: number) =>
+    files.some((file) => file.socketIndex === socketIndex && file.role === "child");
+  return [...files, ...abstract.filter(({ socketIndex }) => !hasFiles(socketIndex))];
 }
 
 function findSocketFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
-  const all = SOCKET_INDEXES.flatMap((slot) =>
-    (["child", "parent"] as const).map((role) => ({ role, slot, file: getSocketFilePath(path, baseId, role, slot) }))
+  const all = SOCKET_INDEXES.flatMap((socketIndex) =>
+    (["child", "parent"] as const).map((role) => ({
+      role,
+      socketIndex,
+      file: getSocketFilePath(path, baseId, role, socketIndex),
+    }))
   );
   const bound = filterBoundSocketFiles(all.map(({ file }) => file));
   const lines = bound.length === 0 ? [] : procNetUnix.split("\n");
-  return all.filter(({ file }) => bound.includes(file)).map(({ role, slot, file }) => {
+  return all.filter(({ file }) => bound.includes(file)).map(({ role, socketIndex, file }) => {
     const line = lines.find((one) => one.endsWith(` ${file}`));
-    return { role, udp: false, slot, inode: Number(line?.trim().split(/\s+/)[6] ?? 0) };
+    return { role, udp: false, socketIndex, inode: Number(line?.trim().split(/\s+/)[6] ?? 0) };
   });
 }
 

@@ -166,8 +166,8 @@ export class SharedMemory implements SharedMemorySegment {
       if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isDescriptorUnchanged)) {
         return this.#lastHealthy.vitals;
       }
-      const parent = (await this.listSockets()).find(({ role, udp, slot }) =>
-        role === "parent" && !udp && slot === epoch % 3
+      const parent = (await this.listSockets()).find(({ role, udp, socketIndex }) =>
+        role === "parent" && !udp && socketIndex === epoch % 3
       );
       const hasParentSocket = parent !== undefined;
       const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
@@ -303,13 +303,13 @@ export class SharedMemory implements SharedMemorySegment {
   }
 
   async #describeBaseIdInUse(sockets: readonly HotRestartSocket[]): Promise<string> {
-    const slots = [...new Set(sockets.map(({ slot }) => slot))].sort();
+    const socketIndexes = [...new Set(sockets.map(({ socketIndex }) => socketIndex))].sort();
     const pids = await findSocketOwnerPids(sockets, this.#procDir);
     const owner = pids.length > 0
       ? `process ${pids.join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
     return `start on base id ${this.baseId}: an Envoy is already running on it (hot restart sockets ${
-      slots.map((slot) => this.baseId * 10 + slot).join(", ")
+      socketIndexes.map((socketIndex) => this.baseId * 10 + socketIndex).join(", ")
     }), held by ${owner}; ` + "stop it or use another --base-id";
   }
 }

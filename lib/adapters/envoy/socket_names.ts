@@ -62,7 +62,7 @@ export class SocketNames {
     if (!isShared) return this.#getConfiguredPath();
     if (filterBoundSocketFiles([getSocketFilePath(this.#path, baseId, role, epoch)]).length > 0) return this.#path;
     const isAbstract = parseHotRestartSockets(Deno.readTextFileSync(`${procDir}/net/unix`), baseId)
-      .some((one) => one.role === role && !one.udp && one.slot === epoch % 3);
+      .some((one) => one.role === role && !one.udp && one.socketIndex === epoch % 3);
     return isAbstract ? undefined : this.#getConfiguredPath();
   }
 
@@ -109,7 +109,7 @@ export class SocketNames {
         : `${file}, the hot restart socket of its predecessor, was removed`;
     }
     const all = parseHotRestartSockets(await Deno.readTextFile(`${procDir}/net/unix`), baseId);
-    const taken = all.filter(({ slot }) => slot === epoch % 3);
+    const taken = all.filter(({ socketIndex }) => socketIndex === epoch % 3);
     if (taken.length === 0) return undefined;
     const pids = await findSocketOwnerPids(taken, procDir);
     const owner = pids.length > 0

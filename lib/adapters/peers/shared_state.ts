@@ -251,6 +251,7 @@ function createLockProbe(
  */
 export function runningSocketIndexes(sockets: readonly HotRestartSocket[]): number[] {
   const isParent = ({ role, udp }: HotRestartSocket) => role === "parent" && !udp;
-  const isStandIn = (slot: number) => !sockets.some((other) => other.slot === slot && !isParent(other));
-  return [...new Set(sockets.filter((s) => isParent(s) && !isStandIn(s.slot)).map((s) => s.slot))].sort();
+  const isStandIn = (socketIndex: number) =>
+    !sockets.some((other) => other.socketIndex === socketIndex && !isParent(other));
+  return [...new Set(sockets.filter((s) => isParent(s) && !isStandIn(s.socketIndex)).map((s) => s.socketIndex))].sort();
 }

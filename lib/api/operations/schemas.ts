@@ -305,7 +305,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       directory: z.string(),
       installed: z.string().describe("envoy_path, which runs if there is no `current` link"),
       trial: z.looseObject({ to: z.string().optional(), live: z.boolean() }).optional(),
-      slots: z.array(z.looseObject(
+      binaries: z.array(z.looseObject(
         {
           digest: z.string(),
           version: z.string().optional(),

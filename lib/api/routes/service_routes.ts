@@ -4,7 +4,7 @@ import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { createEventStream, parseLastEventId } from "./event_stream.ts";
 import { IdempotencyKeys } from "./idempotency.ts";
 import { jsonResponse, toJson } from "../../http/json.ts";
-import { type Outcome, type WaitStage } from "./outcome.ts";
+import type { Outcome, WaitStage } from "./outcome.ts";
 import { badRequest, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { createOutcomeWaiter } from "./wait.ts";

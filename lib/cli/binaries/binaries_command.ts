@@ -23,19 +23,19 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
     terminal.out(`${JSON.stringify(response.value)}\n`);
     return exitCode.ok;
   }
-  const { slots, trial, installed } = response.value;
-  const rows = slots.map((slot) => [
-    slot.digest.slice(0, 16),
-    slot.version ?? "unknown",
-    (slot.sizeBytes / 1_000_000).toFixed(1),
-    new Date(slot.atMs).toISOString().slice(0, 19).replace("T", " "),
-    slot.signed ? "yes" : "no",
-    getBinaryLabels(slot, trial?.to).join(", "),
+  const { binaries, trial, installed } = response.value;
+  const rows = binaries.map((binary) => [
+    binary.digest.slice(0, 16),
+    binary.version ?? "unknown",
+    (binary.sizeBytes / 1_000_000).toFixed(1),
+    new Date(binary.atMs).toISOString().slice(0, 19).replace("T", " "),
+    binary.signed ? "yes" : "no",
+    getBinaryLabels(binary, trial?.to).join(", "),
   ]);
   for (const line of formatTable([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
   }
-  const current = slots.some((slot) => slot.current);
+  const current = binaries.some((binary) => binary.current);
   terminal.out(`installed: ${installed}${current ? "" : ", which is current"}\n`);
   return exitCode.ok;
 }

@@ -14,7 +14,7 @@ import { formatProblem, type Problem } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { runDoctorChecks } from "../../doctor/run_checks.ts";
-import { type CheckedService, type Finding, type ServingEnvoy } from "../../doctor/check.ts";
+import type { CheckedService, Finding, ServingEnvoy } from "../../doctor/check.ts";
 import { sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { getApiSocket } from "../options.ts";

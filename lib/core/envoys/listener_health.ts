@@ -7,7 +7,7 @@
  */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
-import { type Inventory, type ProcessCheckResult } from "../model/event.ts";
+import type { Inventory, ProcessCheckResult } from "../model/event.ts";
 import { lastKnownResources, queryLoadedResources, recordLoadedResources } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";

@@ -8,7 +8,7 @@ import type { Child, Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Handoff } from "../model/envoys.ts";
-import { type QueuedTriggers, type Replacing, type Serving } from "../model/state.ts";
+import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { startPollingChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";

@@ -49,7 +49,7 @@ export interface BinaryList {
    */
   readonly trial?: { readonly to?: string; readonly live: boolean };
   /** The stored binaries, newest first. */
-  readonly slots: readonly StoredBinary[];
+  readonly binaries: readonly StoredBinary[];
 }
 
 export type ListResult = { readonly kind: "listed"; readonly list: BinaryList } | {

@@ -98,7 +98,7 @@ export class EnvoyBinarySwitcher {
         directory: store.directory,
         installed: store.getBinaryPath(undefined),
         trial: trial && { to: trial.digest, live: getSwitchState() === "on_trial" },
-        slots: await store.list(getServingPlan()?.binaryPath),
+        binaries: await store.list(getServingPlan()?.binaryPath),
       },
     };
   }

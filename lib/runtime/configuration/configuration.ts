@@ -1,7 +1,7 @@
 import { type ChangeDone, type ChangeOutcome, refuseChange } from "../../config/rules/change.ts";
 import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/file/history.ts";
 import { type ConfigDiff, diffConfigs, getServiceAction, isUnchanged } from "../../config/rules/lifecycle.ts";
-import { type ConfigOrigin, type LoadedConfig, type Sections } from "../../config/load.ts";
+import type { ConfigOrigin, LoadedConfig, Sections } from "../../config/load.ts";
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";

@@ -68,7 +68,7 @@ export class Service {
   }
 
   submit(event: EventData): void {
-    this.#enqueue({ event: event });
+    this.#enqueue({ event });
   }
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */

@@ -235,7 +235,9 @@ const CASES: readonly Case[] = [
     flags: { "--api-socket": "DIR/file/api.sock", "--log-file": "DIR/epochd.log" },
     prepare: (directory) => directory.write("file", ""),
     code: 2,
-    stderrPatterns: [/API socket DIR\/file\/api\.sock: cannot use DIR\/file: .*; --api-optional starts without the API/],
+    stderrPatterns: [
+      /API socket DIR\/file\/api\.sock: cannot use DIR\/file: .*; --api-optional starts without the API/,
+    ],
   },
   {
     input: "an API socket path that is a regular file",

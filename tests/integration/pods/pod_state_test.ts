@@ -25,7 +25,7 @@ interface FakeHost {
 
 function buildEnvoySockets(socketIndex: number): HotRestartSocket[] {
   return (["parent", "child"] as const).flatMap((role) =>
-    [false, true].map((udp) => ({ role, udp, slot: socketIndex, inode: 1 }))
+    [false, true].map((udp) => ({ role, udp, socketIndex: socketIndex, inode: 1 }))
   );
 }
 
@@ -53,7 +53,12 @@ function createPodState(
     sockets: (of) =>
       Promise.resolve([
         ...(host.slots[of] ?? []).flatMap(buildEnvoySockets),
-        ...(host.standIns ?? []).map((slot): HotRestartSocket => ({ role: "parent", udp: false, slot, inode: 1 })),
+        ...(host.standIns ?? []).map((slot): HotRestartSocket => ({
+          role: "parent",
+          udp: false,
+          socketIndex: slot,
+          inode: 1,
+        })),
       ]),
     self: () => ({
       instance,

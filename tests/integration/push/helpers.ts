@@ -28,7 +28,7 @@ export async function startWithBinaryStore(fixture: Fixture, options: Partial<Ep
 export async function listStoredBinaries(epochd: Epochd): Promise<readonly StoredBinary[]> {
   const { code, stdout, stderr } = await epochd.command("binaries", "--json");
   assert.equal(code, 0, stderr);
-  return JSON.parse(stdout).slots;
+  return JSON.parse(stdout).binaries;
 }
 
 /** Lists the entries of the service's binary store, excluding its lock file. */

@@ -49,8 +49,10 @@ async function pushEnvoy(epochd: Epochd, file: string, ...more: string[]): Promi
   return JSON.parse(stdout.trim());
 }
 
-const mapRolesByVersion = (slots: readonly StoredBinary[]) =>
-  Object.fromEntries(slots.map(({ version, running, current, previous }) => [version, { running, current, previous }]));
+const mapRolesByVersion = (binaries: readonly StoredBinary[]) =>
+  Object.fromEntries(
+    binaries.map(({ version, running, current, previous }) => [version, { running, current, previous }]),
+  );
 
 Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or WebSocket", async () => {
   await using fixture = createFixture();
@@ -79,8 +81,8 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or 
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4]);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("push"));
   assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
-  const slots = await listStoredBinaries(epochd);
-  assert.deepEqual(mapRolesByVersion(slots), {
+  const binaries = await listStoredBinaries(epochd);
+  assert.deepEqual(mapRolesByVersion(binaries), {
     "1.38.3": { running: true, current: true, previous: false },
     "1.39.3": { running: false, current: false, previous: true },
     "1.40.0": { running: false, current: false, previous: false },

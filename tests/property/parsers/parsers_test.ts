@@ -126,8 +126,8 @@ property(
   },
   ([text, baseId]) => {
     for (const socket of parseHotRestartSockets(text, baseId)) {
-      assert.ok(socket.slot >= 0 && socket.slot <= 2);
-      assert.match(text, new RegExp(`${socket.role}_${baseId * 10 + socket.slot}(?!\\d)`));
+      assert.ok(socket.socketIndex >= 0 && socket.socketIndex <= 2);
+      assert.match(text, new RegExp(`${socket.role}_${baseId * 10 + socket.socketIndex}(?!\\d)`));
     }
     parseListeningUnixRows(text);
   },

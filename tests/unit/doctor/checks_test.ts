@@ -295,10 +295,10 @@ Deno.test("doctor checks that the state directory and ready marker are writable,
 Deno.test("doctor warns if epochd-stand-in is missing or not executable", async () => {
   await using host = createFakeMachine();
   const program = host.dir.write("epochd-stand-in", "");
-  assertFinding(checkStandIn(program), "warn", /can't be executed/);
+  assertFinding(checkStandIn(program), "warn", /cannot be executed/);
   Deno.chmodSync(program, 0o755);
   assertFinding(checkStandIn(program), "ok", /is there/);
-  assertFinding(checkStandIn(`${program}-not`), "warn", /is not there: a predecessor that dies/);
+  assertFinding(checkStandIn(`${program}-not`), "warn", /is missing: the serving Envoy will abort/);
 });
 
 Deno.test("doctor uses Envoy's actual parent pid to check whether Envoy outlives epochd", async () => {

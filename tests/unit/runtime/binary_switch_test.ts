@@ -23,13 +23,13 @@ type CheckResult = { readonly version: string } | Refusal;
 
 async function createSwitchFixture() {
   const directory = tempDir();
-  const slots = new FileBinaryStore(
+  const store = new FileBinaryStore(
     directory.at("slots"),
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
-  await slots.prepare();
+  await store.prepare();
   const logged: SupervisorFact[] = [];
-  const links = new BinarySymlinkManager("envoy", slots, (fact) => void logged.push(fact));
+  const links = new BinarySymlinkManager("envoy", store, (fact) => void logged.push(fact));
   const world = {
     binaryPath: "/envoy" as string | undefined,
     /** The progress of the switch to a pushed binary, as the fake state machine reports it. */
@@ -44,7 +44,7 @@ async function createSwitchFixture() {
   let requests = 0;
   const change: EnvoyBinarySwitcher = new EnvoyBinarySwitcher({
     service: "envoy",
-    store: slots,
+    store,
     links,
     getServingPlan: () => world.binaryPath === undefined ? undefined : { binaryPath: world.binaryPath } as Plan,
     getSwitchState: () => world.switched,
@@ -67,7 +67,7 @@ async function createSwitchFixture() {
     world.switched = undefined;
   };
   return {
-    slots,
+    store,
     logged,
     world,
     change,
@@ -76,7 +76,7 @@ async function createSwitchFixture() {
     async pushAndGoLive(text: string): Promise<string> {
       const switched = await change.push(makeUpload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
-      world.binaryPath = slots.getBinaryPath(switched.digest);
+      world.binaryPath = store.getBinaryPath(switched.digest);
       world.switched = "on_trial";
       return switched.digest!;
     },
@@ -101,24 +101,24 @@ const getOutcomeName = (switched: SwitchResult) => switched.kind === "refused" ?
 Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: one });
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: one });
   const listed = await fixture.change.list();
   deepStrictEqual(listed.kind === "listed" && listed.list.trial, { to: one, live: true });
   await fixture.keep();
   deepStrictEqual(fixture.loggedKinds(), ["binary_switched", "binary_proven"]);
   const two = await fixture.pushAndGoLive("two");
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: two, previous: one });
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: two, previous: one });
 });
 
 Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
-  await fixture.undo(fixture.slots.getBinaryPath(one));
+  await fixture.undo(fixture.store.getBinaryPath(one));
   const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: one });
-  strictEqual(await fixture.slots.lock(), undefined);
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: one });
+  strictEqual(await fixture.store.lock(), undefined);
 });
 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
@@ -127,7 +127,7 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
   fixture.world.onTrigger = () => undone = fixture.links.revertBinarySwitch("it was dropped", "/envoy");
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
   await undone;
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), {});
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), {});
   ok(fixture.loggedKinds().includes("binary_rolled_back"));
 });
 
@@ -159,23 +159,23 @@ Deno.test("if the epoch on probation dies while the next push is checked, both b
   unblockCheck();
   strictEqual(getOutcomeName(await second), "push_not_now");
   await undone;
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), {});
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), {});
 });
 
 Deno.test("a push is refused if the epoch on probation dies while the symlinks are being written", async () => {
   await using fixture = await createSwitchFixture();
   await fixture.pushAndGoLive("one");
-  const { slots } = fixture;
-  const switchTo = slots.switchTo.bind(slots);
+  const { store } = fixture;
+  const switchTo = store.switchTo.bind(store);
   let undone = Promise.resolve();
-  slots.switchTo = async (digest) => {
+  store.switchTo = async (digest) => {
     const trial = await switchTo(digest);
     undone = fixture.undo("/envoy");
     return trial;
   };
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_not_now");
   await undone;
-  deepStrictEqual(await slots.readSymlinkTargets(), {});
+  deepStrictEqual(await store.readSymlinkTargets(), {});
 });
 
 Deno.test("probation can end while the next push is being received, and that push continues", async () => {
@@ -188,7 +188,7 @@ Deno.test("probation can end while the next push is being received, and that pus
   unblockCheck();
   const switched = await second;
   ok(switched.kind === "switched");
-  deepStrictEqual(await fixture.slots.readSymlinkTargets(), { current: switched.digest, previous: one });
+  deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: switched.digest, previous: one });
 });
 
 Deno.test("a binary accepted just before shutdown needs no repair at the next start", async () => {
@@ -197,7 +197,7 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
   void fixture.keep();
   await fixture.links.flushWritesAndUnlock();
   const later = new FileBinaryStore(
-    fixture.slots.directory,
+    fixture.store.directory,
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
   deepStrictEqual([await later.prepare(), await later.readSymlinkTargets()], [{ repairs: [] }, { current: one }]);
@@ -206,8 +206,8 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
-  await fixture.undo(fixture.slots.getBinaryPath(one));
-  deepStrictEqual([await fixture.slots.readSymlinkTargets(), fixture.loggedKinds()], [{ current: one }, [
+  await fixture.undo(fixture.store.getBinaryPath(one));
+  deepStrictEqual([await fixture.store.readSymlinkTargets(), fixture.loggedKinds()], [{ current: one }, [
     "binary_switched",
   ]]);
 });
@@ -216,9 +216,9 @@ Deno.test("a binary that fails its check is not stored, and the store's lock is 
   await using fixture = await createSwitchFixture();
   fixture.world.checkResult = refusal("hot_restart_version_differs", "other");
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("one"), options)), "hot_restart_version_differs");
-  deepStrictEqual(await fixture.slots.list(undefined), []);
-  strictEqual(await fixture.slots.lock(), undefined);
-  fixture.slots.unlock();
+  deepStrictEqual(await fixture.store.list(undefined), []);
+  strictEqual(await fixture.store.lock(), undefined);
+  fixture.store.unlock();
 });
 
 Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
@@ -232,31 +232,31 @@ Deno.test("after a rollback from a binary that another tool linked, `current` po
   await using fixture = await createSwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   await fixture.keep();
-  const received = await fixture.slots.receive(makeUpload("two"));
+  const received = await fixture.store.receive(makeUpload("two"));
   ok(received.kind === "received");
-  await fixture.slots.add(received, "1");
-  await fixture.slots.switchTo(received.digest);
-  await fixture.slots.commitSwitch();
-  await fixture.undo(fixture.slots.getBinaryPath(one));
-  strictEqual((await fixture.slots.readSymlinkTargets()).current, one);
+  await fixture.store.add(received, "1");
+  await fixture.store.switchTo(received.digest);
+  await fixture.store.commitSwitch();
+  await fixture.undo(fixture.store.getBinaryPath(one));
+  strictEqual((await fixture.store.readSymlinkTargets()).current, one);
 });
 
 Deno.test("if a push fails as the serving epoch dies, `current` is rolled back unless another tool has changed it", async () => {
   for (const isNewer of [false, true]) {
     await using fixture = await createSwitchFixture();
-    const { links, slots } = fixture;
+    const { links, store } = fixture;
     const one = await fixture.pushAndGoLive("one");
     await fixture.keep();
     strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
-    const received = await slots.receive(makeUpload("three"));
+    const received = await store.receive(makeUpload("three"));
     ok(received.kind === "received");
-    await slots.add(received, "1");
-    if (isNewer) await slots.switchTo(received.digest);
+    await store.add(received, "1");
+    if (isNewer) await store.switchTo(received.digest);
     // Run two rollbacks of the binary concurrently, because the state machine can request both in one transition.
     await Promise.all([
-      links.revertBinarySwitch("superseded_by_crash", slots.getBinaryPath(one)),
-      links.revertBinarySwitch("it died", "/envoy", slots.getBinaryPath(one)),
+      links.revertBinarySwitch("superseded_by_crash", store.getBinaryPath(one)),
+      links.revertBinarySwitch("it died", "/envoy", store.getBinaryPath(one)),
     ]);
-    strictEqual((await slots.readSymlinkTargets()).current, isNewer ? received.digest : undefined);
+    strictEqual((await store.readSymlinkTargets()).current, isNewer ? received.digest : undefined);
   }
 });

@@ -13,7 +13,9 @@ function makeProcNetUnixLine(name: string, inode = 12956): string {
 const padAbstractName = (name: string) => `@${name}`.padEnd(108, "@");
 
 function describeSockets(text: string, baseId: number): string[] {
-  return parseHotRestartSockets(text, baseId).map(({ role, udp, slot }) => `${role}${udp ? " udp" : ""} ${slot}`);
+  return parseHotRestartSockets(text, baseId).map(({ role, udp, socketIndex }) =>
+    `${role}${udp ? " udp" : ""} ${socketIndex}`
+  );
 }
 
 Deno.test("an epoch's four hot restart sockets are parsed from /proc/net/unix despite name padding", () => {

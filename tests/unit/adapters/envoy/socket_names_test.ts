@@ -89,7 +89,9 @@ Deno.test("hot restart socket files count only while bound, and take precedence 
   const baseId = freeBaseId();
   const path = getSocketPathPrefix(dir.path);
   const readSockets = async () =>
-    (await readHotRestartSockets(baseId, { path })).map(({ role, slot, inode }) => [role, slot, inode > 0]);
+    (await readHotRestartSockets(baseId, { path })).map((
+      { role, socketIndex, inode },
+    ) => [role, socketIndex, inode > 0]);
   {
     await using _reservedName = await new DatagramSocket(`envoy_domain_socket_child_${baseId * 10 + 2}`, "x")
       .untilBound();

@@ -38,6 +38,6 @@ export class FakeBinaries implements Binaries {
 
   list(service: string): Promise<ListResult | undefined> {
     if (service !== "envoy") return Promise.resolve(undefined);
-    return Promise.resolve({ kind: "listed", list: { installed: "/envoy", directory: "/slots", slots: [] } });
+    return Promise.resolve({ kind: "listed", list: { installed: "/envoy", directory: "/slots", binaries: [] } });
   }
 }
