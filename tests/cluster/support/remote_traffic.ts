@@ -34,7 +34,7 @@ export class RemoteTraffic implements AsyncDisposable {
 
   /** Opens a streaming response and resolves on its first chunk. Its outcome is included in the report. */
   async holdStream(stream: { readonly chunks: number; readonly everyMs: number }): Promise<void> {
-    await this.#request({ holdStream: stream });
+    await this.#request({ hold: stream });
   }
 
   async snapshot(): Promise<TrafficReport> {
