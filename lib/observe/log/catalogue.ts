@@ -42,13 +42,13 @@ const recoveryText = {
   revival: "restarting the same epoch while its predecessor is still draining",
   budget_used_up: "crash_budget is exhausted, so epochd is exiting",
   rollback: "rolling back to the last good bootstrap and binary",
-  failover: "failing over to the pod's other slot",
+  failover: "failing over to the pod's standby container",
 } as const;
 
 const supersededText = {
   wait: "this supervisor is idle until it is stopped",
   exit: "this supervisor is exiting",
-  stand_by: "this slot is now on standby",
+  stand_by: "this container is now on standby",
 } as const;
 
 const orphanSignalText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
@@ -70,7 +70,7 @@ const sourceText = {
   recovery: "restoring the admin listener",
   rollback: "Envoy binary rolled back",
   retry: "retry",
-  slot: "active slot changed",
+  slot: "switch of the pod's serving container",
   verdict: "rollback after a bad traffic verdict",
 } as const;
 
@@ -463,28 +463,32 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "info",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
-      `slot ${fact.slot} is on standby while ${formatEpoch(fact.epoch)} serves in the pod's other slot`,
+      `this container (slot ${fact.slot}) is on standby while ${
+        formatEpoch(fact.epoch)
+      } serves in the pod's other Envoy container`,
   },
   standby_checked: {
     level: (fact) => fact.refusal === undefined ? "info" : "error",
     fields: { slot: "text", refusal: "refusal" },
     message: (fact) =>
       fact.refusal === undefined
-        ? `standby slot ${fact.slot} passed preflight and can take over`
-        : `standby slot ${fact.slot} failed preflight and cannot take over: ${fact.refusal.detail}`,
+        ? `this standby container (slot ${fact.slot}) passed preflight and can take over`
+        : `this standby container (slot ${fact.slot}) failed preflight and cannot take over: ${fact.refusal.detail}`,
   },
   stopping_for_takeover: {
     level: "warn",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
-      `draining and stopping epoch ${fact.epoch} in slot ${fact.slot} for a cold restart in the pod's other slot; ` +
+      `draining and stopping epoch ${fact.epoch} in slot ${fact.slot} for a cold restart in the pod's other Envoy container; ` +
       "connections will be interrupted",
   },
   failover_began: {
     level: "error",
     fields: { slot: "text", epoch: "number" },
     message: (fact) =>
-      `${formatEpoch(fact.epoch)} in the pod's other slot is gone; failing over by starting Envoy in slot ${fact.slot}`,
+      `${
+        formatEpoch(fact.epoch)
+      } in the pod's other Envoy container is gone; failing over by starting Envoy in this one (slot ${fact.slot})`,
   },
   third_generation: {
     level: "warn",

@@ -212,7 +212,8 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
   slot_file_unusable: {
     level: "error",
     fields: { service: "text", problem: "text" },
-    message: (fact) => `cannot read the desired slot from slot_file, keeping the previous value: ${fact.problem}`,
+    message: (fact) =>
+      `cannot read from slot_file which of the pod's two Envoy containers should serve, keeping the previous value: ${fact.problem}`,
   },
   stale_marker_removed: {
     level: "info",
