@@ -16,8 +16,8 @@ import { median, round } from "./support/sample.ts";
 
 const ROUNDS = 10;
 /**
- * Allowed failover time as a multiple of a cold start. It covers the standby's 100 ms poll interval, preflight and
- * spawn.
+ * Allowed time for the pod's standby container to take over, as a multiple of Envoy's cold start time. It covers that
+ * container's 100 ms poll interval, the preflight and the spawn.
  */
 const RATIO = 3;
 
@@ -56,7 +56,7 @@ export async function standbyFailoverFigures(progress: (text: string) => void): 
     [serving, standby, pid] = [standby, serving, Number(live.pid)];
     progress(`slots, round ${number} of ${ROUNDS}`);
   }
-  // Stop the standby slot first, or it would take over when the serving slot stops.
+  // Stop the standby container's epochd first, or it would take over when the serving container's epochd stops.
   for (const slot of [standby, serving]) {
     slot.signal("SIGTERM");
     await slot.exit;

@@ -105,8 +105,8 @@ async function runSelectedTests(
     needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
     files.length > cpuBound.length && step("compile", compile),
   ]);
-  // An epochd that runs from source needs epochd-stand-in. Skip it without the C compiler, which `make check` does not
-  // install.
+  // An epochd that runs from source needs the epochd-stand-in helper program. Skip building it if the C compiler is
+  // missing, since `make check` does not install one.
   if (existsSync(zig)) await step("build epochd-stand-in", provideStandIn);
   const [failedChecks, first] = await Promise.all([
     plan.runsChecks ? runChecks(print) : [],

@@ -33,7 +33,7 @@ export interface ClientContext {
   readonly tally: Tally;
   readonly runState: RunState;
   readonly everyMs: number;
-  /** Duration of each stream or session. It is shorter than the lifetime of a draining Envoy. */
+  /** How long a client keeps each stream or connection open. It is less than the time a draining Envoy stays up. */
   readonly sessionMs: number;
 }
 

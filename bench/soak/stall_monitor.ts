@@ -9,7 +9,7 @@ const EVERY_MS = 50;
 const RECENT_MS = 500;
 
 export interface StallMonitor extends Disposable {
-  /** Returns the duration of the longest stall that ended in the last 500 ms. */
+  /** Returns the duration of this process's longest event loop stall that ended in the last 500 ms. */
   recentMs(): number;
   longestMs(): number;
 }

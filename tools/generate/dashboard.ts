@@ -17,7 +17,7 @@ const pods = 'namespace=~"$namespace",pod=~"$pod"';
 const own = `${pods},service=~"$service"`;
 /** Label matcher for fleet metrics. They come from the operator's pod, so the pod filter does not apply. */
 const fleets = 'namespace=~"$namespace"';
-/** Readiness per pod. It uses max, because in a pod with two slots only the serving one reports ready. */
+/** Readiness per pod. It uses max, because if a pod has two Envoy containers, only the serving one reports ready. */
 const ready = `max by (namespace, pod, service) (epochd_ready{${own}})`;
 const columns = 3;
 const [width, height] = [24 / columns, 8];

@@ -1,6 +1,8 @@
 /**
  * Builds lib/native/stand_in/stand_in.c into the static executable epochd-stand-in, using the pinned zig toolchain.
- * When run as a script, it builds the copy that epochd uses when running from source, unless that exists.
+ * The stand-in is a helper process that answers hot restart RPCs in place of a dead Envoy.
+ *
+ * When run as a script, this module builds the copy that epochd uses when running from source, unless that exists.
  *
  * @module
  */
@@ -17,17 +19,17 @@ export async function buildStandIn(output: string, target: NativeTarget = native
   await compileC(zig, ["cc", "-target", target, ...flags], source, output);
 }
 
-/** Compiles the stand-in with a custom compiler and flags, for sanitizer builds. */
+/** Compiles the epochd-stand-in helper program with a custom compiler and flags, for sanitizer builds. */
 export async function compileStandIn(compiler: string, args: readonly string[], output: string): Promise<void> {
   await compileC(compiler, args, source, output);
 }
 
-/** Builds the stand-in that epochd uses when running from source, unless it exists, and returns its path. */
+/** Returns the path of the epochd-stand-in helper program for running epochd from source. Builds it if missing. */
 export async function provideStandIn(): Promise<string> {
   const path = sourceProgram();
   if (existsSync(path)) return path;
   await Deno.mkdir(dirname(path), { recursive: true });
-  // Build in a temporary directory, because several processes may build the stand-in concurrently.
+  // Build in a temporary directory, because several processes may build this helper program concurrently.
   const work = await Deno.makeTempDir({ dir: dirname(path), prefix: ".work-" });
   try {
     const built = join(work, basename(path));

@@ -36,7 +36,7 @@ interface Result {
 }
 
 /**
- * Checks that every export in lib/core has JSDoc. `deno doc --lint` also demands it on every field, which is ignored.
+ * Checks that every export in lib/core has JSDoc. Findings of `deno doc --lint` about undocumented fields are ignored.
  */
 async function lintDocumentation(): Promise<Result> {
   const files = globSync("lib/core/**/*.ts");

@@ -26,7 +26,7 @@ export interface Run {
 
 export interface RunOptions {
   readonly filter?: string;
-  /** Receives the file's output once it has finished. By default the output is streamed to the terminal. */
+  /** Receives the test file's output after its tests have finished. By default the output streams to the terminal. */
   readonly output?: (text: Uint8Array) => void;
 }
 

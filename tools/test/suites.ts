@@ -41,7 +41,7 @@ export const SUITES: readonly Suite[] = [
   { name: "systemd", group: "system", needs: { root: true, packages: ["systemd"] } },
   { name: "contract", group: "system" },
   {
-    // The long fault runs. The `integration` suite keeps the short ones.
+    // The slow fault injection tests. The fast ones are in the `integration` suite.
     name: "faults",
     group: "system",
     paths: [

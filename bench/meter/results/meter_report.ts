@@ -89,7 +89,7 @@ export interface MeterReport {
   /** Command line of the other supervisor, with its placeholders unexpanded. */
   readonly peer?: string;
   readonly requestsPerSecond: number;
-  /** Duration of each stream or session. */
+  /** How long each client kept a stream or connection open before starting the next one. */
   readonly sessionMs: number;
   /** Protocols that were not measured, each with the reason. */
   readonly missing: readonly { readonly title: string; readonly why: string }[];
