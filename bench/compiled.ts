@@ -3,7 +3,7 @@ import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import type { TempDir } from "../tests/support/tempdir.ts";
 
 /** Starts the epochd that most benchmarks measure: compiled, with short drain times, and watching the Envoy binary. */
-export function startCompiled(directory: TempDir, bootstrapPath: string): Epochd {
+export function startCompiledEpochd(directory: TempDir, bootstrapPath: string): Epochd {
   return startEpochd({
     envoyPath: envoyPath(),
     bootstrapPath,

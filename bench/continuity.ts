@@ -6,14 +6,14 @@
  */
 import { ENVOY_VERSIONS } from "../tests/support/envoy/envoys.ts";
 import type { Point } from "./continuity/promql.ts";
-import { findResets, totalIncrease } from "./continuity/promql.ts";
+import { findCounterResets, totalIncrease } from "./continuity/promql.ts";
 import {
   CONNECTIONS,
   type ContinuityRun,
   HANDOFFS,
   HELD,
   REQUESTS,
-  runContinuity,
+  scrapeMetricsAcrossHandoffs,
   SENT,
   SINK_CONNECTIONS,
   SINK_REQUESTS,
@@ -41,21 +41,21 @@ const OPTIONS = {
 const RANGES_MS = [6_000, 30_000] as const;
 const SINK_PERCENT = 5;
 
-export async function continuityFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkMetricsContinuity(progress: (text: string) => void): Promise<Figure[]> {
   const seconds = Math.round((OPTIONS.handoffs + 1) * OPTIONS.everyMs / 1000);
   progress(`stats across ${OPTIONS.handoffs} handoffs, three Envoy versions in parallel: ${seconds} s`);
-  const runs = await Promise.all(ENVOY_VERSIONS.map((version) => runContinuity({ ...OPTIONS, version })));
+  const runs = await Promise.all(ENVOY_VERSIONS.map((version) => scrapeMetricsAcrossHandoffs({ ...OPTIONS, version })));
   return [
-    statsdCountFigure(runs),
-    statsdRateFigure(runs),
+    statsdMiscountFigure(runs),
+    statsdRateDeviationFigure(runs),
     scrapeLossFigure(runs),
-    rateScrapedViaEpochdFigure(runs),
-    gaugeFigure(runs),
-    epochdCountersFigure(runs),
+    rateDeviationWhenScrapedViaEpochdFigure(runs),
+    wrongConnectionGaugeSamplesFigure(runs),
+    epochdMetricErrorsFigure(runs),
   ];
 }
 
-function statsdCountFigure(runs: readonly ContinuityRun[]): Figure {
+function statsdMiscountFigure(runs: readonly ContinuityRun[]): Figure {
   const off = runs.map(({ sent, counted }) => Math.abs(sent - counted));
   return figureWithLimit({
     name: `requests miscounted by Envoy's statsd sink in ${OPTIONS.handoffs} handoffs`,
@@ -91,9 +91,9 @@ function statsdCountFigure(runs: readonly ContinuityRun[]): Figure {
   }, 0);
 }
 
-function statsdRateFigure(runs: readonly ContinuityRun[]): Figure {
+function statsdRateDeviationFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs] = RANGES_MS;
-  const worst = runs.map((run) => maxDeviation(deviationFromClientRate(run, SINK_REQUESTS, rangeMs)));
+  const worst = runs.map((run) => maxAbsoluteDeviationPercent(deviationFromClientRate(run, SINK_REQUESTS, rangeMs)));
   return figureWithLimit({
     name: "largest deviation of rate() of the statsd counter from the clients' rate",
     how: `rate(requests[${formatSeconds(rangeMs)}]) computed as in Prometheus from a statsd receiver ` +
@@ -126,7 +126,7 @@ function scrapeLossFigure(runs: readonly ContinuityRun[]): Figure {
   }, limit);
 }
 
-function rateScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
+function rateDeviationWhenScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
   const [rangeMs, longMs] = RANGES_MS;
   const deviationsOver = (rangeMs: number) =>
     runs.map(({ continued: { series } }) =>
@@ -145,7 +145,7 @@ function rateScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
       formatSeconds(rangeMs)
     }]) of GET /v1/services/envoy/envoy/metrics, as above; worst Envoy version`,
     unit: "%",
-    value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(maxDeviation)),
+    value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(maxAbsoluteDeviationPercent)),
     bound: `<= ${SINK_PERCENT} % in every window, and no counter decreases`,
     notes: [
       `counted minus actual requests in ${OPTIONS.handoffs} handoffs: ${off.join(", ")}; ` +
@@ -155,7 +155,7 @@ function rateScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
   }, SINK_PERCENT);
 }
 
-function gaugeFigure(runs: readonly ContinuityRun[]): Figure {
+function wrongConnectionGaugeSamplesFigure(runs: readonly ContinuityRun[]): Figure {
   const value = Math.max(
     ...runs.flatMap((run) => [countWrongGaugeSamples(run, CONNECTIONS), countWrongGaugeSamples(run, SINK_CONNECTIONS)]),
   );
@@ -170,7 +170,7 @@ function gaugeFigure(runs: readonly ContinuityRun[]): Figure {
   }, OPTIONS.handoffs);
 }
 
-function epochdCountersFigure(runs: readonly ContinuityRun[]): Figure {
+function epochdMetricErrorsFigure(runs: readonly ContinuityRun[]): Figure {
   const fallen = runs.flatMap((run) => decreasedSeries(run.epochd));
   const counts = runs.map((run) => totalIncrease(run.epochd.series.get(HANDOFFS) ?? []));
   const wrong = counts.filter((count) => count !== OPTIONS.handoffs).length;
@@ -190,7 +190,7 @@ function epochdCountersFigure(runs: readonly ContinuityRun[]): Figure {
 }
 
 function decreasedSeries({ series }: ScrapeResults): readonly string[] {
-  return [...series].filter(([, points]) => findResets(points).length > 0).map(([name]) => name);
+  return [...series].filter(([, points]) => findCounterResets(points).length > 0).map(([name]) => name);
 }
 
 function envoySeries(run: ContinuityRun, name: string): readonly Point[] {
@@ -211,7 +211,7 @@ function deviationFromClientRate(run: ContinuityRun, name: string, rangeMs: numb
 /**
  * Returns the larger of the dip and the spike, in percent. Returns Infinity without samples, so that the check fails.
  */
-function maxDeviation({ dip, spike, windows }: Deviation): number {
+function maxAbsoluteDeviationPercent({ dip, spike, windows }: Deviation): number {
   return windows === 0 ? Infinity : Math.max(-dip, spike);
 }
 

@@ -54,7 +54,7 @@ export async function measureFootprint(
   const samples = executables.map((): Start[] => []);
   for (let round = 0; round < starts; round++) {
     for (const [at, executable] of executables.entries()) {
-      samples[at]!.push(await measureStart(executable, round === starts - 1 ? idleMs : 0));
+      samples[at]!.push(await measureStartupAndIdleUsage(executable, round === starts - 1 ? idleMs : 0));
     }
   }
   return executables.map((executable, at): FootprintFigure => {
@@ -107,7 +107,7 @@ interface Start {
   readonly idle: Idle;
 }
 
-async function measureStart(executable: string, idleMs: number): Promise<Start> {
+async function measureStartupAndIdleUsage(executable: string, idleMs: number): Promise<Start> {
   await using directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
@@ -122,13 +122,13 @@ async function measureStart(executable: string, idleMs: number): Promise<Start> 
   const execMs = performance.now() - startedMs;
   await epochd.waitForEvent("epoch_live");
   const cpuMs = cpuTimeMs(epochd.pid);
-  const idle = await measureIdle(epochd, idleMs);
+  const idle = await measureIdleResourceUsage(epochd, idleMs);
   epochd.signal("SIGINT");
   epochd.signal("SIGINT");
   return { execMs, cpuMs, idle };
 }
 
-async function measureIdle({ pid }: Epochd, idleMs: number): Promise<Idle> {
+async function measureIdleResourceUsage({ pid }: Epochd, idleMs: number): Promise<Idle> {
   const startMs = performance.now();
   const startCpuMs = cpuTimeMs(pid);
   const seen = [rssAnonBytes(pid)];

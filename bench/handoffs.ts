@@ -20,23 +20,23 @@ const DEBOUNCE_MS = 500;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
 /** An Envoy, with or without epochd, that can be hot restarted repeatedly. */
-interface Runner extends AsyncDisposable {
+interface RestartableEnvoy extends AsyncDisposable {
   /** Triggers a hot restart and returns the milliseconds until the admin interface reports the new epoch as LIVE. */
-  next(): Promise<number>;
+  measureHotRestartMs(): Promise<number>;
 }
 
-export interface BareRunner extends Runner {
+export interface UnsupervisedEnvoy extends RestartableEnvoy {
   readonly coldStartMs: number;
   /** Returns the stderr of the latest epoch. */
   log(): string;
 }
 
-export async function handoffFigures(progress: (text: string) => void): Promise<Figure[]> {
-  await using bare = await startBareRunner();
-  await using hup = await startSupervisedRunner("source", "SIGHUP");
-  await using hupCompiled = await startSupervisedRunner("dist", "SIGHUP");
-  await using edit = await startSupervisedRunner("source", "edit");
-  await using editCompiled = await startSupervisedRunner("dist", "edit");
+export async function benchmarkHandoffDuration(progress: (text: string) => void): Promise<Figure[]> {
+  await using bare = await startUnsupervisedEnvoy();
+  await using hup = await startEnvoyUnderEpochd("source", "SIGHUP");
+  await using hupCompiled = await startEnvoyUnderEpochd("dist", "SIGHUP");
+  await using edit = await startEnvoyUnderEpochd("source", "edit");
+  await using editCompiled = await startEnvoyUnderEpochd("dist", "edit");
   const runners = { bare, hup, hupCompiled, edit, editCompiled };
   const took: Record<keyof typeof runners, number[]> = {
     bare: [],
@@ -47,8 +47,8 @@ export async function handoffFigures(progress: (text: string) => void): Promise<
   };
   // The first round warms caches and is not counted.
   for (let round = 0; round <= ROUNDS; round++) {
-    for (const [name, runner] of Object.entries(runners) as [keyof typeof runners, Runner][]) {
-      const ms = await runner.next();
+    for (const [name, runner] of Object.entries(runners) as [keyof typeof runners, RestartableEnvoy][]) {
+      const ms = await runner.measureHotRestartMs();
       if (round > 0) took[name].push(ms);
     }
     progress(`handoffs, round ${round} of ${ROUNDS}`);
@@ -83,11 +83,11 @@ export async function handoffFigures(progress: (text: string) => void): Promise<
   return [sighupFigure("hup"), sighupFigure("hupCompiled"), editFigure("edit"), editFigure("editCompiled")];
 }
 
-/** Starts an Envoy without a supervisor. Each call of `next` hot restarts it by spawning the next epoch directly. */
-export async function startBareRunner(
+/** Starts an Envoy without a supervisor. `measureHotRestartMs` hot restarts it by spawning the next epoch directly. */
+export async function startUnsupervisedEnvoy(
   options: Partial<BootstrapOptions> = {},
   times: typeof TIMES = TIMES,
-): Promise<BareRunner> {
+): Promise<UnsupervisedEnvoy> {
   const directory = tempDir();
   const baseId = freeBaseId();
   const [listenPort, freeAdminPort] = freePorts(2) as [number, number];
@@ -113,7 +113,7 @@ export async function startBareRunner(
   return {
     coldStartMs,
     log: () => chain.at(-1)?.log() ?? "",
-    async next() {
+    async measureHotRestartMs() {
       if (chain.length > 1) await chain.at(-2)?.exit;
       const beganMs = performance.now();
       chain.push(start(chain.length));
@@ -127,10 +127,10 @@ export async function startBareRunner(
   };
 }
 
-async function startSupervisedRunner(
+async function startEnvoyUnderEpochd(
   program: Program,
   trigger: "SIGHUP" | "edit",
-): Promise<Runner & { parts(): string[] }> {
+): Promise<RestartableEnvoy & { parts(): string[] }> {
   const directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const options: BootstrapOptions = { listenPort, adminPort };
@@ -145,7 +145,7 @@ async function startSupervisedRunner(
     else writeBootstrap(bootstrapPath, { ...options, generation: String(to) });
   };
   return {
-    async next() {
+    async measureHotRestartMs() {
       if (epoch > 0) await epochd.waitForEvent("handoff_done", ({ to }) => to === epoch);
       const beganMs = performance.now();
       triggerHandoff(++epoch);

@@ -10,7 +10,7 @@ import { tempDir } from "../tests/support/tempdir.ts";
 import { startTraffic } from "../tests/support/traffic/traffic.ts";
 import { startUpstream } from "../tests/support/traffic/upstream.ts";
 import { until } from "../tests/support/until.ts";
-import { startCompiled } from "./compiled.ts";
+import { startCompiledEpochd } from "./compiled.ts";
 import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, medianAndRange, round } from "./support/sample.ts";
 
@@ -20,12 +20,12 @@ const MB = 1_000_000;
 /** Allowed memory growth factor. It leaves room for garbage collection noise between samples. */
 const GROWTH = 1.1;
 
-export async function loadFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkRestartsUnderLoad(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   await using _upstream = startUpstream(upstreamPort);
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort, upstreamPort });
-  await using epochd = startCompiled(directory, bootstrapPath);
+  await using epochd = startCompiledEpochd(directory, bootstrapPath);
   await epochd.waitForEvent("epoch_live");
   await using traffic = startTraffic({
     port: listenPort,

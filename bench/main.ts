@@ -11,29 +11,29 @@
 import { parseArgs } from "node:util";
 import { compile } from "../tools/compile.ts";
 import { describeEnvironment, loadAverage } from "./support/environment.ts";
-import { continuityFigures } from "./continuity.ts";
-import { handoffFigures } from "./handoffs.ts";
-import { loadFigures } from "./load.ts";
+import { benchmarkMetricsContinuity } from "./continuity.ts";
+import { benchmarkHandoffDuration } from "./handoffs.ts";
+import { benchmarkRestartsUnderLoad } from "./load.ts";
 import { runMeterBenchmark } from "./meter/figures.ts";
-import { validatePeerCommand } from "./meter/peer_command.ts";
-import { podFigures } from "./pods.ts";
+import { validateOtherSupervisorCommand } from "./meter/peer_command.ts";
+import { benchmarkCrossPodHandoff } from "./pods.ts";
 import { type Figure, toMarkdown, writeReport } from "./support/report.ts";
-import { connectionFigures } from "./scale/connections.ts";
-import { listenerFigures } from "./scale/listeners.ts";
-import { phaseFigures } from "./scale/phases.ts";
-import { resourceFigures } from "./scale/resources.ts";
-import { serviceFigures } from "./scale/services.ts";
-import { standbyFailoverFigures } from "./slots.ts";
-import { supervisorFigures } from "./supervisor.ts";
+import { benchmarkHandoffWithManyConnections } from "./scale/connections.ts";
+import { benchmarkHandoffsByListenerCount } from "./scale/listeners.ts";
+import { benchmarkHandoffPhaseDurations } from "./scale/phases.ts";
+import { benchmarkMemoryAndCpuUsage } from "./scale/resources.ts";
+import { benchmarkParallelServiceRestarts } from "./scale/services.ts";
+import { benchmarkFailoverToStandbyContainer } from "./slots.ts";
+import { benchmarkStartupExitAndIdleCpu } from "./supervisor.ts";
 
 const PARTS = {
-  handoffs: handoffFigures,
-  supervisor: supervisorFigures,
-  pods: podFigures,
-  slots: standbyFailoverFigures,
-  load: loadFigures,
-  continuity: continuityFigures,
-  scale: scaleFigures,
+  handoffs: benchmarkHandoffDuration,
+  supervisor: benchmarkStartupExitAndIdleCpu,
+  pods: benchmarkCrossPodHandoff,
+  slots: benchmarkFailoverToStandbyContainer,
+  load: benchmarkRestartsUnderLoad,
+  continuity: benchmarkMetricsContinuity,
+  scale: runScaleBenchmarks,
   meter: (progress: (text: string) => void) => runMeterBenchmark(progress, peer),
 };
 const isTerminal = Deno.stderr.isTerminal();
@@ -74,7 +74,7 @@ function parseCommandLine() {
   try {
     const parsed = parseArgs({ args: Deno.args, options: { peer: { type: "string" } }, allowPositionals: true });
     const unknown = parsed.positionals.filter((part) => !(part in PARTS));
-    const peerError = parsed.values.peer === undefined ? undefined : validatePeerCommand(parsed.values.peer);
+    const peerError = parsed.values.peer === undefined ? undefined : validateOtherSupervisorCommand(parsed.values.peer);
     const problem = unknown.length > 0
       ? `unknown part ${unknown.join(", ")}, expected: ${Object.keys(PARTS).join(", ")}`
       : peerError && `--peer '${parsed.values.peer}': ${peerError}`;
@@ -87,9 +87,17 @@ function parseCommandLine() {
 /**
  * Runs the benchmarks in bench/scale/, which measure how the cost of a handoff grows with the size of the deployment.
  */
-async function scaleFigures(progress: (text: string) => void): Promise<Figure[]> {
+async function runScaleBenchmarks(progress: (text: string) => void): Promise<Figure[]> {
   const figures: Figure[] = [];
-  for (const part of [phaseFigures, resourceFigures, listenerFigures, connectionFigures, serviceFigures]) {
+  for (
+    const part of [
+      benchmarkHandoffPhaseDurations,
+      benchmarkMemoryAndCpuUsage,
+      benchmarkHandoffsByListenerCount,
+      benchmarkHandoffWithManyConnections,
+      benchmarkParallelServiceRestarts,
+    ]
+  ) {
     figures.push(...await part(progress));
   }
   return figures;

@@ -28,7 +28,7 @@ interface RollTimes {
   readonly gone: number;
 }
 
-export async function podFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkCrossPodHandoff(progress: (text: string) => void): Promise<Figure[]> {
   const took: RollTimes[] = [];
   // The first round warms caches and is not counted.
   for (let number = 0; number <= ROUNDS; number++) {

@@ -32,7 +32,7 @@ interface Run {
 const RUNS_PER_ROUND = 25;
 
 /** Measures all probe variants in interleaved rounds, so that background load affects them equally. */
-export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
+export async function benchmarkReadinessProbe(rounds = 40): Promise<ProbeFigure[]> {
   await compile();
   const dir = await Deno.makeTempDir({ prefix: "epochd-bench-" });
   try {
@@ -66,7 +66,7 @@ export async function measureProbe(rounds = 40): Promise<ProbeFigure[]> {
   }
 }
 
-export function formatProbe(figures: readonly ProbeFigure[]): string {
+export function formatProbeResultsTable(figures: readonly ProbeFigure[]): string {
   const rows = figures.map((figure) => [
     figure.name,
     figure.bytes < 1_000_000 ? `${(figure.bytes / 1000).toFixed(1)} kB` : `${(figure.bytes / 1e6).toFixed(1)} MB`,
@@ -135,7 +135,9 @@ function median(values: readonly number[]): number {
 
 if (import.meta.main) {
   const roundsAt = Deno.args.indexOf("--rounds");
-  const figures = await measureProbe(roundsAt < 0 ? undefined : Number(Deno.args[roundsAt + 1]));
-  const text = Deno.args.includes("--json") ? `${JSON.stringify(figures, null, 2)}\n` : formatProbe(figures);
+  const figures = await benchmarkReadinessProbe(roundsAt < 0 ? undefined : Number(Deno.args[roundsAt + 1]));
+  const text = Deno.args.includes("--json")
+    ? `${JSON.stringify(figures, null, 2)}\n`
+    : formatProbeResultsTable(figures);
   Deno.stdout.writeSync(new TextEncoder().encode(text));
 }

@@ -21,7 +21,7 @@ const ROUNDS = 10;
  */
 const RATIO = 3;
 
-export async function standbyFailoverFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkFailoverToStandbyContainer(progress: (text: string) => void): Promise<Figure[]> {
   await using shared = tempDir();
   await using one = tempDir();
   await using two = tempDir();

@@ -10,12 +10,12 @@ import { until, within } from "../tests/support/until.ts";
 import { compile } from "../tools/compile.ts";
 import { describeMachine, loadAverage } from "./support/environment.ts";
 import { type LoadReport, startLoad } from "./soak/load.ts";
-import { readOptions, type SoakOptions, USAGE } from "./soak/options.ts";
-import { failureReasons, type Soak, writeSoak } from "./soak/report.ts";
+import { parseCommandLine, type SoakOptions, USAGE } from "./soak/options.ts";
+import { failureReasons, type Soak, writeSoakReportFiles } from "./soak/report.ts";
 import { takeSample } from "./soak/sampler.ts";
 import { createSoakFixture } from "./soak/fixture.ts";
 import type { HandoffRecord, Sample } from "./soak/tally.ts";
-import { runHandoff } from "./soak/triggers.ts";
+import { triggerHandoffAndAwaitOutcome } from "./soak/triggers.ts";
 
 const SAMPLE_EVERY_MS = 1_000;
 /** Interval between intermediate reports, which limits the data lost if the soak test is killed. */
@@ -25,7 +25,7 @@ const PROGRESS_EVERY = 20;
 Deno.exit(await main(Deno.args));
 
 async function main(args: readonly string[]): Promise<number> {
-  const options = readOptions(args);
+  const options = parseCommandLine(args);
   if (options === "help") {
     print(USAGE.trimEnd());
     return 0;
@@ -36,10 +36,10 @@ async function main(args: readonly string[]): Promise<number> {
   }
   const interrupted = waitForInterrupt();
   await compile();
-  return await run(options, interrupted);
+  return await runSoakTest(options, interrupted);
 }
 
-async function run(options: SoakOptions, interrupted: Promise<string>): Promise<number> {
+async function runSoakTest(options: SoakOptions, interrupted: Promise<string>): Promise<number> {
   const loadBefore = loadAverage();
   const { output, ...runOptions } = options;
   const [handoffs, samples]: [HandoffRecord[], Sample[]] = [[], []];
@@ -72,7 +72,10 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
   let writtenMs = performance.now();
   const isEnough = () => handoffs.length >= options.handoffs && load.report().traffic.requests >= options.requests;
   while (partial === undefined && !isEnough()) {
-    const next = await Promise.race([runHandoff(fixture, handoffs.length + 1, startedMs), interrupted]);
+    const next = await Promise.race([
+      triggerHandoffAndAwaitOutcome(fixture, handoffs.length + 1, startedMs),
+      interrupted,
+    ]);
     if (typeof next === "string") partial = `interrupted by ${next}`;
     else {
       handoffs.push(next);
@@ -83,7 +86,7 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
     }
     if (performance.now() - writtenMs > WRITE_EVERY_MS) {
       writtenMs = performance.now();
-      await writeSoak(output, snapshot({ partial: "still running, or killed" }));
+      await writeSoakReportFiles(output, snapshot({ partial: "still running, or killed" }));
     }
   }
   clearInterval(sampler);
@@ -92,7 +95,7 @@ async function run(options: SoakOptions, interrupted: Promise<string>): Promise<
   const { code, signal } = await within("epochd to exit", epochd.exit, 60_000);
   const exit = { code, signal, envoysLeft: await countLeftoverEnvoys(epochd) };
   const soak = snapshot({ load: report, exit, partial });
-  await writeSoak(output, soak);
+  await writeSoakReportFiles(output, soak);
   const found = failureReasons(soak);
   print(
     `${handoffs.length} handoffs, ${report.traffic.requests} requests: ${found.join("; ") || "nothing failed"}` +

@@ -15,10 +15,12 @@ import { median, medianAndRange, round } from "./support/sample.ts";
 const SAMPLES = 10;
 const IDLE_WINDOW_MS = 4_000;
 
-export async function supervisorFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkStartupExitAndIdleCpu(progress: (text: string) => void): Promise<Figure[]> {
   const figures: Figure[] = [];
   figures.push(await measureStartup(progress));
-  for (const program of ["source", "dist"] as const) figures.push(await measureExitAfterKill(program, progress));
+  for (const program of ["source", "dist"] as const) {
+    figures.push(await measureEpochdExitTimeAfterEnvoyKilled(program, progress));
+  }
   figures.push(await measureIdleCpu(progress));
   return figures;
 }
@@ -44,7 +46,10 @@ async function measureStartup(progress: (text: string) => void): Promise<Figure>
   }, 200);
 }
 
-async function measureExitAfterKill(program: Program, progress: (text: string) => void): Promise<Figure> {
+async function measureEpochdExitTimeAfterEnvoyKilled(
+  program: Program,
+  progress: (text: string) => void,
+): Promise<Figure> {
   const took: number[] = [];
   for (let sample = 0; sample < SAMPLES; sample++) {
     await withEpochd(program, async (epochd) => {

@@ -14,8 +14,8 @@ import { formatManifest, type Manifest, manifestName, programFiles } from "../li
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
 import { buildLauncher } from "./native/launcher.ts";
 import { buildNativeProbe, zig } from "./native/probe.ts";
-import { buildStandIn } from "./native/stand_in.ts";
-import { OWN_PROCESSOR, parseProcessor, type Processor, PROCESSORS } from "./processor.ts";
+import { buildStandInExecutable } from "./native/stand_in.ts";
+import { OWN_PROCESSOR, parseCpuArchitecture, type Processor, PROCESSORS } from "./processor.ts";
 import { captureStdout, run } from "./run.ts";
 import { projectDir, toolsDir } from "./toolchain.ts";
 
@@ -62,7 +62,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
 
   const toolchain = await findToolchain(processor);
   const built: Build = {
-    commit: await findLastCommit(INPUTS),
+    commit: await findLastCommitChangingPaths(INPUTS),
     bundler: Deno.version.deno,
     substitutePin: toolchain.runtime.substitutePin,
   };
@@ -86,7 +86,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, built);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
   await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
-  await buildStandIn(join(work, STAND_IN), `${processor}-linux-musl`);
+  await buildStandInExecutable(join(work, STAND_IN), `${processor}-linux-musl`);
   await Deno.copyFile(toolchain.library, join(work, LIBRARY));
   const digests = await Promise.all(programFiles.map(async (name) => [name, await sha256Of(join(work, name))]));
   await Deno.writeTextFile(join(work, manifestName), formatManifest(Object.fromEntries(digests) as Manifest));
@@ -158,7 +158,7 @@ async function hashBuildInputs({ compiler, denort, library }: Toolchain, built: 
  * Returns the last commit that changed `inputs`, with `+changes` if they have uncommitted edits. Without a git
  * repository, as in an image build, returns EPOCHD_COMMIT.
  */
-async function findLastCommit(inputs: readonly string[]): Promise<string> {
+async function findLastCommitChangingPaths(inputs: readonly string[]): Promise<string> {
   const git = async (...args: string[]) =>
     (await captureStdout("git", ["-C", projectDir, ...args, "--", ...inputs])).trim();
   const commit = await git("log", "-1", "--format=%H");
@@ -208,7 +208,7 @@ function formatSubstituteRuntimeWarning({ runtime }: Toolchain): string {
 if (import.meta.main) Deno.exit(await main(Deno.args));
 
 async function main([flag, name = "", ...rest]: readonly string[]): Promise<number> {
-  const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? parseProcessor(name) : undefined;
+  const processor = flag === undefined ? OWN_PROCESSOR : flag === "--arch" ? parseCpuArchitecture(name) : undefined;
   if (processor === undefined || rest.length > 0) {
     printError(`invalid arguments "${[flag, name, ...rest].join(" ")}": expected none, or --arch with amd64 or arm64`);
     return 2;

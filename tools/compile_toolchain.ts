@@ -36,7 +36,7 @@ const LIBRARY_MARK = OWN_PROCESSOR === "aarch64" ? "AArch64" : "x86-64";
 
 /** Returns the paths of the tools that build for `processor`. Downloads the cross toolchain if needed. */
 export async function findToolchain(processor: Processor): Promise<Toolchain> {
-  const { compiler, ...runtime } = readRuntimeRecord();
+  const { compiler, ...runtime } = readInstalledDenoRuntimeInfo();
   const isOwn = processor === OWN_PROCESSOR;
   return {
     bundler: join(toolsDir, "bin/deno"),
@@ -60,7 +60,7 @@ export function crossToolchainDir(processor: Processor): string {
   return join(toolsDir, "other", processor);
 }
 
-function readRuntimeRecord(): Runtime & { readonly compiler: string } {
+function readInstalledDenoRuntimeInfo(): Runtime & { readonly compiler: string } {
   const path = join(toolsDir, "compile/runtime.json");
   if (!existsSync(path) || !existsSync(zig)) throw new Error(`no compiler in ${toolsDir}: run \`make compile\``);
   return JSON.parse(Deno.readTextFileSync(path));

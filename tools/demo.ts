@@ -50,7 +50,7 @@ function onLogEvent(event: LogEvent, observed: Observed): void {
   } else if (event.level === "warn" || event.level === "error") printStep(`  epochd: ${event.level}: ${msg}`);
 }
 
-async function runHandoff(
+async function demonstrateHandoffWithOpenStream(
   description: string,
   epochd: Epochd,
   traffic: Traffic,
@@ -93,11 +93,11 @@ async function runDemo(): Promise<boolean> {
     "starting traffic: a new connection per request, keep-alive sessions, and one long stream across each handoff",
   );
   await using traffic = startTraffic({ port: listenPort, admin: { port: adminPort }, requestsPerSecond: 600 });
-  await runHandoff("editing the bootstrap", epochd, traffic, 1, () => {
+  await demonstrateHandoffWithOpenStream("editing the bootstrap", epochd, traffic, 1, () => {
     writeBootstrap(bootstrapPath, bootstrapOf("second"));
   });
-  await runHandoff("sending SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
-  await runHandoff(
+  await demonstrateHandoffWithOpenStream("sending SIGHUP", epochd, traffic, 2, () => epochd.signal("SIGHUP"));
+  await demonstrateHandoffWithOpenStream(
     "pushing the Envoy 1.40.0 binary",
     epochd,
     traffic,

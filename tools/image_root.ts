@@ -25,7 +25,7 @@ export type ImageProgram = keyof typeof IMAGE_FILES;
 
 const FOLDERS: Readonly<Record<ImageProgram, string>> = { "epochd": "program", "epochd-operator": "operator" };
 
-export async function makeImageRoot(directory: string): Promise<void> {
+export async function buildImageRootFileSystems(directory: string): Promise<void> {
   await compile();
   for (const program of Object.keys(IMAGE_FILES) as ImageProgram[]) {
     const home = join(directory, FOLDERS[program], imageHome);
@@ -67,5 +67,5 @@ if (import.meta.main) {
     Deno.stderr.writeSync(new TextEncoder().encode(message));
     Deno.exit(1);
   }
-  await makeImageRoot(Deno.args[0]!);
+  await buildImageRootFileSystems(Deno.args[0]!);
 }

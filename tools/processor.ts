@@ -22,7 +22,7 @@ export const PROCESSORS: Readonly<Record<Processor, Names>> = {
 export const OWN_PROCESSOR: Processor = Deno.build.arch;
 
 /** Parses an architecture name such as `x86_64` or `amd64`. Returns undefined for an unknown name. */
-export function parseProcessor(name: string): Processor | undefined {
+export function parseCpuArchitecture(name: string): Processor | undefined {
   const all = Object.keys(PROCESSORS) as Processor[];
   return all.find((processor) => processor === name || PROCESSORS[processor].image === name);
 }

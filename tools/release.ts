@@ -14,10 +14,10 @@ import { compile, distDir, distDirFor } from "./compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "./compile_toolchain.ts";
 import { IMAGE_FILES, type ImageProgram } from "./image_root.ts";
 import { OWN_PROCESSOR, type Processor, PROCESSORS } from "./processor.ts";
-import { type ArchiveFile, writeArchive, writeChart } from "./release/archive.ts";
+import { type ArchiveFile, packageHelmChart, writeTarGz } from "./release/archive.ts";
 import { listReleaseFiles, SIGNATURE } from "./release/content.ts";
 import { buildImageSpec, writeOciArchive } from "./release/image.ts";
-import { writePackages } from "./release/packages.ts";
+import { buildDebAndRpmPackages } from "./release/packages.ts";
 import { generateSbom } from "./release/sbom.ts";
 import { createSigner } from "./release/signing.ts";
 import { captureStdout, runPython } from "./run.ts";
@@ -49,15 +49,15 @@ export async function buildRelease(allowsSubstitute: boolean): Promise<void> {
     const content = await listReleaseFiles(processor, signature);
     const archived = content.filter((file): file is ArchiveFile & typeof file => file.path !== undefined);
     const folder = `${NAME}-linux-${image}`;
-    await writeArchive(folder, archived, join(out, `${folder}.tar.gz`));
-    await writePackages({ processor, content, timeSeconds, work, out });
+    await writeTarGz(folder, archived, join(out, `${folder}.tar.gz`));
+    await buildDebAndRpmPackages({ processor, content, timeSeconds, work, out });
   }
   for (const program of Object.keys(IMAGE_FILES) as ImageProgram[]) {
     const name = `${program}:${config.version}`;
     const images = await Promise.all(processors.map((one) => buildImageSpec(program, name, one)));
     await writeOciArchive(images, work, join(out, `${program}-${config.version}-image.tar`));
   }
-  await writeChart(join(out, `${NAME}.tgz`));
+  await packageHelmChart(join(out, `${NAME}.tgz`));
   const { runtime } = await findToolchain(OWN_PROCESSOR);
   await Deno.writeTextFile(join(out, `${NAME}.cdx.json`), await generateSbom(runtime, timeSeconds));
 

@@ -15,12 +15,12 @@ import { describeError } from "../lib/base/errors.ts";
 import { binariesSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
-import { provideStandIn } from "./native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "./native/stand_in.ts";
 import { captureStdout, runPython } from "./run.ts";
-import { runChecks } from "./test/checks.ts";
+import { runStaticChecks } from "./test/checks.ts";
 import { type FileOutcome, printSummary } from "./test/report.ts";
 import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
-import { failSkippedTests, runDenoTest, skippedRun } from "./test/run.ts";
+import { failSkippedTests, runDenoTest, skippedFileResult } from "./test/run.ts";
 import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
@@ -94,7 +94,7 @@ async function runSelectedTests(
   const step = (name: string, action: () => Promise<unknown>) =>
     action().catch((error) => void failedSteps.push(`${name}: ${describeError(error)}`));
   const needs = files.map(({ suite }) => suite.needs ?? {});
-  const missingPackages = await reportRequirements(needs, plan.mayInstallPackages);
+  const missingPackages = await printRequirementsAndListMissingPackages(needs, plan.mayInstallPackages);
 
   // On a fresh machine, building Kubernetes is the longest step, so start it first. If it fails, its tests report that.
   const kubernetesBuilt = onKubernetes.length > 0 ? binariesSkipReason() : undefined;
@@ -107,23 +107,26 @@ async function runSelectedTests(
   ]);
   // An epochd that runs from source needs the epochd-stand-in helper program. Skip building it if the C compiler is
   // missing, since `make check` does not install one.
-  if (existsSync(zig)) await step("build epochd-stand-in", provideStandIn);
+  if (existsSync(zig)) await step("build epochd-stand-in", ensureStandInExecutableBuilt);
   const [failedChecks, first] = await Promise.all([
-    plan.runsChecks ? runChecks(print) : [],
-    runFiles(cpuBound, PARALLEL_FILES, plan),
+    plan.runsChecks ? runStaticChecks(print) : [],
+    runTestFiles(cpuBound, PARALLEL_FILES, plan),
     prepared,
   ]);
   const rest = await Promise.all([
     // Run the Kubernetes tests one at a time, because there is only one test cluster per machine.
-    Promise.resolve(kubernetesBuilt).then(() => runFiles(onKubernetes, 1, plan)),
-    runFiles(others, PARALLEL_FILES, plan),
+    Promise.resolve(kubernetesBuilt).then(() => runTestFiles(onKubernetes, 1, plan)),
+    runTestFiles(others, PARALLEL_FILES, plan),
   ]);
   const checks = failedChecks.map((name) => `${name}\n  alone: make test ARGS=${CHECK}`);
   return { outcomes: [...first, ...rest.flat()], failedSteps: [...checks, ...failedSteps] };
 }
 
 /** Prints what the selected suites need and what this machine lacks. Returns the missing Debian packages. */
-async function reportRequirements(needs: readonly Requirements[], mayInstall: boolean): Promise<readonly string[]> {
+async function printRequirementsAndListMissingPackages(
+  needs: readonly Requirements[],
+  mayInstall: boolean,
+): Promise<readonly string[]> {
   const packages = [...new Set(needs.flatMap(({ packages = [] }) => packages))].sort();
   const missing = await findMissingPackages(packages);
   const lines: string[] = [];
@@ -151,7 +154,7 @@ async function reportRequirements(needs: readonly Requirements[], mayInstall: bo
  * Runs each file in its own process, `parallel` at a time. The threads of `deno test --parallel` would share the umask,
  * the environment, signals and descriptors, so one test could fail another.
  */
-async function runFiles(
+async function runTestFiles(
   files: readonly TestFile[],
   parallel: number,
   plan: TestSelection,
@@ -159,15 +162,15 @@ async function runFiles(
   const outcomes: FileOutcome[] = [];
   const queue = files.entries();
   const work = async () => {
-    for (const [index, file] of queue) outcomes[index] = await runFile(file, plan);
+    for (const [index, file] of queue) outcomes[index] = await runOrSkipTestFile(file, plan);
   };
   await Promise.all(Array.from({ length: parallel }, work));
   return outcomes;
 }
 
-async function runFile(file: TestFile, { files, filter }: TestSelection): Promise<FileOutcome> {
+async function runOrSkipTestFile(file: TestFile, { files, filter }: TestSelection): Promise<FileOutcome> {
   const run = file.suite.needs?.root && Deno.uid() !== 0
-    ? skippedRun(`${file.path} (needs root)`)
+    ? skippedFileResult(`${file.path} (needs root)`)
     : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : writeOutput });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
   const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");

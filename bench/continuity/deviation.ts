@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { findResets, type Point, rate, totalIncrease } from "./promql.ts";
+import { findCounterResets, type Point, rate, totalIncrease } from "./promql.ts";
 
 export interface Deviation {
   /** The largest shortfall as a percentage of the clients' rate (zero or negative). `spike` is the largest excess. */
@@ -38,7 +38,7 @@ export function rateDeviation(
 export function lossPerResetAsMsOfLoad(scraped: readonly Point[], truth: readonly Point[]): number[] {
   const perMs = totalIncrease(truth) / ((truth.at(-1)?.atMs ?? 0) - (truth[0]?.atMs ?? 0));
   const at = (atMs: number) => truth.find((point) => point.atMs === atMs)?.value ?? NaN;
-  return findResets(scraped).map(({ atMs, after }) => {
+  return findCounterResets(scraped).map(({ atMs, after }) => {
     const before = scraped.findLast((point) => point.atMs < atMs)!;
     return (at(atMs) - at(before.atMs) - after) / perMs;
   });

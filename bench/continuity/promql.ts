@@ -18,7 +18,7 @@ export function increase(samples: readonly Point[], atMs: number, rangeMs: numbe
   const within = samples.filter((sample) => sample.atMs > atMs - rangeMs && sample.atMs <= atMs);
   const [first, last] = [within[0], within.at(-1)];
   if (first === undefined || last === undefined || within.length < 2) return undefined;
-  const increased = last.value - first.value + findResets(within).reduce((sum, { before }) => sum + before, 0);
+  const increased = last.value - first.value + findCounterResets(within).reduce((sum, { before }) => sum + before, 0);
   const sampledMs = last.atMs - first.atMs;
   const apartMs = sampledMs / (within.length - 1);
   // Extrapolate to the edge of the range if it is within 1.1 sample intervals, and otherwise by half an interval.
@@ -43,7 +43,7 @@ export interface Reset {
   readonly after: number;
 }
 
-export function findResets(samples: readonly Point[]): Reset[] {
+export function findCounterResets(samples: readonly Point[]): Reset[] {
   const found: Reset[] = [];
   for (const [at, { atMs, value }] of samples.entries()) {
     const before = samples[at - 1]?.value;
@@ -56,5 +56,5 @@ export function findResets(samples: readonly Point[]): Reset[] {
 export function totalIncrease(samples: readonly Point[]): number {
   const [first, last] = [samples[0], samples.at(-1)];
   if (first === undefined || last === undefined) return 0;
-  return last.value - first.value + findResets(samples).reduce((sum, { before }) => sum + before, 0);
+  return last.value - first.value + findCounterResets(samples).reduce((sum, { before }) => sum + before, 0);
 }

@@ -12,7 +12,7 @@ import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
 import { pause, until } from "../../tests/support/until.ts";
 import { holdConnections } from "./idle_connections.ts";
-import { receiveStatsd } from "./statsd.ts";
+import { startStatsdReceiver } from "./statsd.ts";
 import { type ScrapeResults, startScraper } from "./scraper.ts";
 
 export interface RunOptions {
@@ -64,10 +64,10 @@ export const HANDOFFS = 'epochd_handoffs_total{service="envoy",source="signal",r
 const ACTIVE = /^envoy_listener_downstream_cx_active\{envoy_listener_address="127\.0\.0\.1_(\d+)"\}$/;
 export const CONNECTIONS = "envoy_listener_downstream_cx_active of the held connections' listener";
 
-export async function runContinuity(options: RunOptions): Promise<ContinuityRun> {
+export async function scrapeMetricsAcrossHandoffs(options: RunOptions): Promise<ContinuityRun> {
   await using directory = tempDir();
   const [listenPort, heldPort, adminPort, statsdPort] = freePorts(4) as [number, number, number, number];
-  await using sink = receiveStatsd(statsdPort);
+  await using sink = startStatsdReceiver(statsdPort);
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), {
     listenPort,
     adminPort,

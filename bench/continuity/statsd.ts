@@ -10,7 +10,7 @@ export interface StatsdReceiver extends AsyncDisposable {
   value(name: string): number | undefined;
 }
 
-export function receiveStatsd(port: number): StatsdReceiver {
+export function startStatsdReceiver(port: number): StatsdReceiver {
   const values = new Map<string, number>();
   const listener = Deno.listen({ hostname: "127.0.0.1", port });
   const connections = new Set<Deno.Conn>();
@@ -39,7 +39,7 @@ export function receiveStatsd(port: number): StatsdReceiver {
     value: (name) => values.get(name),
     async [Symbol.asyncDispose]() {
       listener.close();
-      for (const connection of connections) close(connection);
+      for (const connection of connections) closeIgnoringErrors(connection);
       await accepting;
     },
   };
@@ -53,7 +53,7 @@ export function applyStatsdLine(values: Map<string, number>, line: string): void
   values.set(name, kind === "c" ? (values.get(name) ?? 0) + Number(value) : Number(value));
 }
 
-function close(connection: Deno.Conn): void {
+function closeIgnoringErrors(connection: Deno.Conn): void {
   try {
     connection.close();
   } catch {

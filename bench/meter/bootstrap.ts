@@ -43,9 +43,12 @@ export function writeMeterBootstrap(path: string, ports: MeterPorts, certificate
       findListener(listeners, "tcp").filter_chains[0].filters[0].typed_config.cluster = "tcp";
       listeners.push(quicListener(ports.quic, certificate, http), udpListener(ports.udp));
       clusters.push(
-        { ...cluster("grpc", ports.grpcUpstream), typed_extension_protocol_options: http2Upstream() },
-        cluster("tcp", ports.tcpUpstream),
-        cluster("udp", ports.udpUpstream),
+        {
+          ...staticLoopbackCluster("grpc", ports.grpcUpstream),
+          typed_extension_protocol_options: http2UpstreamProtocolOptions(),
+        },
+        staticLoopbackCluster("tcp", ports.tcpUpstream),
+        staticLoopbackCluster("udp", ports.udpUpstream),
       );
     },
   });
@@ -67,7 +70,7 @@ function quicListener(port: number, { certPath, keyPath }: Certificate, http: Js
   const filter = { ...http, typed_config: { ...http.typed_config, codec_type: "HTTP3", upgrade_configs: [] } };
   return {
     name: "quic",
-    address: address(port, "UDP"),
+    address: loopbackSocketAddress(port, "UDP"),
     udp_listener_config: { quic_options: {} },
     filter_chains: [{
       filters: [filter],
@@ -86,22 +89,25 @@ function udpListener(port: number): Json {
   };
   return {
     name: "udp",
-    address: address(port, "UDP"),
+    address: loopbackSocketAddress(port, "UDP"),
     listener_filters: [{ name: "envoy.filters.udp_listener.udp_proxy", typed_config: proxy }],
   };
 }
 
-function cluster(name: string, port: number): Json {
+function staticLoopbackCluster(name: string, port: number): Json {
   return {
     name,
     type: "STATIC",
     connect_timeout: "1s",
     circuit_breakers: { thresholds: [{ max_connections: 10_000, max_pending_requests: 10_000, max_requests: 10_000 }] },
-    load_assignment: { cluster_name: name, endpoints: [{ lb_endpoints: [{ endpoint: { address: address(port) } }] }] },
+    load_assignment: {
+      cluster_name: name,
+      endpoints: [{ lb_endpoints: [{ endpoint: { address: loopbackSocketAddress(port) } }] }],
+    },
   };
 }
 
-function http2Upstream(): Json {
+function http2UpstreamProtocolOptions(): Json {
   const options = { "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions" };
   return {
     "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
@@ -111,6 +117,6 @@ function http2Upstream(): Json {
   };
 }
 
-function address(port: number, protocol = "TCP"): Json {
+function loopbackSocketAddress(port: number, protocol = "TCP"): Json {
   return { socket_address: { address: "127.0.0.1", port_value: port, protocol } };
 }

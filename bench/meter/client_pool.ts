@@ -24,9 +24,9 @@ export interface ClientPoolOptions {
 
 export interface ClientPool extends AsyncDisposable {
   /** Waits until every protocol has received a response. */
-  untilServed(): Promise<void>;
+  untilEveryProtocolGotResponse(): Promise<void>;
   /** Makes the clients finish their open connections and open no new ones, because the server is about to stop. */
-  windDown(): void;
+  stopOpeningConnections(): void;
   /** Waits until all clients have finished, or until the timeout expires. */
   untilFinished(timeoutMs: number): Promise<void>;
   stop(): Promise<ReadonlyMap<Protocol, Counts>>;
@@ -67,7 +67,7 @@ export function startClientPool(options: ClientPoolOptions): ClientPool {
       ? [runHttp3Clients(context, clients)]
       : Array.from({ length: clients }, () => CLIENTS[protocol](context));
     // Stop measuring a protocol's time without responses when its last client finishes.
-    return Promise.all(all).finally(() => tally.finish(now()));
+    return Promise.all(all).finally(() => tally.stopMeasuringResponseGaps(now()));
   });
   const ended = Promise.all(running);
   ended.catch(() => {});
@@ -75,12 +75,12 @@ export function startClientPool(options: ClientPoolOptions): ClientPool {
   const stop = () =>
     stopped ??= (async () => {
       over.abort();
-      for (const tally of tallies.values()) tally.finish(now());
+      for (const tally of tallies.values()) tally.stopMeasuringResponseGaps(now());
       await ended;
       return new Map([...tallies].map(([name, tally]) => [name, tally.counts()]));
     })();
   return {
-    async untilServed() {
+    async untilEveryProtocolGotResponse() {
       const deadlineMs = now() + 60_000;
       // Do not wait for the upload clients' first response, which only arrives when an upload is complete.
       const unservedProtocols = () =>
@@ -92,7 +92,7 @@ export function startClientPool(options: ClientPoolOptions): ClientPool {
         await new Promise((resolve) => setTimeout(resolve, 50));
       }
     },
-    windDown: () => void (runState.stopping = true),
+    stopOpeningConnections: () => void (runState.stopping = true),
     async untilFinished(timeoutMs) {
       let timer: ReturnType<typeof setTimeout> | undefined;
       const late = new Promise<void>((resolve) => timer = setTimeout(resolve, timeoutMs));

@@ -7,7 +7,7 @@ import { type Figure, figureWithLimit, type Part } from "../support/report.ts";
 import { meterMarkdown } from "./results/markdown.ts";
 import type { MeterReport, Scenario } from "./results/meter_report.ts";
 import { writeMeterReport } from "./main.ts";
-import { runMeter } from "./run.ts";
+import { runDropMeterScenarios } from "./run.ts";
 
 const NAMES: Readonly<Record<Scenario, string>> = {
   restart: "in-place restarts",
@@ -21,14 +21,14 @@ export async function runMeterBenchmark(progress: (text: string) => void, peer?:
   const end = () => interrupted.abort(new Error("interrupted"));
   // Handle signals, or Ctrl-C would exit the benchmark and leave the `--peer` supervisor running.
   for (const signal of ["SIGINT", "SIGTERM"] as const) Deno.addSignalListener(signal, end);
-  const report = await runMeter({ peer }, progress, interrupted.signal)
+  const report = await runDropMeterScenarios({ peer }, progress, interrupted.signal)
     .finally(() => (["SIGINT", "SIGTERM"] as const).forEach((signal) => Deno.removeSignalListener(signal, end)));
   // Also write the meter's own report, which contains the plots and their data.
   await writeMeterReport(import.meta.dirname!, report);
-  return { figures: toFigures(report), section: meterMarkdown(report, { level: 2, plots: "meter/" }) };
+  return { figures: toDroppedRequestFigures(report), section: meterMarkdown(report, { level: 2, plots: "meter/" }) };
 }
 
-export function toFigures({ scenarios }: MeterReport): Figure[] {
+export function toDroppedRequestFigures({ scenarios }: MeterReport): Figure[] {
   // Only epochd has to meet a limit. Another supervisor's results appear in the tables only.
   return scenarios.filter(({ key }) => key === "epochd").map(({ scenario, rows, drops, marks, load, problem }) => {
     const changes = marks.filter(({ kind }) => kind !== "failed").length;

@@ -8,10 +8,10 @@
  * @module
  */
 import { dirname } from "node:path";
-import { meterMarkdown, plotName, plotScenario } from "./results/markdown.ts";
+import { meterMarkdown, plotFileName, plotScenario } from "./results/markdown.ts";
 import type { MeterReport } from "./results/meter_report.ts";
 import { type CommandLine, parseCommandLine, SCENARIOS, USAGE } from "./options.ts";
-import { runMeter } from "./run.ts";
+import { runDropMeterScenarios } from "./run.ts";
 
 /** Writes report.md, report.json and the plots into an existing directory, replacing those of an earlier run. */
 export async function writeMeterReport(directory: string, report: MeterReport): Promise<void> {
@@ -21,7 +21,7 @@ export async function writeMeterReport(directory: string, report: MeterReport): 
   await Deno.writeTextFile(`${directory}/report.md`, meterMarkdown(report));
   await Deno.writeTextFile(`${directory}/report.json`, formatJson(report));
   for (const scenario of report.scenarios) {
-    await Deno.writeTextFile(`${directory}/${plotName(scenario)}`, plotScenario(scenario));
+    await Deno.writeTextFile(`${directory}/${plotFileName(scenario)}`, plotScenario(scenario));
   }
 }
 
@@ -32,7 +32,7 @@ function formatJson(report: MeterReport): string {
 }
 
 /** Returns an error message if `--out` or `--json` is unusable. Called first, because measuring takes minutes. */
-async function checkOutputPaths({ out, json }: CommandLine): Promise<string | undefined> {
+async function createOutputDirAndValidateJsonPath({ out, json }: CommandLine): Promise<string | undefined> {
   try {
     if (out !== undefined) await Deno.mkdir(out, { recursive: true });
   } catch (error) {
@@ -58,7 +58,7 @@ async function main(): Promise<number> {
     console.error(`epochd-bench: ${options.error}`);
     return 2;
   }
-  const problem = await checkOutputPaths(options);
+  const problem = await createOutputDirAndValidateJsonPath(options);
   if (problem !== undefined) {
     console.error(`epochd-bench: ${problem}`);
     return 2;
@@ -74,7 +74,7 @@ async function main(): Promise<number> {
   const progress = (text: string) =>
     isTerminal ? void Deno.stderr.writeSync(new TextEncoder().encode(`\r\x1b[K${text}`)) : console.error(text);
   try {
-    const report = await runMeter(options, progress, interrupted.signal);
+    const report = await runDropMeterScenarios(options, progress, interrupted.signal);
     if (isTerminal) progress("");
     console.log(meterMarkdown(report));
     if (out !== undefined) await writeMeterReport(out, report);

@@ -30,7 +30,7 @@ export interface EnvoyTarget {
 }
 
 /** Waits until an Envoy is LIVE and returns its version. */
-export async function untilLive(
+export async function waitForLiveEnvoyAndGetVersion(
   target: EnvoyTarget,
   signal: AbortSignal,
   exitReason: () => string | undefined,
@@ -42,7 +42,7 @@ export async function untilLive(
     if (reason !== undefined) throw new Error(`the supervisor exited before its Envoy was LIVE: ${reason}`);
     const live = await queryLiveness(target, findEnvoyPids(target.baseId));
     if (live.kind === "live") return live.version;
-    await pause();
+    await sleepOnePollInterval();
   }
   throw new Error(
     `no Envoy with base id ${target.baseId} became LIVE within ${LIVE_TIMEOUT_MS} ms: ${
@@ -52,7 +52,7 @@ export async function untilLive(
 }
 
 /** Calls `trigger`, then records when the new Envoy becomes LIVE and when all previous Envoys have exited. */
-export async function observeRestart(
+export async function triggerAndObserveRestart(
   target: EnvoyTarget & { readonly parentShutdownTimeMs: number },
   restartNumber: number,
   oldEnvoyVersion: string,
@@ -80,13 +80,13 @@ export async function observeRestart(
     const polledAtMs = now();
     live = await queryLiveness(target, findEnvoyPids(target.baseId).filter((pid) => !old.includes(pid)));
     if (live.kind === "not_live") notLiveAtMs = polledAtMs;
-    if (live.kind !== "live") await pause();
+    if (live.kind !== "live") await sleepOnePollInterval();
   }
   const liveAtMs = now();
   const wasGone = goneAtMs !== undefined;
   while (goneAtMs === undefined && now() - liveAtMs < target.parentShutdownTimeMs + EXIT_TIMEOUT_MS) {
     signal.throwIfAborted();
-    await pause();
+    await sleepOnePollInterval();
     checkOldExited();
   }
   const kind = wasGone ? "replaced" : "handoff";
@@ -111,6 +111,6 @@ async function queryLiveness({ adminPort }: EnvoyTarget, pids: readonly number[]
   }
 }
 
-function pause(): Promise<void> {
+function sleepOnePollInterval(): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, POLL_MS));
 }

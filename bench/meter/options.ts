@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 import { ENVOY_VERSIONS, type EnvoyVersion, NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import type { Scenario } from "./results/meter_report.ts";
-import { PLACEHOLDERS, validatePeerCommand } from "./peer_command.ts";
+import { PLACEHOLDERS, validateOtherSupervisorCommand } from "./peer_command.ts";
 
 export const SCENARIOS: readonly Scenario[] = ["restart", "upgrade", "roll", "stop"];
 
@@ -97,7 +97,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
   const { envoy = DEFAULTS.envoy, program = DEFAULTS.program, peer, out, json } = values;
   if (!isVersion(envoy)) return { error: `--envoy ${envoy}: expected ${ENVOY_VERSIONS.join(", ")}` };
   if (program !== "dist" && program !== "source") return { error: `--program ${program}: expected dist or source` };
-  const problem = peer === undefined ? undefined : validatePeerCommand(peer);
+  const problem = peer === undefined ? undefined : validateOtherSupervisorCommand(peer);
   if (problem !== undefined) return { error: `--peer '${peer}': ${problem}, known are {${PLACEHOLDERS.join("}, {")}}` };
   const peerOnly = values["peer-only"] ?? false;
   if (peerOnly && peer === undefined) return { error: "--peer-only: requires --peer" };

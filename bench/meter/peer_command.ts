@@ -20,7 +20,7 @@ type Placeholder = typeof PLACEHOLDERS[number];
  * Returns an error message if the `--peer` command is empty or has an unknown placeholder, and undefined if it is
  * valid.
  */
-export function validatePeerCommand(command: string): string | undefined {
+export function validateOtherSupervisorCommand(command: string): string | undefined {
   if (command.trim() === "") return "an empty command";
   const known: readonly string[] = PLACEHOLDERS;
   const unknown = [...command.matchAll(/\{(\w+)\}/g)].map(([, name]) => name!).find((name) => !known.includes(name));
@@ -32,7 +32,7 @@ export function validatePeerCommand(command: string): string | undefined {
  * supervisors that run a start script: METER_ENVOY, METER_BOOTSTRAP, METER_BASE_ID, METER_DRAIN_S and
  * METER_PARENT_SHUTDOWN_S.
  */
-export function expandPeerCommand(
+export function expandOtherSupervisorCommand(
   command: string,
   inputs: PlaceholderValues,
 ): { readonly line: string; readonly environment: Readonly<Record<string, string>> } {

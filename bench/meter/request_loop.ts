@@ -78,7 +78,7 @@ export async function runRequestLoop(
   const closeConnection = () => {
     connection?.close();
     connection = undefined;
-    if (lastAtMs !== undefined) tally.recordSession({ openedAtMs, lastAtMs });
+    if (lastAtMs !== undefined) tally.recordConnectionLifetime({ openedAtMs, lastAtMs });
     lastAtMs = undefined;
   };
   let dueAtMs = now() + Math.random() * context.everyMs;
@@ -111,7 +111,7 @@ export async function runRequestLoop(
         dueAtMs = now();
         continue;
       }
-      const loss = toLoss(error, sentAtMs);
+      const loss = errorToLostRequest(error, sentAtMs);
       tally.recordLoss(loss);
       if (runState.stopping && loss.kind === "refused") break;
       dueAtMs = Math.max(dueAtMs, now() + AFTER_LOSS_MS);
@@ -130,7 +130,7 @@ const KINDS: Readonly<Record<FailureKind, LossKind>> = {
   local: "local",
 };
 
-export function toLoss(error: unknown, sentAtMs: number): Loss {
+export function errorToLostRequest(error: unknown, sentAtMs: number): Loss {
   const failure = HttpFailure.from(error, "exchange");
   return { kind: KINDS[failure.kind], sentAtMs, atMs: now(), detail: failure.message };
 }

@@ -17,7 +17,7 @@ import { epochdUnderTest, otherSupervisorUnderTest } from "./supervisors.ts";
  * Runs the selected scenarios in sequence, for epochd and for the `--peer` supervisor if there is one. Aborting `over`
  * stops all processes and rejects the promise with the abort reason.
  */
-export async function runMeter(
+export async function runDropMeterScenarios(
   options: Partial<MeterOptions>,
   progress: (text: string) => void,
   over: AbortSignal = new AbortController().signal,

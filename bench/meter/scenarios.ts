@@ -8,12 +8,12 @@ import type { Program } from "../../tests/support/epochd.ts";
 import type { DrainTimes, RestartRecord } from "./results/envoy_limitations.ts";
 import { type ClientPool, startClientPool } from "./client_pool.ts";
 import { now, sleep } from "./request_loop.ts";
-import { startLoad } from "./load/load.ts";
+import { startBackgroundHttpLoad } from "./load/load.ts";
 import { type Scenario, type ScenarioReport, scenarioReport } from "./results/meter_report.ts";
-import { findEnvoyPids, observeRestart, untilLive } from "./observer.ts";
+import { findEnvoyPids, triggerAndObserveRestart, waitForLiveEnvoyAndGetVersion } from "./observer.ts";
 import type { Protocol } from "./protocols.ts";
 import { createMeterFixture, type MeterFixture } from "./fixture.ts";
-import { type RunningSupervisor, startPod, type SupervisorUnderTest } from "./supervisors.ts";
+import { type RunningSupervisor, startEpochdAsSimulatedPod, type SupervisorUnderTest } from "./supervisors.ts";
 
 export interface ScenarioOptions {
   readonly envoy: EnvoyVersion;
@@ -44,7 +44,9 @@ export function clientSessionLengthMs({ parentShutdownTimeMs }: Pick<DrainTimes,
 /** Hot restarts Envoy repeatedly by sending SIGHUP to the supervisor. */
 export function runRestartScenario(subject: SupervisorUnderTest, options: ScenarioOptions): Promise<ScenarioReport> {
   return measureSingleSupervisor("restart", subject, options, options.envoy, async (control) => {
-    for (let number = 1; number <= options.handoffs; number++) await control.handoff(number, control.sendSighup);
+    for (let number = 1; number <= options.handoffs; number++) {
+      await control.triggerAndRecordHandoff(number, control.sendSighup);
+    }
   });
 }
 
@@ -56,7 +58,7 @@ export function runUpgradeScenario(subject: SupervisorUnderTest, options: Scenar
     for (const [at, version] of path.entries()) {
       if (at === 0) continue;
       control.fixture.install(version);
-      await control.handoff(at, control.sendSighup);
+      await control.triggerAndRecordHandoff(at, control.sendSighup);
     }
   });
 }
@@ -68,13 +70,13 @@ export function runRollingUpdateScenario(
 ): Promise<ScenarioReport> {
   const { bounds, program, rolls } = options;
   return measureScenario("roll", subject, options, options.envoy, clientSessionLengthMs(bounds), async (control) => {
-    const join = () => control.cleanup.use(startPod(control.fixture, bounds, program));
+    const join = () => control.cleanup.use(startEpochdAsSimulatedPod(control.fixture, bounds, program));
     let serving = join();
     control.setSupervisor(serving);
-    await control.begin();
+    await control.awaitLiveAndStartTraffic();
     for (let number = 1; number <= rolls; number++) {
-      const next: { pod?: ReturnType<typeof startPod> } = {};
-      await control.handoff(number, () => control.setSupervisor(next.pod = join()));
+      const next: { pod?: ReturnType<typeof startEpochdAsSimulatedPod> } = {};
+      await control.triggerAndRecordHandoff(number, () => control.setSupervisor(next.pod = join()));
       const { pod } = next;
       if (pod === undefined) return;
       // Like a DaemonSet with maxSurge, terminate the old pod once the new one is Ready.
@@ -95,9 +97,9 @@ export function runStopScenario(subject: SupervisorUnderTest, options: ScenarioO
   return measureScenario("stop", subject, options, options.envoy, sessionMs, async (control) => {
     const supervised = control.cleanup.use(subject.start(control.fixture, bounds));
     control.setSupervisor(supervised);
-    const from = await control.begin();
+    const from = await control.awaitLiveAndStartTraffic();
     const triggeredAtMs = now();
-    control.clients().windDown();
+    control.clients().stopOpeningConnections();
     supervised.signal("SIGTERM");
     await Promise.race([supervised.exit, sleep(bounds.drainTimeMs + WIND_DOWN_TIMEOUT_MS, options.over)]);
     options.over.throwIfAborted();
@@ -116,8 +118,8 @@ interface ScenarioControl {
   setSupervisor(supervised: RunningSupervisor): void;
   sendSighup(): void;
   /** Waits for the first Envoy to be LIVE, starts the clients and the load, and returns the Envoy version. */
-  begin(): Promise<string>;
-  handoff(number: number, trigger: () => unknown): Promise<void>;
+  awaitLiveAndStartTraffic(): Promise<string>;
+  triggerAndRecordHandoff(number: number, trigger: () => unknown): Promise<void>;
 }
 
 function measureSingleSupervisor(
@@ -129,7 +131,7 @@ function measureSingleSupervisor(
 ): Promise<ScenarioReport> {
   return measureScenario(scenario, subject, options, envoy, clientSessionLengthMs(options.bounds), async (control) => {
     control.setSupervisor(control.cleanup.use(subject.start(control.fixture, options.bounds)));
-    await control.begin();
+    await control.awaitLiveAndStartTraffic();
     await run(control);
   });
 }
@@ -155,7 +157,7 @@ async function measureScenario(
   const marks: RestartRecord[] = [];
   let supervised: RunningSupervisor | undefined;
   let clientPool: ClientPool | undefined;
-  let load: ReturnType<typeof startLoad> | undefined;
+  let load: ReturnType<typeof startBackgroundHttpLoad> | undefined;
   let servingVersion = "";
   const target = { baseId: fixture.baseId, adminPort: fixture.adminPort, ...bounds };
   const control: ScenarioControl = {
@@ -165,20 +167,27 @@ async function measureScenario(
     clients: () => clientPool!,
     setSupervisor: (one) => void (supervised = one),
     sendSighup: () => supervised?.signal("SIGHUP"),
-    async begin() {
-      servingVersion = await untilLive(target, over, () => supervised?.exitReason());
+    async awaitLiveAndStartTraffic() {
+      servingVersion = await waitForLiveEnvoyAndGetVersion(target, over, () => supervised?.exitReason());
       const { endpoints } = fixture;
       const { protocols } = options;
       clientPool = traffic.use(startClientPool({ endpoints, sessionMs, protocols }));
-      await clientPool.untilServed();
+      await clientPool.untilEveryProtocolGotResponse();
       const url = `http://${endpoints.hostname}:${endpoints.http}/direct`;
-      load = traffic.use(startLoad({ url, requestsPerSecond, leave: scenario === "stop" }));
+      load = traffic.use(startBackgroundHttpLoad({ url, requestsPerSecond, leave: scenario === "stop" }));
       await sleep(BEFORE_MS, over);
       over.throwIfAborted();
       return servingVersion;
     },
-    async handoff(number, trigger) {
-      const mark = await observeRestart(target, number, servingVersion, trigger, over, () => supervised?.exitReason());
+    async triggerAndRecordHandoff(number, trigger) {
+      const mark = await triggerAndObserveRestart(
+        target,
+        number,
+        servingVersion,
+        trigger,
+        over,
+        () => supervised?.exitReason(),
+      );
       marks.push(mark);
       const took = mark.liveAtMs === undefined
         ? "not LIVE"

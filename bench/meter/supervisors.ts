@@ -8,7 +8,7 @@ import { isAlive } from "../../tests/support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
 import type { DrainTimes } from "./results/envoy_limitations.ts";
 import { findEnvoyPids } from "./observer.ts";
-import { expandPeerCommand } from "./peer_command.ts";
+import { expandOtherSupervisorCommand } from "./peer_command.ts";
 import type { MeterFixture } from "./fixture.ts";
 
 /** A running supervisor. Disposing of it terminates the supervisor and every Envoy with its base id. */
@@ -39,7 +39,7 @@ export async function epochdUnderTest(program: Program): Promise<SupervisorUnder
 /**
  * Starts an epochd in cross-pod mode. All such instances share a state directory and base id, like pods on one node.
  */
-export function startPod(
+export function startEpochdAsSimulatedPod(
   fixture: MeterFixture,
   bounds: DrainTimes,
   program: Program,
@@ -97,7 +97,12 @@ export function otherSupervisorUnderTest(command: string): SupervisorUnderTest {
     key: "peer",
     start(fixture, bounds) {
       const { baseId, envoyPath, bootstrapPath } = fixture;
-      const { line, environment } = expandPeerCommand(command, { baseId, envoyPath, bootstrapPath, ...bounds });
+      const { line, environment } = expandOtherSupervisorCommand(command, {
+        baseId,
+        envoyPath,
+        bootstrapPath,
+        ...bounds,
+      });
       const log = fixture.directory.at("peer.log");
       // Use `exec` so that signals reach the supervisor rather than the shell. Log to a file, because a pipe could
       // block.

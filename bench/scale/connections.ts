@@ -21,7 +21,7 @@ const CONCURRENCY = 100;
 /** The drain is long enough to send one more request on every connection before the predecessor exits. */
 const TIMES = { drainTimeMs: 10_000, parentShutdownTimeMs: 15_000 };
 
-export async function connectionFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkHandoffWithManyConnections(progress: (text: string) => void): Promise<Figure[]> {
   const allowed = openFileLimit() - SPARE_FILES;
   const count = Math.min(CONNECTIONS, allowed);
   await using directory = tempDir();

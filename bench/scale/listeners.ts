@@ -11,7 +11,7 @@ import type { LogEvent } from "../../tests/support/log_lines.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
-import { startBareRunner } from "../handoffs.ts";
+import { startUnsupervisedEnvoy } from "../handoffs.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
 import { readResourceUsage } from "./measurements.ts";
@@ -40,7 +40,7 @@ interface ScaleResult {
   readonly failed: number;
 }
 
-export async function listenerFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkHandoffsByListenerCount(progress: (text: string) => void): Promise<Figure[]> {
   const results: ScaleResult[] = [];
   for (const scale of SCALES) results.push(await measureHandoffsWithListeners(scale, progress));
   const most = results.find(({ scale }) => scale.count === 1_000 && scale.form === "yaml")!;
@@ -97,7 +97,7 @@ async function measureHandoffsWithListeners(scale: Scale, progress: (text: strin
   const { count, form } = scale;
   const options = optionsWithListeners(count);
   const bootstrapPath = writeBootstrap(directory.at(`envoy.${form}`), options);
-  await using bare = await startBareRunner(optionsWithListeners(count), TIMES);
+  await using bare = await startUnsupervisedEnvoy(optionsWithListeners(count), TIMES);
   await using epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory, program: "dist", ...TIMES });
   await epochd.waitForEvent("epoch_live", undefined, { timeoutMs: 60_000 });
   await using traffic = startTraffic({ port: options.listenPort, requestsPerSecond: 200 });
@@ -106,7 +106,7 @@ async function measureHandoffsWithListeners(scale: Scale, progress: (text: strin
   for (let number = 1; number <= 2 * ROUNDS; number++) {
     progress(`${count} listeners (${form}), handoff ${number} of ${2 * ROUNDS}`);
     const isEdit = number % 2 === 0;
-    if (!isEdit) took.bare.push(await bare.next());
+    if (!isEdit) took.bare.push(await bare.measureHotRestartMs());
     const beganMs = performance.now();
     if (isEdit) writeBootstrap(bootstrapPath, { ...options, generation: String(number) });
     else epochd.signal("SIGHUP");

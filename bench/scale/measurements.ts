@@ -29,7 +29,7 @@ export interface Phases {
 export const PHASES = ["turn", "preflight", "fork", "exec", "initialising", "live", "drain", "end"] as const;
 
 /** Returns the phase durations of a handoff, or undefined if a required log line is missing. */
-export function readHandoffPhases(epochd: Epochd, handoff: number, triggeredAtMs: number): Phases | undefined {
+export function readHandoffPhaseDurations(epochd: Epochd, handoff: number, triggeredAtMs: number): Phases | undefined {
   const { events, envoyLines } = epochd.log;
   const began = events.find((event) => event.event === "handoff_began" && event.handoff === handoff);
   if (began === undefined) return undefined;

@@ -6,22 +6,22 @@
 import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
-import { startBareRunner } from "../handoffs.ts";
-import { startCompiled } from "../compiled.ts";
+import { startUnsupervisedEnvoy } from "../handoffs.ts";
+import { startCompiledEpochd } from "../compiled.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
-import { envoyStartupTimes, PHASES, type Phases, readHandoffPhases } from "./measurements.ts";
+import { envoyStartupTimes, PHASES, type Phases, readHandoffPhaseDurations } from "./measurements.ts";
 
 const ROUNDS = 8;
 const MAX_OVERHEAD_MS = 30;
 
-export async function phaseFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkHandoffPhaseDurations(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const options = { listenPort, adminPort };
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), options);
-  await using bare = await startBareRunner();
-  await using epochd = startCompiled(directory, bootstrapPath);
+  await using bare = await startUnsupervisedEnvoy();
+  await using epochd = startCompiledEpochd(directory, bootstrapPath);
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const samples = {
     SIGHUP: [] as Phases[],
@@ -33,7 +33,7 @@ export async function phaseFigures(progress: (text: string) => void): Promise<Fi
     progress(`phases, handoff ${number} of ${2 * ROUNDS}`);
     if (trigger === "SIGHUP") {
       const beganMs = Date.now();
-      const ms = await bare.next();
+      const ms = await bare.measureHotRestartMs();
       const { firstAtMs, loopAtMs } = envoyStartupTimes(bare.log().split("\n"));
       samples.bare.push({ exec: firstAtMs - beganMs, rest: loopAtMs - firstAtMs, ms });
     }
@@ -42,7 +42,7 @@ export async function phaseFigures(progress: (text: string) => void): Promise<Fi
     if (text === undefined) epochd.signal("SIGHUP");
     else writeBootstrap(bootstrapPath, text);
     await epochd.waitForEvent("handoff_done", ({ handoff }) => handoff === number);
-    const phases = readHandoffPhases(epochd, number, triggeredMs);
+    const phases = readHandoffPhaseDurations(epochd, number, triggeredMs);
     if (phases !== undefined) samples[trigger].push(phases);
   }
   const row = (name: "SIGHUP" | "edit") => [

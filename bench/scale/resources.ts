@@ -7,7 +7,7 @@ import { writeBootstrap } from "../../tests/support/envoy/bootstrap.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { pause } from "../support/observe.ts";
-import { startCompiled } from "../compiled.ts";
+import { startCompiledEpochd } from "../compiled.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { round } from "../support/sample.ts";
 import { readResourceUsage, type ResourceUsage } from "./measurements.ts";
@@ -19,11 +19,11 @@ const HANDOFFS = 5;
 const SAMPLE_EVERY_MS = 20;
 const RSS_MB = 42;
 
-export async function resourceFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkMemoryAndCpuUsage(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
-  await using epochd = startCompiled(directory, bootstrapPath);
+  await using epochd = startCompiledEpochd(directory, bootstrapPath);
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   progress("memory and CPU, idle");
   await pause(SETTLE_MS);

@@ -11,7 +11,7 @@ import { startEpochd } from "../../tests/support/epochd.ts";
 import { freePorts } from "../../tests/support/ports.ts";
 import { tempDir } from "../../tests/support/tempdir.ts";
 import { startTraffic } from "../../tests/support/traffic/traffic.ts";
-import { startBareRunner } from "../handoffs.ts";
+import { startUnsupervisedEnvoy } from "../handoffs.ts";
 import { pause } from "../support/observe.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, medianAndRange, round } from "../support/sample.ts";
@@ -25,7 +25,7 @@ const IDLE_MS = 6_000;
 /** Memory limit: the allowance for one service plus that for each additional service. */
 const RSS_MB = 42 + 3 * (SERVICES - 1);
 
-export async function serviceFigures(progress: (text: string) => void): Promise<Figure[]> {
+export async function benchmarkParallelServiceRestarts(progress: (text: string) => void): Promise<Figure[]> {
   await using directory = tempDir();
   const services = Array.from({ length: SERVICES }, (_, at) => {
     const [listenPort, adminPort] = freePorts(2) as [number, number];
@@ -46,7 +46,7 @@ export async function serviceFigures(progress: (text: string) => void): Promise<
   }]);
   const configPath = directory.write("epochd.yaml", stringify({ services: Object.fromEntries(fields) }));
   await using bares = new AsyncDisposableStack();
-  const bare = await Promise.all(services.map(async () => bares.use(await startBareRunner())));
+  const bare = await Promise.all(services.map(async () => bares.use(await startUnsupervisedEnvoy())));
   const [first] = services as [typeof services[number]];
   await using epochd = startEpochd({
     envoyPath: envoyPath(),
@@ -70,7 +70,7 @@ export async function serviceFigures(progress: (text: string) => void): Promise<
   const took = { own: [] as number[], bare: [] as number[], least: [] as number[] };
   for (let number = 1; number <= ROUNDS; number++) {
     progress(`${SERVICES} services in parallel, round ${number} of ${ROUNDS}`);
-    took.bare.push(Math.max(...await Promise.all(bare.map((one) => one.next()))));
+    took.bare.push(Math.max(...await Promise.all(bare.map((one) => one.measureHotRestartMs()))));
     const beganMs = Date.now();
     epochd.signal("SIGHUP");
     const liveEvents = await Promise.all(

@@ -23,7 +23,11 @@ const EXHAUSTED = /cannot assign requested address|too many open files|no buffer
  *
  * @param standstillMs Duration of this process's most recent stall.
  */
-export function requestExemption(failure: TrafficFailure, standstillMs: number, times: Times): string | undefined {
+export function reasonToExcuseFailedRequest(
+  failure: TrafficFailure,
+  standstillMs: number,
+  times: Times,
+): string | undefined {
   const { kind, detail, client } = failure;
   if (kind === "local" && EXHAUSTED.test(detail)) return "the client machine ran out of resources";
   const mayBeIdleClose = client.startsWith("keep-") && (kind === "reset" || kind === "closed_early");
@@ -37,7 +41,7 @@ export function requestExemption(failure: TrafficFailure, standstillMs: number, 
  * Returns why a broken stream does not count against epochd, or undefined if it does count. Envoy closes all streams at
  * parent-shutdown-time, and a slow machine can make a stream last that long.
  */
-export function streamExemption(detail: string, lastedMs: number, times: Times): string | undefined {
+export function reasonToExcuseBrokenStream(detail: string, lastedMs: number, times: Times): string | undefined {
   if (/^timeout/.test(detail) || lastedMs < times.parentShutdownMs) return undefined;
   return `lasted ${Math.round(lastedMs)} ms, longer than the parent shutdown time`;
 }

@@ -8,9 +8,9 @@ import { LatencyHistogram, type LatencySummary } from "../../tests/support/traff
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 import { startTraffic, type TrafficReport } from "../../tests/support/traffic/traffic.ts";
 import { pause } from "../../tests/support/until.ts";
-import { requestExemption, streamExemption } from "./exemptions.ts";
+import { reasonToExcuseBrokenStream, reasonToExcuseFailedRequest } from "./exemptions.ts";
 import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./fixture.ts";
-import { monitorStalls } from "./stall_monitor.ts";
+import { monitorEventLoopStalls } from "./stall_monitor.ts";
 
 /** Stream length. Streams often span a handoff, but finish well before parent-shutdown-time would close them. */
 const STREAM = { chunks: 12, everyMs: 100 };
@@ -37,12 +37,12 @@ export interface LoadReport {
 export interface Load extends AsyncDisposable {
   report(): LoadReport;
   /** Returns the latency summary since the previous call. */
-  window(): LatencySummary;
+  takeLatencySinceLastCall(): LatencySummary;
   stop(): Promise<LoadReport>;
 }
 
 export function startLoad(port: number, requestsPerSecond: number): Load {
-  const standstills = monitorStalls();
+  const standstills = monitorEventLoopStalls();
   const counts = { requestsFailed: 0, streamsComplete: 0, streamsBroken: 0, excused: 0 };
   const [failures, excuses]: [string[], string[]] = [[], []];
   const keep = (list: string[], text: string) => void (list.length < KEPT_FAILURES && list.push(text));
@@ -61,7 +61,11 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
     timeoutMs: REQUEST_TIMEOUT_MS,
     onResponse: (ms) => latest.add(ms),
     onFailure: (failure) =>
-      count("requestsFailed", formatFailure(failure), requestExemption(failure, standstills.recentMs(), TIMES)),
+      count(
+        "requestsFailed",
+        formatFailure(failure),
+        reasonToExcuseFailedRequest(failure, standstills.recentMs(), TIMES),
+      ),
   });
 
   const held = new Set<HeldStream>();
@@ -77,7 +81,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
       if (outcome.kind !== "broken") continue;
       const lastedMs = performance.now() - openedMs;
       const text = `stream after ${Math.round(lastedMs)} ms: ${outcome.detail}`;
-      count("streamsBroken", text, streamExemption(outcome.detail, lastedMs, TIMES));
+      count("streamsBroken", text, reasonToExcuseBrokenStream(outcome.detail, lastedMs, TIMES));
       await pause(100);
     }
   };
@@ -102,7 +106,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
     })();
   return {
     report: () => toLoadReport(traffic.snapshot()),
-    window() {
+    takeLatencySinceLastCall() {
       const summary = latest.summary();
       latest = new LatencyHistogram();
       return summary;

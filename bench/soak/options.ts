@@ -30,7 +30,7 @@ export const USAGE = `soak [--handoffs NUMBER] [--requests NUMBER] [--rate NUMBE
 `;
 
 /** Returns the parsed options, "help", or the first error. */
-export function readOptions(args: readonly string[]): SoakOptions | "help" | { readonly problem: string } {
+export function parseCommandLine(args: readonly string[]): SoakOptions | "help" | { readonly problem: string } {
   const known = {
     handoffs: { type: "string" },
     requests: { type: "string" },

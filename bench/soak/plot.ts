@@ -40,7 +40,9 @@ export function plot(panels: readonly Panel[], xUnit: string): string {
 }
 
 function drawPanel({ title, unit, lines, least = 0 }: Panel, top: number, mostX: number, xUnit: string): string[] {
-  const mostY = roundUp(Math.max(least, 1e-9, ...lines.flatMap(({ points }) => points.map(([, y]) => y))));
+  const mostY = roundUpToNiceAxisLimit(
+    Math.max(least, 1e-9, ...lines.flatMap(({ points }) => points.map(([, y]) => y))),
+  );
   const [width, height] = [WIDTH - LEFT - RIGHT, PANEL - TOP - BOTTOM];
   const x = (value: number) => (LEFT + width * value / mostX).toFixed(1);
   const y = (value: number) => (top + TOP + height * (1 - value / mostY)).toFixed(1);
@@ -80,7 +82,7 @@ function colour(lineIndex: number): string {
 }
 
 /** Rounds up to the next 1, 2 or 5 times a power of ten. */
-export function roundUp(value: number): number {
+export function roundUpToNiceAxisLimit(value: number): number {
   const power = 10 ** Math.floor(Math.log10(value));
   return ([1, 2, 5].find((step) => step * power >= value * (1 - 1e-9)) ?? 10) * power;
 }

@@ -9,7 +9,14 @@ import { round } from "../support/sample.ts";
 import type { LoadReport } from "./load.ts";
 import type { SoakOptions } from "./options.ts";
 import { plot } from "./plot.ts";
-import { downsample, type HandoffRecord, type Sample, tallyByTrigger, type Trend, trend } from "./tally.ts";
+import {
+  computeResourceTrend,
+  downsampleKeepingPeaks,
+  type HandoffRecord,
+  type Sample,
+  tallyByTrigger,
+  type Trend,
+} from "./tally.ts";
 
 export interface Soak {
   readonly options: Omit<SoakOptions, "output">;
@@ -42,11 +49,11 @@ export function failureReasons({ load, handoffs, exit, partial }: Soak): string[
   ];
 }
 
-export async function writeSoak(directory: string, soak: Soak): Promise<void> {
+export async function writeSoakReportFiles(directory: string, soak: Soak): Promise<void> {
   await Deno.mkdir(directory, { recursive: true });
   const { samples, handoffs, load, ...rest } = soak;
   const { durationMs, requests, reconnects, idleCloses, latency, longestGapMs, epochs, failuresByKind } = load.traffic;
-  const kept = downsample(samples, KEPT_SAMPLES, ({ maxMs }) => maxMs);
+  const kept = downsampleKeepingPeaks(samples, KEPT_SAMPLES, ({ maxMs }) => maxMs);
   const columns = Object.keys(kept[0] ?? {}) as (keyof Sample)[];
   const json = {
     ...rest,
@@ -60,7 +67,7 @@ export async function writeSoak(directory: string, soak: Soak): Promise<void> {
     faults: failureReasons(soak),
     byTrigger: tallyByTrigger(handoffs),
     notDone: handoffs.filter(({ outcome }) => outcome !== "done"),
-    held: Object.fromEntries(RESOURCES.map(({ key, value }) => [key, trend(samples, value)])),
+    held: Object.fromEntries(RESOURCES.map(({ key, value }) => [key, computeResourceTrend(samples, value)])),
     series: { columns, rows: kept.map((sample) => columns.map((column) => sample[column])) },
   };
   await writeAtomically(join(directory, "soak.json"), JSON.stringify(json, null, 1).replaceAll(/\n {3,}/g, " ") + "\n");
@@ -140,7 +147,7 @@ export function toMarkdown(soak: Soak): string {
     "| resource | first | last | min | max | median early | median late | per 1,000 handoffs |",
     "|---|--:|--:|--:|--:|--:|--:|--:|",
     ...RESOURCES.map(({ name, unit, value }) =>
-      resourceRow(unit === "" ? name : `${name}, ${unit}`, trend(samples, value))
+      resourceRow(unit === "" ? name : `${name}, ${unit}`, computeResourceTrend(samples, value))
     ),
     "",
     "Sampled every second. Early is the second fifth of the samples and late is the last fifth. " +

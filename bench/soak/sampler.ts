@@ -22,7 +22,7 @@ export function takeSample(
   if (rssAnon === 0) return undefined;
   const stateFiles = filesUnder(epochd.stateDir);
   const children = childPids(epochd.pid).map((pid) => readProcessInfo(pid)).filter((facts) => facts !== undefined);
-  const { p50Ms, p99Ms, maxMs } = load.window();
+  const { p50Ms, p99Ms, maxMs } = load.takeLatencySinceLastCall();
   const { traffic } = load.report();
   return {
     atS: Math.round((performance.now() - at.startedMs) / 100) / 10,

@@ -14,7 +14,7 @@ export interface StallMonitor extends Disposable {
   longestMs(): number;
 }
 
-export function monitorStalls(now: () => number = () => performance.now()): StallMonitor {
+export function monitorEventLoopStalls(now: () => number = () => performance.now()): StallMonitor {
   let lastMs = now();
   let [longestMs, recentMs, recentAtMs] = [0, 0, -Infinity];
   const tick = () => {

@@ -107,7 +107,7 @@ export function quantiles(values: readonly number[]): Quantiles {
   return { p50: at(0.5), p99: at(0.99), max: at(1) };
 }
 
-export function trend(samples: readonly Sample[], value: (sample: Sample) => number): Trend {
+export function computeResourceTrend(samples: readonly Sample[], value: (sample: Sample) => number): Trend {
   const values = samples.map(value);
   const fifth = Math.floor(values.length / 5);
   const [early, late] = [values.slice(fifth, 2 * fifth + 1), values.slice(-fifth - 1)];
@@ -137,7 +137,7 @@ export function slope(points: readonly (readonly [number, number])[]): number {
 /**
  * Reduces `items` to at most `most`, keeping the one with the greatest `height` in each bucket so that peaks survive.
  */
-export function downsample<T>(items: readonly T[], most: number, height: (item: T) => number): T[] {
+export function downsampleKeepingPeaks<T>(items: readonly T[], most: number, height: (item: T) => number): T[] {
   const stretch = Math.max(1, Math.ceil(items.length / most));
   const kept: T[] = [];
   for (let from = 0; from < items.length; from += stretch) {

@@ -26,7 +26,11 @@ const SOURCE: Readonly<Record<Trigger, string>> = {
 /** Timeout for one handoff. It is far above epochd's 60 s live timeout, to allow for a busy machine. */
 const HANDOFF_TIMEOUT_MS = 180_000;
 
-export async function runHandoff(fixture: SoakFixture, number: number, startedMs: number): Promise<HandoffRecord> {
+export async function triggerHandoffAndAwaitOutcome(
+  fixture: SoakFixture,
+  number: number,
+  startedMs: number,
+): Promise<HandoffRecord> {
   const trigger = TRIGGER_SEQUENCE[(number - 1) % TRIGGER_SEQUENCE.length]!;
   const { log } = fixture.epochd;
   log.truncate(300);

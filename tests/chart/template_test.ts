@@ -13,7 +13,7 @@ import { addRunOptions, getFlagValues } from "../../lib/cli/run_options.ts";
 import { sectionFields, type SectionName } from "../../lib/config/fields/schema.ts";
 import { serviceFieldDescriptions } from "../../lib/settings/service_schema.ts";
 import { loadRunConfig } from "../../lib/config/load.ts";
-import { writeChart } from "../../tools/release/archive.ts";
+import { packageHelmChart } from "../../tools/release/archive.ts";
 import { projectDir } from "../../tools/toolchain.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -41,7 +41,7 @@ Deno.test({
   async fn() {
     await using directory = tempDir();
     const values = ["--values", join(here, "values/everything.yaml")];
-    await writeChart(directory.at("epochd.tgz"));
+    await packageHelmChart(directory.at("epochd.tgz"));
     const [packed, folder] = [
       await runHelm("template", "edge", directory.at("epochd.tgz"), ...values),
       await runHelm("template", "edge", chartDir, ...values),

@@ -1,11 +1,15 @@
 import assert from "node:assert/strict";
 import { compileC, zig } from "../../tools/native/probe.ts";
-import { libraryText, written } from "../../tools/native/preload_library.ts";
+import { generateEmbeddedLibraryModule, written } from "../../tools/native/preload_library.ts";
 import { preloadEnv, writeLibrary } from "../../lib/native/preload/preload.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 Deno.test("lib/native/preload/library.ts matches death_signal.c built with the pinned compiler", async () => {
-  assert.equal(Deno.readTextFileSync(written), await libraryText(), "run tools/native/preload_library.ts");
+  assert.equal(
+    Deno.readTextFileSync(written),
+    await generateEmbeddedLibraryModule(),
+    "run tools/native/preload_library.ts",
+  );
 });
 
 const MACHINE = {

@@ -4,13 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { provideStandIn } from "../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { until } from "../support/until.ts";
 import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 /** Keeps the predecessor draining for the whole test, however long the CLI commands take to start. */

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { provideStandIn } from "../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
@@ -20,7 +20,7 @@ import {
   waitForHandoff,
 } from "./fixture.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an open stream", async () => {
   await using fixture = createFixture();

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import type { ServiceStatus } from "../../lib/core/status/status.ts";
 import type { HandoffRecord } from "../../lib/observe/handoff_history/handoff_tracker.ts";
-import { provideStandIn } from "../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../support/envoy/envoys.ts";
 import type { Epochd } from "../support/epochd.ts";
 import { holdStream } from "../support/traffic/held_stream.ts";
@@ -15,7 +15,7 @@ import { isAlive } from "../support/system/procfs.ts";
 import { until } from "../support/until.ts";
 import { assertNoFailures, assertStreamCompletes, createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 /** No test waits for it: a predecessor that ends has ended early. */
 const UPPER_BOUND = { drainTimeMs: 1_000, parentShutdownTimeMs: 900_000 };

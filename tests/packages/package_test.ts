@@ -11,7 +11,7 @@ import { version } from "../../lib/base/version.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { listReleaseFiles, type ReleaseFile } from "../../tools/release/content.ts";
-import { PACKAGERS, writePackages } from "../../tools/release/packages.ts";
+import { buildDebAndRpmPackages, PACKAGERS } from "../../tools/release/packages.ts";
 
 import { projectDir } from "../../tools/toolchain.ts";
 import { OTHER_VERSION, writeOtherVersion } from "../compiled/upgrade_fixture.ts";
@@ -137,7 +137,14 @@ async function preparePackages(directory: TempDir, packager: string): Promise<vo
   ) {
     const [work, out] = [directory.at(`work-${name}`), directory.at(`out-${name}`)];
     for (const path of [work, out]) await Deno.mkdir(path);
-    await writePackages({ processor: OWN_PROCESSOR, content: files, timeSeconds: 0, work, out, version: name });
+    await buildDebAndRpmPackages({
+      processor: OWN_PROCESSOR,
+      content: files,
+      timeSeconds: 0,
+      work,
+      out,
+      version: name,
+    });
     const file = Array.from(Deno.readDirSync(out), (entry) => entry.name).find((one) => one.endsWith(packager))!;
     await Deno.rename(join(out, file), directory.at("put/packages", `${name}.${packager}`));
     for (const path of [work, out]) await Deno.remove(path, { recursive: true });

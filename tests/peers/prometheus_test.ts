@@ -4,9 +4,9 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { findResets, increase, type Point, rate } from "../../bench/continuity/promql.ts";
+import { findCounterResets, increase, type Point, rate } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
-import { provideStandIn } from "../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -14,7 +14,7 @@ import { freePort } from "../support/ports.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 const prometheus = debianProgram("prometheus");
 const { skipReason } = prometheus;
@@ -44,7 +44,7 @@ Deno.test(
     for (const number of [1, 2]) {
       await until("Prometheus has scraped this epoch twice", async () => {
         const points = await server.samples(FROM_ENVOY);
-        return findResets(points).length === number - 1 && points.length >= 3 * number;
+        return findCounterResets(points).length === number - 1 && points.length >= 3 * number;
       });
       epochd.signal("SIGHUP");
       await waitForHandoff(epochd, number);
@@ -57,7 +57,8 @@ Deno.test(
       "Prometheus has scraped both counter resets and a second of later samples",
       async () => {
         const points = await server.samples(FROM_ENVOY);
-        return findResets(points).length === 2 && points.at(-1)!.atMs - findResets(points)[1]!.atMs > 1_000
+        return findCounterResets(points).length === 2 &&
+            points.at(-1)!.atMs - findCounterResets(points)[1]!.atMs > 1_000
           ? points
           : undefined;
       },
@@ -78,7 +79,7 @@ Deno.test(
       const points = await server.samples(FROM_EPOCHD);
       return points.length > 5 && points.at(-1)!.value > samples.at(-1)!.value ? points : undefined;
     });
-    assert.deepEqual(findResets(continued), []);
+    assert.deepEqual(findCounterResets(continued), []);
   },
 );
 

@@ -13,11 +13,11 @@ type Json = { [key: string]: unknown };
 /** Converts a Zod schema into the structural subset of JSON Schema that Kubernetes accepts in a CRD. */
 function toStructuralSchema(schema: z.ZodType): Json {
   const made = z.toJSONSchema(schema, { io: "input", unrepresentable: "any" }) as Json;
-  return adaptForKubernetes(made) as Json;
+  return adaptJsonSchemaForCrd(made) as Json;
 }
 
-function adaptForKubernetes(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(adaptForKubernetes);
+function adaptJsonSchemaForCrd(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(adaptJsonSchemaForCrd);
   if (typeof value !== "object" || value === null) return value;
   const { $schema: _schema, additionalProperties: _more, intOrString, ...rest } = value as Json;
   if (intOrString === true) {
@@ -37,7 +37,7 @@ function adaptForKubernetes(value: unknown): unknown {
   if (rest.maximum === Number.MAX_SAFE_INTEGER) delete rest.maximum;
   if (rest.type === "integer") rest.format = "int64";
   return Object.fromEntries(
-    Object.entries(rest).map(([key, inner]) => [key, key === "default" ? inner : adaptForKubernetes(inner)]),
+    Object.entries(rest).map(([key, inner]) => [key, key === "default" ? inner : adaptJsonSchemaForCrd(inner)]),
   );
 }
 

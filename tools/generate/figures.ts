@@ -55,7 +55,10 @@ export function generateFiguresTable(): string {
     `${Number(value.toFixed(2))} ${unit}`,
     passed ? bound : `${bound}: **missed**`,
   ]);
-  return renderTable(["figure", "measured", "bound"], [buildSoakRow(readJson<Soak>("bench/soak.json")), ...rows]);
+  return renderTable(["figure", "measured", "bound"], [
+    buildSoakTestFailuresRow(readJson<Soak>("bench/soak.json")),
+    ...rows,
+  ]);
 }
 
 /**
@@ -67,7 +70,7 @@ function findFiguresThatMissedLimit(figures: readonly Figure[], alreadyShown: re
   return figures.filter((figure) => !figure.passed && !alreadyShown.includes(figure) && !hasCompiled(figure));
 }
 
-function buildSoakRow({ load, byTrigger }: Soak): string[] {
+function buildSoakTestFailuresRow({ load, byTrigger }: Soak): string[] {
   const sum = (of: "asked" | "done") => byTrigger.reduce((total, one) => total + one[of], 0);
   const failed = load.requestsFailed + load.streamsBroken + sum("asked") - sum("done");
   const what = `failed in ${formatCount(sum("asked"))} handoffs under load, ${

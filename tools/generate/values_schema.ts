@@ -69,7 +69,7 @@ export function generateValuesSchema(): string {
       periodSeconds: atLeast(1),
       timeoutSeconds: atLeast(1),
       failureThreshold: atLeast(1),
-      maxAge: toInputSchema(serviceFields.watchdog),
+      maxAge: zodToJsonSchemaConstraints(serviceFields.watchdog),
     }),
     plainReadinessProbe: map,
     shareProcessNamespace: flag,
@@ -172,13 +172,13 @@ function buildSettingsSchema(): Schema {
   const properties: Record<string, Schema> = {};
   for (const [name, { section, field }] of chartSettings) {
     const schema = (sections[section] as Readonly<Record<string, z.core.$ZodType>>)[field.key]!;
-    properties[name] = { description: field.description, ...toInputSchema(schema) };
+    properties[name] = { description: field.description, ...zodToJsonSchemaConstraints(schema) };
   }
   return strictObject(properties, ["base_id", "drain_time", "parent_shutdown_time"]);
 }
 
 /** Converts a setting's input type to JSON Schema, keeping only the validation keywords. */
-function toInputSchema(schema: z.core.$ZodType): Schema {
+function zodToJsonSchemaConstraints(schema: z.core.$ZodType): Schema {
   const { anyOf, type, pattern, enum: choices, minimum, maximum, minLength, items } = z.toJSONSchema(schema, {
     io: "input",
     target: "draft-7",

@@ -15,17 +15,21 @@ import { projectDir } from "../toolchain.ts";
 const source = join(projectDir, "lib/native/stand_in/stand_in.c");
 const flags = ["-std=c11", "-Os", "-Wall", "-Wextra", "-Werror", "-static", "-s", "-mcpu=baseline"];
 
-export async function buildStandIn(output: string, target: NativeTarget = nativeTargets[0]): Promise<void> {
+export async function buildStandInExecutable(output: string, target: NativeTarget = nativeTargets[0]): Promise<void> {
   await compileC(zig, ["cc", "-target", target, ...flags], source, output);
 }
 
 /** Compiles the epochd-stand-in helper program with a custom compiler and flags, for sanitizer builds. */
-export async function compileStandIn(compiler: string, args: readonly string[], output: string): Promise<void> {
+export async function compileStandInWithCustomCompiler(
+  compiler: string,
+  args: readonly string[],
+  output: string,
+): Promise<void> {
   await compileC(compiler, args, source, output);
 }
 
 /** Returns the path of the epochd-stand-in helper program for running epochd from source. Builds it if missing. */
-export async function provideStandIn(): Promise<string> {
+export async function ensureStandInExecutableBuilt(): Promise<string> {
   const path = sourceProgram();
   if (existsSync(path)) return path;
   await Deno.mkdir(dirname(path), { recursive: true });
@@ -33,7 +37,7 @@ export async function provideStandIn(): Promise<string> {
   const work = await Deno.makeTempDir({ dir: dirname(path), prefix: ".work-" });
   try {
     const built = join(work, basename(path));
-    await buildStandIn(built, `${Deno.build.arch}-linux-musl`);
+    await buildStandInExecutable(built, `${Deno.build.arch}-linux-musl`);
     await Deno.rename(built, path);
     return path;
   } finally {
@@ -42,5 +46,5 @@ export async function provideStandIn(): Promise<string> {
 }
 
 if (import.meta.main) {
-  await Deno.stdout.write(new TextEncoder().encode(`${await provideStandIn()}\n`));
+  await Deno.stdout.write(new TextEncoder().encode(`${await ensureStandInExecutableBuilt()}\n`));
 }

@@ -12,7 +12,7 @@ import { gzipFile } from "./image.ts";
 
 export type ArchiveFile = Required<Pick<ReleaseFile, "path" | "from" | "mode">>;
 
-export async function writeArchive(folder: string, files: readonly ArchiveFile[], out: string): Promise<void> {
+export async function writeTarGz(folder: string, files: readonly ArchiveFile[], out: string): Promise<void> {
   const entries = new Map<string, TarEntry>();
   for (const { path, from, mode } of files.toSorted((a, b) => a.path < b.path ? -1 : 1)) {
     const name = `${folder}/${path}`;
@@ -26,11 +26,11 @@ export async function writeArchive(folder: string, files: readonly ArchiveFile[]
 }
 
 /** Packages the Helm chart like `helm package`, but with fixed timestamps. */
-export async function writeChart(out: string): Promise<void> {
+export async function packageHelmChart(out: string): Promise<void> {
   const chart = join(projectDir, "charts/epochd");
   const paths = globSync(`${chart}/**/*`, { withFileTypes: true }).filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name));
-  await writeArchive("epochd", paths.map((from) => ({ path: relative(chart, from), from, mode: 0o644 })), out);
+  await writeTarGz("epochd", paths.map((from) => ({ path: relative(chart, from), from, mode: 0o644 })), out);
 }
 
 /** Returns all parent directories of a path, outermost first. */

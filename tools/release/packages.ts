@@ -25,7 +25,7 @@ export interface PackageOptions {
   readonly version?: string;
 }
 
-export async function writePackages(options: PackageOptions): Promise<void> {
+export async function buildDebAndRpmPackages(options: PackageOptions): Promise<void> {
   const { processor, content, timeSeconds, work, out, version = config.version } = options;
   const time = new Date(timeSeconds * 1000).toISOString();
   const folder = join(projectDir, "deploy/packages");

@@ -32,7 +32,7 @@ interface NpmPackage {
 /** Returns the CycloneDX document, as JSON, for executables that contain `runtime`. */
 export async function generateSbom(runtime: Runtime, timeSeconds: number): Promise<string> {
   const parts: readonly Part[] = [
-    ...await listNpmParts(),
+    ...await listBundledNpmPackages(),
     {
       name: "denort",
       version: runtime.version,
@@ -40,7 +40,7 @@ export async function generateSbom(runtime: Runtime, timeSeconds: number): Promi
       purl: `pkg:github/denoland/deno@v${runtime.version}`,
       description: `Deno's runtime with V8, inside every compiled executable; origin: ${describeRuntime(runtime)}`,
     },
-    ...listSubstituteRuntimeParts(runtime),
+    ...listPypiPackageThatSuppliedDenort(runtime),
     {
       name: "musl",
       licence: "MIT",
@@ -72,7 +72,7 @@ export async function generateSbom(runtime: Runtime, timeSeconds: number): Promi
  * Lists the PyPI package that denort was extracted from, if it is not Deno's own, so that scanners match advisories
  * against it.
  */
-function listSubstituteRuntimeParts({ substitutePin }: Runtime): readonly Part[] {
+function listPypiPackageThatSuppliedDenort({ substitutePin }: Runtime): readonly Part[] {
   if (substitutePin === undefined) return [];
   const [name, version] = substitutePin.split("==") as [string, string];
   const description = "denort was extracted from this package's executable; none of its JavaScript is included";
@@ -93,7 +93,7 @@ function toComponent(type: Enums.ComponentType, { name, version, licence, purl, 
  * Lists the npm packages that the executables import, directly or transitively. Test and tool dependencies are
  * excluded.
  */
-async function listNpmParts(): Promise<readonly Part[]> {
+async function listBundledNpmPackages(): Promise<readonly Part[]> {
   const found = new Map<string, NpmPackage>();
   for (const entry of ["main.ts", "operator.ts"]) {
     const { modules, npmPackages } = JSON.parse(

@@ -7,13 +7,13 @@ import { existsSync, globSync } from "node:fs";
 import { projectDir } from "../toolchain.ts";
 
 /** Runs the static checks, printing each result, and returns the names of those that failed. */
-export async function runChecks(print: (line: string) => void): Promise<readonly string[]> {
+export async function runStaticChecks(print: (line: string) => void): Promise<readonly string[]> {
   const checks: Record<string, () => Promise<Result>> = {
     "format": () => runDeno(["fmt", "--check"]),
     "lint": () => runDeno(["lint", "--quiet"]),
     "types": () => runDeno(["check", "--quiet", "."]),
     "layers": () => runDeno(["run", "--allow-all", "tools/layers.ts"]),
-    "documentation of the core": lintDocumentation,
+    "documentation of the core": checkCoreExportsHaveJsDoc,
   };
   if (existsSync("tools/generate.ts")) {
     checks["generated files"] = () => runDeno(["run", "--allow-all", "tools/generate.ts", "--check"]);
@@ -38,7 +38,7 @@ interface Result {
 /**
  * Checks that every export in lib/core has JSDoc. Findings of `deno doc --lint` about undocumented fields are ignored.
  */
-async function lintDocumentation(): Promise<Result> {
+async function checkCoreExportsHaveJsDoc(): Promise<Result> {
   const files = globSync("lib/core/**/*.ts");
   if (files.length === 0) return { isOk: true, text: "" };
   const { isOk, text } = await runDeno(["doc", "--quiet", "--lint", ...files]);

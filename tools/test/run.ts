@@ -46,7 +46,9 @@ export async function runDenoTest({ path, suite }: TestFile, { filter, output }:
       stderr: output === undefined ? "inherit" : "piped",
       signal: AbortSignal.timeout(FILE_TIMEOUT_MS + (suite.needs?.go ? GO_BUILD_TIMEOUT_MS : 0)),
     });
-    const isOk = output === undefined ? (await command.spawn().status).success : await runBuffered(command, output);
+    const isOk = output === undefined
+      ? (await command.spawn().status).success
+      : await runThenForwardOutput(command, output);
     const text = await Deno.readTextFile(junit);
     // Deno reports tests that `--filter` excludes as skipped, so drop them.
     const cases = parseJunitCases(text).filter(({ outcome }) => filter === undefined || outcome !== "skipped");
@@ -58,7 +60,7 @@ export async function runDenoTest({ path, suite }: TestFile, { filter, output }:
 }
 
 /** Returns the result for a file that was not started. It counts as one skipped test. */
-export function skippedRun(name: string): Run {
+export function skippedFileResult(name: string): Run {
   return { cases: [{ name, outcome: "skipped" }], isBroken: false, durationMs: 0 };
 }
 
@@ -71,7 +73,7 @@ export function failSkippedTests(run: Run): Run {
   };
 }
 
-async function runBuffered(command: Deno.Command, output: (text: Uint8Array) => void): Promise<boolean> {
+async function runThenForwardOutput(command: Deno.Command, output: (text: Uint8Array) => void): Promise<boolean> {
   const { success, stdout, stderr } = await command.output();
   output(stdout);
   if (!success) output(stderr);

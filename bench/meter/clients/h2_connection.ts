@@ -63,8 +63,8 @@ export class H2Connection {
     const connection = new H2Connection(conn);
     // Set SETTINGS_HEADER_TABLE_SIZE to 0, so that the server cannot encode the status as a dynamic table entry.
     const noTable = Uint8Array.of(0, 1, 0, 0, 0, 0);
-    connection.#write(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), encodeFrame(SETTINGS, 0, 0, noTable));
-    connection.#read().catch((error) => connection.#closeWith(HttpFailure.from(error, "read")));
+    connection.#enqueueWrite(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), encodeFrame(SETTINGS, 0, 0, noTable));
+    connection.#readFramesUntilClosed().catch((error) => connection.#closeWith(HttpFailure.from(error, "read")));
     return connection;
   }
 
@@ -95,7 +95,7 @@ export class H2Connection {
     });
     const flags = END_HEADERS | (request.body === undefined ? END_STREAM : 0);
     const body = request.body === undefined ? [] : [encodeFrame(DATA, END_STREAM, id, request.body)];
-    this.#write(encodeFrame(HEADERS, flags, id, block), ...body);
+    this.#enqueueWrite(encodeFrame(HEADERS, flags, id, block), ...body);
     try {
       await ended.promise;
     } finally {
@@ -108,7 +108,7 @@ export class H2Connection {
     if (!this.closed) this.#closeWith(new HttpFailure("closed_early", "closed by the client"));
   }
 
-  #write(...frames: Uint8Array[]): void {
+  #enqueueWrite(...frames: Uint8Array[]): void {
     // Serialise the writes, because concurrent partial writes would interleave their bytes.
     const bytes = concatBytes(frames);
     const run = async () => {
@@ -118,7 +118,7 @@ export class H2Connection {
   }
   #writing: Promise<void> = Promise.resolve();
 
-  async #read(): Promise<void> {
+  async #readFramesUntilClosed(): Promise<void> {
     let buffer = new Uint8Array(0);
     const scratch = new Uint8Array(16_384);
     while (true) {
@@ -139,10 +139,10 @@ export class H2Connection {
     stream?.resetStallTimer();
     switch (type) {
       case SETTINGS:
-        if ((flags & ACK) === 0) this.#write(encodeFrame(SETTINGS, ACK, 0, new Uint8Array(0)));
+        if ((flags & ACK) === 0) this.#enqueueWrite(encodeFrame(SETTINGS, ACK, 0, new Uint8Array(0)));
         break;
       case PING:
-        if ((flags & ACK) === 0) this.#write(encodeFrame(PING, ACK, 0, payload));
+        if ((flags & ACK) === 0) this.#enqueueWrite(encodeFrame(PING, ACK, 0, payload));
         break;
       case GOAWAY: {
         this.goneAway = true;
@@ -175,8 +175,10 @@ export class H2Connection {
         break;
       case DATA:
         if (payload.length > 0) {
-          this.#write(encodeFrame(WINDOW_UPDATE, 0, 0, encodeUint32(payload.length)));
-          if ((flags & END_STREAM) === 0) this.#write(encodeFrame(WINDOW_UPDATE, 0, id, encodeUint32(payload.length)));
+          this.#enqueueWrite(encodeFrame(WINDOW_UPDATE, 0, 0, encodeUint32(payload.length)));
+          if ((flags & END_STREAM) === 0) {
+            this.#enqueueWrite(encodeFrame(WINDOW_UPDATE, 0, id, encodeUint32(payload.length)));
+          }
           try {
             stream?.request.onData?.(payload);
           } catch (error) {

@@ -13,7 +13,7 @@ import {
 } from "../../../tests/support/xds/wire.ts";
 import { type ClientContext, now, runRequestLoop, UnprocessedRequestError } from "../request_loop.ts";
 import { H2Connection } from "./h2_connection.ts";
-import { runStreamLoop } from "./streams.ts";
+import { runStreamsUntilStopped } from "./streams.ts";
 
 const STREAM_EVERY_MS = 100;
 const decoder = new TextDecoder();
@@ -46,7 +46,7 @@ export function runHttp2Client(context: ClientContext): Promise<void> {
 export function runGrpcStreamingClient(context: ClientContext): Promise<void> {
   const { endpoints, tally, runState, sessionMs } = context;
   const count = Math.max(2, Math.ceil(sessionMs / STREAM_EVERY_MS));
-  return runStreamLoop(context, async (sentAtMs) => {
+  return runStreamsUntilStopped(context, async (sentAtMs) => {
     const connection = await H2Connection.open(endpoints.hostname, endpoints.http);
     let abandoned = false;
     const abandon = () => {

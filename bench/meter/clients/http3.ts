@@ -93,7 +93,7 @@ export async function runHttp3Clients(context: ClientContext, connections: numbe
           detail: message.detail,
         });
       case "session":
-        return tally.recordSession({
+        return tally.recordConnectionLifetime({
           openedAtMs: message.atMs - message.openedAgoMs,
           lastAtMs: message.atMs - message.lastAgoMs,
         });

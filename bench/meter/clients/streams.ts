@@ -5,7 +5,7 @@
  */
 import { holdStream } from "../../../tests/support/traffic/held_stream.ts";
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { type ClientContext, now, sleep, toLoss } from "../request_loop.ts";
+import { type ClientContext, errorToLostRequest, now, sleep } from "../request_loop.ts";
 
 const PIECE_MS = 100;
 const PIECE = new Uint8Array(1_000);
@@ -13,7 +13,7 @@ const STALL_MS = 5_000;
 
 export function runDownloadClient(context: ClientContext): Promise<void> {
   const { endpoints, tally, runState, sessionMs } = context;
-  return runStreamLoop(context, async (sentAtMs) => {
+  return runStreamsUntilStopped(context, async (sentAtMs) => {
     let lastMs = sentAtMs;
     const stream = holdStream({
       target: { hostname: endpoints.hostname, port: endpoints.http },
@@ -35,7 +35,7 @@ export function runDownloadClient(context: ClientContext): Promise<void> {
 export function runUploadClient(context: ClientContext): Promise<void> {
   const { endpoints, runState, sessionMs } = context;
   const pieces = Math.max(2, Math.ceil(sessionMs / PIECE_MS));
-  return runStreamLoop(context, async () => {
+  return runStreamsUntilStopped(context, async () => {
     const address = { hostname: endpoints.hostname, port: endpoints.http };
     using connection = await HttpConnection.open(address, STALL_MS);
     let abandoned = false;
@@ -71,7 +71,7 @@ export function runUploadClient(context: ClientContext): Promise<void> {
  * Runs one stream after another until the measurement is over. `run` resolves if its stream completed or was abandoned
  * at the end of the measurement. Any exception counts as a lost stream.
  */
-export async function runStreamLoop(
+export async function runStreamsUntilStopped(
   context: ClientContext,
   run: (sentAtMs: number) => Promise<"complete" | "abandoned">,
 ): Promise<void> {
@@ -85,9 +85,9 @@ export async function runStreamLoop(
       if (await run(sentAtMs) === "abandoned") return tally.undoSent();
       // A stream is meant to last `sessionMs`, so record only the extra time as latency.
       tally.recordResponse(Math.max(0, now() - sentAtMs - sessionMs), now());
-      tally.recordSession({ openedAtMs: sentAtMs, lastAtMs: now() });
+      tally.recordConnectionLifetime({ openedAtMs: sentAtMs, lastAtMs: now() });
     } catch (error) {
-      tally.recordLoss(toLoss(error, sentAtMs));
+      tally.recordLoss(errorToLostRequest(error, sentAtMs));
       await sleep(PIECE_MS, runState.signal);
     }
   }

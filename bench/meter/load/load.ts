@@ -7,7 +7,7 @@
 import { existsSync } from "node:fs";
 import { tempDir } from "../../../tests/support/tempdir.ts";
 import { now, sleep } from "../request_loop.ts";
-import { type LoadErrors, type LoadLog, parseLog, parseWrkErrors } from "./load_log.ts";
+import { type LoadErrors, type LoadLog, parseRequestLog, parseWrkErrors } from "./load_log.ts";
 
 export interface LoadOptions {
   readonly url: string;
@@ -39,11 +39,11 @@ const POLL_MS = 1_000;
 /** Duration passed to wrk. It only takes effect if the meter fails to stop wrk. */
 const WRK_DURATION = "3600s";
 
-export function loadTool(): "wrk" | "deno" {
+export function chooseLoadGenerator(): "wrk" | "deno" {
   return existsSync(WRK) ? "wrk" : "deno";
 }
 
-export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool()): Load {
+export function startBackgroundHttpLoad(options: LoadOptions, tool: "wrk" | "deno" = chooseLoadGenerator()): Load {
   const directory = tempDir();
   const stopping = new AbortController();
   const startMs = now();
@@ -53,7 +53,7 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
   const startGenerator = () => {
     const logs = directory.at(`run-${runs++}`);
     Deno.mkdirSync(logs);
-    return spawnGenerator(tool, options, logs);
+    return spawnLoadGenerator(tool, options, logs);
   };
   const add = (more: LoadErrors) => {
     for (const name of ["refused", "reset", "unanswered"] as const) errors[name] += more[name];
@@ -90,7 +90,7 @@ export function startLoad(options: LoadOptions, tool: "wrk" | "deno" = loadTool(
       stopping.abort();
       try {
         await supervised;
-        const log = parseLog(filesIn(directory.path).map((path) => Deno.readTextFileSync(path)).join(""));
+        const log = parseRequestLog(filesIn(directory.path).map((path) => Deno.readTextFileSync(path)).join(""));
         return { tool, startMs, endMs, errors, restartsAtMs, ...log };
       } finally {
         await directory[Symbol.asyncDispose]();
@@ -112,7 +112,7 @@ interface GeneratorProcess {
   stop(): Promise<LoadErrors>;
 }
 
-function spawnGenerator(
+function spawnLoadGenerator(
   tool: "wrk" | "deno",
   { url, requestsPerSecond, leave }: LoadOptions,
   logs: string,

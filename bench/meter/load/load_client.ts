@@ -7,7 +7,7 @@
  * @module
  */
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
-import { now, sleep, TIMEOUT_MS, toLoss } from "../request_loop.ts";
+import { errorToLostRequest, now, sleep, TIMEOUT_MS } from "../request_loop.ts";
 
 const CONNECTIONS = 16;
 const FLUSH_MS = 200;
@@ -59,7 +59,7 @@ async function runClient(): Promise<void> {
     } catch (error) {
       connection?.close();
       connection = undefined;
-      const { kind } = toLoss(error, sentAtMs);
+      const { kind } = errorToLostRequest(error, sentAtMs);
       if (kind === "refused" || kind === "unanswered") errors[kind]++;
       else if (kind === "reset") errors.reset++;
       else throw error instanceof HttpFailure ? error : new Error(String(error));

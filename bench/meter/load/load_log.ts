@@ -15,7 +15,7 @@ export interface LoadLog {
  * Parses log lines with four tab-separated fields: start (µs), status, duration (µs), and 1 if the response had
  * `connection: close`. Truncated lines are skipped.
  */
-export function parseLog(text: string): LoadLog {
+export function parseRequestLog(text: string): LoadLog {
   const responses: TimedResponse[] = [];
   const wrong: { sentAtMs: number; atMs: number; status: number }[] = [];
   let closeNotices = 0;

@@ -73,7 +73,7 @@ export interface ExplainedLoss {
 }
 
 /** Returns the Envoy limitation that explains a loss, or undefined if the loss counts as a drop by the supervisor. */
-export function explainLoss(
+export function attributeLossToEnvoyLimitation(
   protocol: Protocol | "load",
   loss: Loss,
   restarts: readonly RestartRecord[],
@@ -81,13 +81,13 @@ export function explainLoss(
 ): ExplainedLoss | undefined {
   // Check the latest restart first, because it may start within the tolerance window of the previous one.
   for (const mark of restarts.toReversed()) {
-    const limit = limitationDuring(protocol, loss, mark, drainTimes);
+    const limit = findEnvoyLimitationCausingLoss(protocol, loss, mark, drainTimes);
     if (limit !== undefined) return { limit, mark };
   }
   return undefined;
 }
 
-function limitationDuring(
+function findEnvoyLimitationCausingLoss(
   protocol: Protocol | "load",
   loss: Loss,
   restart: RestartRecord,

@@ -37,7 +37,7 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
     ...(peer === undefined ? [] : [`The other supervisor ("peer") is \`${peer}\`.`, ""]),
     ...missing.map(({ title, why }) => `**${title} was not measured**: ${why}.\n`),
     ...summaryTable(scenarios),
-    ...comparisonTables(scenarios),
+    ...supervisorComparisonTables(scenarios),
     ...scenarios.flatMap((scenario) => [
       `${heading}# ${scenarioTitle(scenario)}`,
       "",
@@ -45,7 +45,7 @@ export function meterMarkdown(report: MeterReport, options: MarkdownOptions = {}
     ]),
     `${heading}# Losses caused by Envoy limitations`,
     "",
-    ...limitationsTable(scenarios),
+    ...lossesByEnvoyLimitationTable(scenarios),
     `${heading}# How losses are counted`,
     "",
     ...COUNTING_NOTES,
@@ -100,7 +100,7 @@ function summaryTable(scenarios: readonly ScenarioReport[]): string[] {
 }
 
 /** Returns comparison tables for the scenarios that were run with both epochd and another supervisor. */
-function comparisonTables(scenarios: readonly ScenarioReport[]): string[] {
+function supervisorComparisonTables(scenarios: readonly ScenarioReport[]): string[] {
   const names = [...new Set(scenarios.map(({ scenario }) => scenario))];
   return names.flatMap((name) => {
     const both = scenarios.filter(({ scenario }) => scenario === name);
@@ -176,7 +176,7 @@ function scenarioSection(report: ScenarioReport, targetRate: number, plots: stri
       `${h3.heldForFullDrain} HTTP/3 connections opened before a handoff were served for its whole drain time.`,
       "",
     ]),
-    `![throughput and latency over time](${plots}${plotName(report)})`,
+    `![throughput and latency over time](${plots}${plotFileName(report)})`,
     "",
     ...(drops.length === 0
       ? []
@@ -184,7 +184,7 @@ function scenarioSection(report: ScenarioReport, targetRate: number, plots: stri
   ];
 }
 
-function limitationsTable(scenarios: readonly ScenarioReport[]): string[] {
+function lossesByEnvoyLimitationTable(scenarios: readonly ScenarioReport[]): string[] {
   const limits = Object.keys(LIMITATION_DESCRIPTIONS) as EnvoyLimitation[];
   const names: Readonly<Record<EnvoyLimitation, string>> = {
     udp_dark: "UDP unanswered until the parent exited",
@@ -203,7 +203,7 @@ function limitationsTable(scenarios: readonly ScenarioReport[]): string[] {
   return formatTable(["Envoy", "scenario", "changes", ...limits.map((limit) => names[limit])], rows, 2);
 }
 
-export function plotName({ scenario, key }: ScenarioReport): string {
+export function plotFileName({ scenario, key }: ScenarioReport): string {
   return `report-${scenario}-${key}.svg`;
 }
 

@@ -3,11 +3,16 @@
  *
  * @module
  */
-import { type DrainTimes, type EnvoyLimitation, explainLoss, type RestartRecord } from "./envoy_limitations.ts";
+import {
+  attributeLossToEnvoyLimitation,
+  type DrainTimes,
+  type EnvoyLimitation,
+  type RestartRecord,
+} from "./envoy_limitations.ts";
 import { CONNECTIONS, type LoadReport } from "../load/load.ts";
 import { type Protocol, PROTOCOLS } from "../protocols.ts";
 import type { Counts, Loss, LossKind } from "./tally.ts";
-import { longestGap, percentile, timeline, type Window } from "./timeline.ts";
+import { longestGapBetweenResponsesMs, percentile, summarizeResponsesByTimeWindow, type Window } from "./timeline.ts";
 
 export type Scenario = "restart" | "upgrade" | "roll" | "stop";
 
@@ -116,7 +121,7 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
   const { startMs, endMs } = load;
   const classify = (protocol: Protocol | "load", losses: readonly Loss[]) =>
     losses.map((loss): ReportedLoss => {
-      const excuse = explainLoss(protocol, loss, marks, bounds);
+      const excuse = attributeLossToEnvoyLimitation(protocol, loss, marks, bounds);
       const atMs = Math.round(loss.atMs - startMs);
       const seen = { protocol, kind: loss.kind, atMs, detail: loss.detail };
       return excuse === undefined ? seen : { ...seen, limit: excuse.limit, mark: excuse.mark.number };
@@ -126,7 +131,7 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
     counts,
     seen: classify(protocol, counts.losses),
   }));
-  const loadSeen = classify("load", loadLosses(load, marks));
+  const loadSeen = classify("load", loadGeneratorErrorsToLosses(load, marks));
   const rows = [
     ...judged.map(({ protocol, counts, seen }) => protocolRow(protocol, counts, seen, measured)),
     backgroundLoadRow(load, loadSeen),
@@ -145,15 +150,15 @@ export function scenarioReport(measured: Measurements): ScenarioReport {
     marks,
     rows,
     drops: drops.length,
-    ownLimits: limitationsByVersion(marks, all),
+    ownLimits: countEnvoyCausedLossesByVersion(marks, all),
     dropsAtMs: [...new Set(listed.flatMap(({ protocol, atMs }) => protocol === "load" ? [] : [atMs]))],
     losses: [...listed.slice(0, KEPT_LOSSES), ...all.filter(({ limit }) => limit !== undefined).slice(0, KEPT_LOSSES)],
     load: {
       tool: load.tool,
-      perSecond: Math.round(load.responses.length * 1000 / (loadEndedAtMs(load) - startMs)),
+      perSecond: Math.round(load.responses.length * 1000 / (backgroundLoadEndedAtMs(load) - startMs)),
       restarts: load.restartsAtMs.length,
     },
-    windows: timeline(load.responses, startMs, endMs, WINDOW_MS),
+    windows: summarizeResponsesByTimeWindow(load.responses, startMs, endMs, WINDOW_MS),
     problem,
   };
 }
@@ -175,7 +180,7 @@ function protocolRow(
     unit,
     sent,
     answered,
-    ...countLosses(losses),
+    ...countLossesByCause(losses),
     closeNotices,
     idleClosed,
     heldAcross: sessionsOver(0),
@@ -197,7 +202,7 @@ function backgroundLoadRow(load: LoadReport, losses: readonly ReportedLoss[]): R
     unit: "requests",
     sent: took.length + losses.length,
     answered: took.length,
-    ...countLosses(losses),
+    ...countLossesByCause(losses),
     closeNotices: load.closeNotices,
     idleClosed: 0,
     heldAcross: 0,
@@ -205,12 +210,18 @@ function backgroundLoadRow(load: LoadReport, losses: readonly ReportedLoss[]): R
     p50Ms: round(percentile(took, 0.5)),
     p99Ms: round(percentile(took, 0.99)),
     slowestMs: round(percentile(took, 1)),
-    longestGapMs: Math.round(longestGap(load.responses, load.responses[0]?.atMs ?? load.startMs, loadEndedAtMs(load))),
+    longestGapMs: Math.round(
+      longestGapBetweenResponsesMs(
+        load.responses,
+        load.responses[0]?.atMs ?? load.startMs,
+        backgroundLoadEndedAtMs(load),
+      ),
+    ),
   };
 }
 
 /** Returns when the background load ended. In the stop scenario, that is before the end of the measurement. */
-function loadEndedAtMs({ responses, endMs }: LoadReport): number {
+function backgroundLoadEndedAtMs({ responses, endMs }: LoadReport): number {
   const last = responses.reduce((latest, { atMs }) => Math.max(latest, atMs), 0);
   return last === 0 || endMs - last < 1_000 ? endMs : last;
 }
@@ -220,7 +231,7 @@ function loadEndedAtMs({ responses, endMs }: LoadReport): number {
  * that they count as drops. In the stop scenario they get the time of the stop instead, so that they can be attributed
  * to Envoy shutting down.
  */
-function loadLosses(load: LoadReport, restarts: readonly RestartRecord[]): Loss[] {
+function loadGeneratorErrorsToLosses(load: LoadReport, restarts: readonly RestartRecord[]): Loss[] {
   const stop = restarts.find(({ kind }) => kind === "stop");
   const atMs = stop?.triggeredAtMs ?? load.startMs;
   const kinds = ["refused", "reset", "unanswered"] as const;
@@ -250,7 +261,10 @@ function summarizeLoadDrops(drops: readonly ReportedLoss[]): ReportedLoss[] {
   });
 }
 
-function limitationsByVersion(restarts: readonly RestartRecord[], losses: readonly ReportedLoss[]): LimitationCounts[] {
+function countEnvoyCausedLossesByVersion(
+  restarts: readonly RestartRecord[],
+  losses: readonly ReportedLoss[],
+): LimitationCounts[] {
   const found = new Map<
     string,
     { from: string; to: string; handoffs: number; counts: Partial<Record<EnvoyLimitation, number>> }
@@ -267,7 +281,7 @@ function limitationsByVersion(restarts: readonly RestartRecord[], losses: readon
   return [...found.values()];
 }
 
-function countLosses(losses: readonly ReportedLoss[]): Pick<Row, "drops" | "limits"> {
+function countLossesByCause(losses: readonly ReportedLoss[]): Pick<Row, "drops" | "limits"> {
   const drops: Partial<Record<LossKind, number>> = {};
   const limits: Partial<Record<EnvoyLimitation, number>> = {};
   for (const { kind, limit } of losses) {

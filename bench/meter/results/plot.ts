@@ -77,7 +77,7 @@ export function plotSvg({ title, durationMs, windows, marks }: Plot): string {
     line("max", ({ maxMs }) => maxMs, latency),
     line("p99", ({ p99Ms }) => p99Ms, latency),
     line("p50", ({ p50Ms }) => p50Ms, latency),
-    ...dropTicks(marks.filter(({ kind }) => kind === "drop").map(({ atMs }) => x(atMs))),
+    ...drawDroppedRequestMarkers(marks.filter(({ kind }) => kind === "drop").map(({ atMs }) => x(atMs))),
     ...[RATE, LATENCY].map(({ top, height }) =>
       `<rect class="frame" x="${LEFT}" y="${top}" width="${INNER}" height="${height}"/>`
     ),
@@ -121,7 +121,7 @@ function legend(
 }
 
 /** Draws the drop markers, merging those that have the same x coordinate. */
-function dropTicks(positions: readonly number[]): string[] {
+function drawDroppedRequestMarkers(positions: readonly number[]): string[] {
   return [...new Set(positions.map((position) => formatCoordinate(position)))].map((position) =>
     verticalLine("drop", Number(position), DROPS_TOP, DROPS_TOP + 14)
   );

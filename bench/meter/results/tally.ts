@@ -92,7 +92,7 @@ export class Tally {
     this.#idleClosed++;
   }
 
-  recordSession(session: Session): void {
+  recordConnectionLifetime(session: Session): void {
     this.#sessions.push(session);
   }
 
@@ -101,7 +101,7 @@ export class Tally {
   }
 
   /** Ends the measurement of the longest time without a response at `atMs`. Later calls have no effect. */
-  finish(atMs: number): void {
+  stopMeasuringResponseGaps(atMs: number): void {
     if (!this.#ended && this.#lastGoodMs !== undefined) this.#updateLongestResponseGap(atMs);
     this.#ended = true;
   }

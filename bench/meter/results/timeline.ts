@@ -23,7 +23,7 @@ export interface Window {
 /**
  * Groups responses into windows of equal length. A partial last window is dropped, because it would look like a dip.
  */
-export function timeline(
+export function summarizeResponsesByTimeWindow(
   responses: readonly TimedResponse[],
   startMs: number,
   endMs: number,
@@ -55,7 +55,11 @@ export function percentile(sorted: readonly number[], share: number): number {
 }
 
 /** Returns the longest interval without a response, including the intervals after `startMs` and before `endMs`. */
-export function longestGap(responses: readonly TimedResponse[], startMs: number, endMs: number): number {
+export function longestGapBetweenResponsesMs(
+  responses: readonly TimedResponse[],
+  startMs: number,
+  endMs: number,
+): number {
   const times = [...responses.map(({ atMs }) => atMs), endMs].sort((a, b) => a - b);
   let [longest, last] = [0, startMs];
   for (const atMs of times) {

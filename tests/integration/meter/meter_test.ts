@@ -4,16 +4,16 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { loadTool, startLoad } from "../../../bench/meter/load/load.ts";
+import { chooseLoadGenerator, startBackgroundHttpLoad } from "../../../bench/meter/load/load.ts";
 import { meterMarkdown, plotScenario } from "../../../bench/meter/results/markdown.ts";
-import { runMeter } from "../../../bench/meter/run.ts";
+import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 import { findProtocolRow, ignoreProgress, SHORT_RUN, TESTED_PROTOCOLS } from "./helpers.ts";
 
 Deno.test("epochd-bench finds no drops in any protocol during handoffs, and counts graceful closes separately", async () => {
-  const report = await runMeter(SHORT_RUN, ignoreProgress);
+  const report = await runDropMeterScenarios(SHORT_RUN, ignoreProgress);
   const [restart] = report.scenarios;
   assert.ok(restart !== undefined && report.scenarios.length === 1);
   assert.equal(restart.problem, undefined);
@@ -47,17 +47,17 @@ Deno.test("epochd-bench finds no drops in any protocol during handoffs, and coun
 });
 
 Deno.test("epochd-bench finds no drops when one supervisor hands off to another", async () => {
-  const [roll] = (await runMeter({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
+  const [roll] = (await runDropMeterScenarios({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
   assert.deepEqual(roll?.marks.map(({ kind }) => kind), ["handoff", "handoff"]);
   assert.deepEqual([roll?.drops, roll?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });
 
-for (const tool of new Set(["deno", loadTool()] as const)) {
+for (const tool of new Set(["deno", chooseLoadGenerator()] as const)) {
   Deno.test(`the ${tool} load generator keeps sending after the server restarts`, async () => {
     const port = freePort();
     const servers = [startUpstream(port)];
     const url = `http://127.0.0.1:${port}/`;
-    const load = startLoad({ url, requestsPerSecond: 300, leave: false }, tool);
+    const load = startBackgroundHttpLoad({ url, requestsPerSecond: 300, leave: false }, tool);
     try {
       const countServed = () => servers.at(-1)!.requests;
       await until("the first server has received requests", () => countServed() > 300);

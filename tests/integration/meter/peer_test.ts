@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { meterMarkdown } from "../../../bench/meter/results/markdown.ts";
-import { runMeter } from "../../../bench/meter/run.ts";
+import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import {
   buildOptionsForOtherSupervisor,
@@ -23,7 +23,10 @@ const example = decodeURIComponent(new URL("../../../bench/meter/peer_example.sh
 Deno.test("epochd-bench reports drops in every protocol for a supervisor that kills and restarts Envoy", async () => {
   await using directory = tempDir();
   const script = directory.write("kills.sh", buildSupervisorScript(KILL_AND_PAUSE));
-  const report = await runMeter({ ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) }, ignoreProgress);
+  const report = await runDropMeterScenarios(
+    { ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) },
+    ignoreProgress,
+  );
   const peer = report.scenarios.find(({ key }) => key === "peer");
   assert.ok(peer !== undefined);
   assert.deepEqual(peer.marks.map(({ kind }) => kind), ["replaced", "replaced"]);
@@ -56,7 +59,7 @@ Deno.test("epochd-bench reports drops in every protocol for a supervisor that ki
 Deno.test("epochd-bench finds no drops for the example supervisor, which hot restarts on SIGHUP", async () => {
   const peer = `bash ${example} {envoy} {bootstrap} {base_id} {drain_s} {parent_shutdown_s}`;
   const options = { ...SHORT_RUN, peer, peerOnly: true, handoffs: 1 };
-  const [seen] = (await runMeter(options, ignoreProgress)).scenarios;
+  const [seen] = (await runDropMeterScenarios(options, ignoreProgress)).scenarios;
   assert.deepEqual(seen?.marks.map(({ kind }) => kind), ["handoff"]);
   assert.deepEqual([seen?.drops, seen?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });
@@ -64,7 +67,10 @@ Deno.test("epochd-bench finds no drops for the example supervisor, which hot res
 Deno.test("epochd-bench reports partial results and the reason if the supervisor exits on SIGHUP", async () => {
   await using directory = tempDir();
   const script = directory.write("ends.sh", buildSupervisorScript("echo no more; kill $child; exit 3"));
-  const report = await runMeter({ ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) }, ignoreProgress);
+  const report = await runDropMeterScenarios(
+    { ...SHORT_RUN, ...buildOptionsForOtherSupervisor(script) },
+    ignoreProgress,
+  );
   const peer = report.scenarios.find(({ key }) => key === "peer");
   assert.match(peer?.problem ?? "", /^no new Envoy after trigger 1: exit code 3\n.*no more/s);
   assert.deepEqual(peer?.marks.map(({ kind }) => kind), ["failed"]);
@@ -74,7 +80,7 @@ Deno.test("epochd-bench reports partial results and the reason if the supervisor
 
 Deno.test("epochd-bench fails with a clear error if the supervisor never starts Envoy", async () => {
   await assert.rejects(
-    runMeter(
+    runDropMeterScenarios(
       { ...SHORT_RUN, scenarios: ["stop"], peerOnly: true, peer: "no-such-supervisor {envoy}" },
       ignoreProgress,
     ),

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { runMeter } from "../../../bench/meter/run.ts";
+import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
 import { epochdCommand } from "../../support/epochd.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { ignoreProgress, SHORT_RUN } from "./helpers.ts";
@@ -16,7 +16,10 @@ Deno.test("epochd-bench finds no drops in upgrades and stops, whether epochd is 
     "--api-socket": directory.at("api.sock"),
   };
   const peer = [...epochdCommand("source"), "run", ...Object.entries(flags).flat()].join(" ");
-  const { scenarios } = await runMeter({ ...SHORT_RUN, scenarios: ["upgrade", "stop"], peer }, ignoreProgress);
+  const { scenarios } = await runDropMeterScenarios(
+    { ...SHORT_RUN, scenarios: ["upgrade", "stop"], peer },
+    ignoreProgress,
+  );
   assert.deepEqual(scenarios.map(({ scenario, key }) => `${scenario} ${key}`), [
     "upgrade epochd",
     "upgrade peer",

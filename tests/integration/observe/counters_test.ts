@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
-import { provideStandIn } from "../../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { REQUESTS } from "../../../bench/continuity/run.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/http_client.ts";
@@ -15,7 +15,7 @@ import { until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, createFixture, waitForHandoff } from "../fixture.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 const HANDOFFS = 3;
 const REQUEST_TIME_COUNT = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';

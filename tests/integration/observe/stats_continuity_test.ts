@@ -10,7 +10,7 @@ import {
   HANDOFFS,
   HELD,
   REQUESTS,
-  runContinuity,
+  scrapeMetricsAcrossHandoffs,
   SINK_CONNECTIONS,
 } from "../../../bench/continuity/run.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
@@ -19,7 +19,7 @@ const HANDOFF_COUNT = 3;
 
 for (const version of ENVOY_VERSIONS) {
   Deno.test(`Envoy ${version}: a stats sink counts each request once and has correct gauges across ${HANDOFF_COUNT} handoffs`, async () => {
-    const run = await runContinuity({
+    const run = await scrapeMetricsAcrossHandoffs({
       version,
       program: Deno.env.get("EPOCHD_TEST_PROGRAM") === "dist" ? "dist" : "source",
       handoffs: HANDOFF_COUNT,

@@ -7,14 +7,14 @@
 
 import assert from "node:assert/strict";
 import { readListenerPresence } from "../../../lib/adapters/sockets/listening_sockets.ts";
-import { provideStandIn } from "../../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { freezeMainThread } from "../../support/system/deadlock.ts";
 import { until } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import type { PodOptions } from "./support/pod.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 /** Disables stats flushes. A LIVE successor queries its parent on each flush, and would hang with it. */
 const NO_FLUSH = { statsFlushIntervalMs: 240_000 };

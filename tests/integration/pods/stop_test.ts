@@ -13,13 +13,13 @@ import { until, within } from "../../support/until.ts";
 import { startXdsServer } from "../../support/xds/server.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
-import { provideStandIn } from "../../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { watchReadiness } from "./support/readiness.ts";
 
 // Build epochd-stand-in, the helper that responds on a dead Envoy's hot restart socket, where an epochd that runs from
 // source looks for it.
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain until its successor terminates it", async () => {
   await using node = createNodeFixture();

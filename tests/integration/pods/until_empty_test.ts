@@ -7,12 +7,12 @@
 import assert from "node:assert/strict";
 import { holdStream } from "../../support/traffic/held_stream.ts";
 import { until } from "../../support/until.ts";
-import { provideStandIn } from "../../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
-await provideStandIn();
+await ensureStandInExecutableBuilt();
 
 /** No test waits for the end of this time. */
 const UPPER_BOUND = { drainTime: "1s", parentShutdownTime: "900s", watchdog: "30s" };

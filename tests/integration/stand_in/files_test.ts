@@ -5,13 +5,13 @@
  */
 
 import assert from "node:assert/strict";
-import { provideStandIn } from "../../../tools/native/stand_in.ts";
+import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { exitCodes } from "../../../lib/native/stand_in/exit_codes.ts";
 import { DatagramSocket, fromHex } from "../../support/system/datagrams.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
-const program = await provideStandIn();
+const program = await ensureStandInExecutableBuilt();
 const ANSWER = "000000000000000412021a00";
 const TERMINATE = "00000000000000040a022a00";
 

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { compileStandIn, provideStandIn } from "../../../tools/native/stand_in.ts";
+import { compileStandInWithCustomCompiler, ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { zig } from "../../../tools/native/probe.ts";
 import { exitCodes } from "../../../lib/native/stand_in/exit_codes.ts";
 import { domainSockets, freeBaseId, freeLargeBaseId, socketNumber } from "../../support/envoy/base_ids.ts";
@@ -15,7 +15,7 @@ import { isAlive } from "../../support/system/procfs.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
 
-const program = await provideStandIn();
+const program = await ensureStandInExecutableBuilt();
 
 const STATS = "0a021a00";
 const TERMINATE = "0a022a00";
@@ -294,7 +294,7 @@ for (
   Deno.test(`stand-in: random datagrams leave it standing (${name})`, async () => {
     await using dir = tempDir();
     const path = dir.at("stand-in");
-    await compileStandIn(compiler, flags, path);
+    await compileStandInWithCustomCompiler(compiler, flags, path);
     const baseId = freeBaseId();
     await using child = await successor(baseId);
     await using standing = await stand({ baseId, path });

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
-import { findResets, increase, type Point, rate, totalIncrease } from "../../../bench/continuity/promql.ts";
+import { findCounterResets, increase, type Point, rate, totalIncrease } from "../../../bench/continuity/promql.ts";
 import { applyStatsdLine } from "../../../bench/continuity/statsd.ts";
 import { countMismatches, lossPerResetAsMsOfLoad, rateDeviation } from "../../../bench/continuity/deviation.ts";
 
@@ -40,7 +40,7 @@ Deno.test("increase does not extrapolate a counter below zero", () => {
 
 Deno.test("after a counter reset only the new values count, and the lost increments show as a dip", () => {
   const reset = makeSamples([100, 110, 120, 5, 15]);
-  assert.deepEqual(findResets(reset), [{ atMs: 3_000, before: 120, after: 5 }]);
+  assert.deepEqual(findCounterResets(reset), [{ atMs: 3_000, before: 120, after: 5 }]);
   assert.equal(totalIncrease(reset), 35);
   assertClose(increase(reset, 4_500, 5_000), 35 * 5 / 4);
 });
@@ -49,7 +49,7 @@ Deno.test("a rate needs two samples, and a sample at the start of the window is 
   assert.equal(rate([], 1_000, 5_000), undefined);
   assert.equal(rate(makeSamples([1]), 1_000, 5_000), undefined);
   assert.equal(rate(makeSamples([1, 2]), 1_000, 1_000), undefined);
-  assert.deepEqual([totalIncrease([]), findResets([])], [0, []]);
+  assert.deepEqual([totalIncrease([]), findCounterResets([])], [0, []]);
 });
 
 Deno.test("the rate deviation is zero for identical series and shows a dip where scrapes missed increments", () => {

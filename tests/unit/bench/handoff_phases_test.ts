@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { toMarkdown } from "../../../bench/support/report.ts";
-import { envoyStartupTimes, readHandoffPhases } from "../../../bench/scale/measurements.ts";
+import { envoyStartupTimes, readHandoffPhaseDurations } from "../../../bench/scale/measurements.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { LogLines } from "../../support/log_lines.ts";
 
@@ -35,7 +35,7 @@ const LINES = [
 ];
 
 Deno.test("handoff phases are consecutive from the trigger to the predecessor's exit", async () => {
-  const phases = readHandoffPhases(await fakeEpochdWithLog(LINES), 2, parseLocalTime("10:00:00.000").getTime());
+  const phases = readHandoffPhaseDurations(await fakeEpochdWithLog(LINES), 2, parseLocalTime("10:00:00.000").getTime());
   assert.deepEqual(phases, {
     turn: 5,
     preflight: 2,
@@ -50,7 +50,11 @@ Deno.test("handoff phases are consecutive from the trigger to the predecessor's 
 
 Deno.test("handoff phases are undefined if any log line is missing", async () => {
   for (const at of LINES.keys()) {
-    assert.equal(readHandoffPhases(await fakeEpochdWithLog(LINES.toSpliced(at, 1)), 2, 0), undefined, LINES[at]);
+    assert.equal(
+      readHandoffPhaseDurations(await fakeEpochdWithLog(LINES.toSpliced(at, 1)), 2, 0),
+      undefined,
+      LINES[at],
+    );
   }
 });
 

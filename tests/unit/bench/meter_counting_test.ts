@@ -5,12 +5,12 @@
  */
 import assert from "node:assert/strict";
 import {
+  attributeLossToEnvoyLimitation,
   type EnvoyLimitation,
-  explainLoss,
   type RestartRecord,
 } from "../../../bench/meter/results/envoy_limitations.ts";
 import type { LoadReport } from "../../../bench/meter/load/load.ts";
-import { parseLog, parseWrkErrors } from "../../../bench/meter/load/load_log.ts";
+import { parseRequestLog, parseWrkErrors } from "../../../bench/meter/load/load_log.ts";
 import { scenarioReport } from "../../../bench/meter/results/meter_report.ts";
 import type { Protocol } from "../../../bench/meter/protocols.ts";
 import { type Loss, type LossKind, type Session, Tally } from "../../../bench/meter/results/tally.ts";
@@ -185,13 +185,18 @@ const CASES: readonly [string, Protocol | "load", Loss, RestartRecord, EnvoyLimi
 
 for (const [what, protocol, observedLoss, mark, limit] of CASES) {
   Deno.test(`drop meter: ${what} is ${limit === undefined ? "a drop" : `an Envoy limitation (${limit})`}`, () => {
-    assert.equal(explainLoss(protocol, observedLoss, [mark], BOUNDS)?.limit, limit);
+    assert.equal(attributeLossToEnvoyLimitation(protocol, observedLoss, [mark], BOUNDS)?.limit, limit);
   });
 }
 
 Deno.test("drop meter: a loss that two handoffs could explain is attributed to the later one", () => {
   const next: RestartRecord = { ...OLD, number: 2, triggeredAtMs: 15_230, liveAtMs: 15_400, goneAtMs: 20_420 };
-  const excuse = explainLoss("udp", makeLostRequest("unanswered", 17_300, 15_300), [OLD, next], BOUNDS);
+  const excuse = attributeLossToEnvoyLimitation(
+    "udp",
+    makeLostRequest("unanswered", 17_300, 15_300),
+    [OLD, next],
+    BOUNDS,
+  );
   assert.deepEqual([excuse?.limit, excuse?.mark.number], ["udp_dark", 2]);
 });
 
@@ -207,7 +212,7 @@ Deno.test("graceful and idle closes are not losses, and a withdrawn request does
   tally.undoSent();
   tally.recordSent();
   tally.recordLoss(makeLostRequest("reset", 500));
-  tally.finish(900);
+  tally.stopMeasuringResponseGaps(900);
   const { sent, answered, closeNotices, idleClosed, losses, longestGapMs } = tally.counts();
   assert.deepEqual([sent, answered, closeNotices, idleClosed, losses.length], [4, 3, 1, 1, 1]);
   assert.equal(longestGapMs, 450, "the gap runs from the last response to the end of the run");
@@ -219,8 +224,8 @@ Deno.test("the wait for the first response is not a gap, and each chunk of a str
   tally.recordChunk(90, 5_000);
   tally.recordChunk(100, 5_100);
   tally.recordResponse(0, 5_300);
-  tally.finish(5_300);
-  tally.finish(99_000);
+  tally.stopMeasuringResponseGaps(5_300);
+  tally.stopMeasuringResponseGaps(99_000);
   assert.deepEqual([tally.counts().answered, tally.counts().longestGapMs], [1, 200]);
 });
 
@@ -242,7 +247,7 @@ function buildReport(
   sessions: readonly Session[] = [],
 ) {
   const tally = new Tally();
-  for (const session of sessions) tally.recordSession(session);
+  for (const session of sessions) tally.recordConnectionLifetime(session);
   for (const one of losses) {
     tally.recordSent();
     tally.recordLoss(one);
@@ -292,7 +297,7 @@ Deno.test("the scenario report does not count connections refused after a shutdo
 });
 
 Deno.test("the load log is parsed into responses, wrong responses and graceful closes, skipping a truncated line", () => {
-  const log = parseLog("1000000\t200\t1500\t0\n1002000\t503\t700\t0\n1003000\t200\t100\t1\n1004000\t20");
+  const log = parseRequestLog("1000000\t200\t1500\t0\n1002000\t503\t700\t0\n1003000\t200\t100\t1\n1004000\t20");
   assert.deepEqual(log.responses, [{ atMs: 1_001.5, tookMs: 1.5 }, { atMs: 1_003.1, tookMs: 0.1 }]);
   assert.deepEqual(log.wrong, [{ sentAtMs: 1_002, atMs: 1_002.7, status: 503 }]);
   assert.equal(log.closeNotices, 1);

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { parseCommandLine } from "../../../bench/meter/options.ts";
-import { expandPeerCommand, validatePeerCommand } from "../../../bench/meter/peer_command.ts";
+import { expandOtherSupervisorCommand, validateOtherSupervisorCommand } from "../../../bench/meter/peer_command.ts";
 
 const REFUSED: readonly [string, RegExp][] = [
   ["--envoy 1.2.3", /^--envoy 1\.2\.3: expected 1\.38\.3, 1\.39\.3, 1\.40\.0$/],
@@ -32,8 +32,8 @@ for (const [line, message] of REFUSED) {
 }
 
 Deno.test("epochd-bench rejects a --peer command that is empty or has an unknown placeholder", () => {
-  assert.equal(validatePeerCommand("restarter {envoy} {config}"), "unknown placeholder {config}");
-  assert.equal(validatePeerCommand("  "), "an empty command");
+  assert.equal(validateOtherSupervisorCommand("restarter {envoy} {config}"), "unknown placeholder {config}");
+  assert.equal(validateOtherSupervisorCommand("  "), "an empty command");
   const parsed = parseCommandLine(["--peer", "restarter {config}"]);
   assert.ok(typeof parsed === "object" && "error" in parsed);
   assert.match(parsed.error, /^--peer 'restarter \{config\}': unknown placeholder \{config\}, known are \{envoy\}, /);
@@ -53,7 +53,7 @@ Deno.test("epochd-bench runs scenarios in a fixed order and uses defaults for un
 });
 
 Deno.test("placeholders in a --peer command are shell-quoted and also exported as environment variables", () => {
-  const { line, environment } = expandPeerCommand(
+  const { line, environment } = expandOtherSupervisorCommand(
     "run {envoy} -c {bootstrap} --base-id {base_id} {drain_s} {parent_shutdown_s}",
     {
       envoyPath: "/a b/envoy",

@@ -5,7 +5,11 @@
  */
 import assert from "node:assert/strict";
 import { plotSvg } from "../../../bench/meter/results/plot.ts";
-import { longestGap, percentile, timeline } from "../../../bench/meter/results/timeline.ts";
+import {
+  longestGapBetweenResponsesMs,
+  percentile,
+  summarizeResponsesByTimeWindow,
+} from "../../../bench/meter/results/timeline.ts";
 
 Deno.test("percentiles use the nearest-rank method", () => {
   const values = Array.from({ length: 100 }, (_, at) => at + 1);
@@ -19,17 +23,17 @@ Deno.test("the timeline has fixed windows, no latency for empty ones, and omits 
     atMs: 1_760,
     tookMs: 9,
   }];
-  assert.deepEqual(timeline(responses, 1_000, 1_800, 250), [
+  assert.deepEqual(summarizeResponsesByTimeWindow(responses, 1_000, 1_800, 250), [
     { fromMs: 0, perSecond: 8, p50Ms: 1, p99Ms: 3, maxMs: 3 },
     { fromMs: 250, perSecond: 0 },
     { fromMs: 500, perSecond: 4, p50Ms: 2, p99Ms: 2, maxMs: 2 },
   ]);
-  assert.deepEqual(timeline([], 1_000, 1_000, 250), []);
+  assert.deepEqual(summarizeResponsesByTimeWindow([], 1_000, 1_000, 250), []);
 });
 
 Deno.test("the longest gap includes the start and end of the run and accepts unsorted responses", () => {
-  assert.equal(longestGap([{ atMs: 300, tookMs: 1 }, { atMs: 100, tookMs: 1 }], 0, 350), 200);
-  assert.equal(longestGap([], 0, 500), 500);
+  assert.equal(longestGapBetweenResponsesMs([{ atMs: 300, tookMs: 1 }, { atMs: 100, tookMs: 1 }], 0, 350), 200);
+  assert.equal(longestGapBetweenResponsesMs([], 0, 500), 500);
 });
 
 const WINDOWS = [

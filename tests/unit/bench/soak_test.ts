@@ -4,19 +4,19 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { requestExemption, streamExemption } from "../../../bench/soak/exemptions.ts";
-import { readOptions } from "../../../bench/soak/options.ts";
-import { plot, roundUp } from "../../../bench/soak/plot.ts";
+import { reasonToExcuseBrokenStream, reasonToExcuseFailedRequest } from "../../../bench/soak/exemptions.ts";
+import { parseCommandLine } from "../../../bench/soak/options.ts";
+import { plot, roundUpToNiceAxisLimit } from "../../../bench/soak/plot.ts";
 import { failureReasons, type Soak, toMarkdown } from "../../../bench/soak/report.ts";
-import { monitorStalls } from "../../../bench/soak/stall_monitor.ts";
+import { monitorEventLoopStalls } from "../../../bench/soak/stall_monitor.ts";
 import {
-  downsample,
+  computeResourceTrend,
+  downsampleKeepingPeaks,
   type HandoffRecord,
   quantiles,
   type Sample,
   slope,
   tallyByTrigger,
-  trend,
 } from "../../../bench/soak/tally.ts";
 
 const TIMES = { drainMs: 1_000, parentShutdownMs: 2_000 };
@@ -96,13 +96,13 @@ function makeSoakResult(more: Partial<Soak> = {}): Soak {
 }
 
 Deno.test("the soak's default request count scales with the number of handoffs", () => {
-  const all = readOptions([]);
+  const all = parseCommandLine([]);
   assert.ok(typeof all === "object" && !("problem" in all));
   assert.deepEqual([all.handoffs, all.requests, all.requestsPerSecond], [1_000, 1_000_000, 500]);
-  const few = readOptions(["--handoffs", "50", "--until-empty", "--output", "/somewhere"]);
+  const few = parseCommandLine(["--handoffs", "50", "--until-empty", "--output", "/somewhere"]);
   const expected = { handoffs: 50, requests: 50_000, requestsPerSecond: 500, untilEmpty: true };
   assert.deepEqual(few, { ...expected, output: "/somewhere" });
-  assert.equal(readOptions(["--help"]), "help");
+  assert.equal(parseCommandLine(["--help"]), "help");
 });
 
 Deno.test("an invalid soak flag is reported with its value and what is expected", () => {
@@ -116,7 +116,7 @@ Deno.test("an invalid soak flag is reported with its value and what is expected"
       [["50"], /50/],
     ] as const
   ) {
-    const read = readOptions(args);
+    const read = parseCommandLine(args);
     assert.ok(typeof read === "object" && "problem" in read, args.join(" "));
     if (typeof problem === "string") assert.equal(read.problem, problem);
     else assert.match(read.problem, problem);
@@ -130,22 +130,28 @@ Deno.test("a soak failure is excused only if a stall of the benchmark itself or 
     detail: "closed_early: before the answer",
     client: "keep-1",
   } as const;
-  assert.match(requestExemption(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
-  assert.equal(requestExemption(failed, 900, TIMES), undefined);
-  assert.equal(requestExemption({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
-  assert.equal(requestExemption({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
-  assert.equal(requestExemption({ ...failed, kind: "timeout" }, 1_700, TIMES), undefined);
+  assert.match(reasonToExcuseFailedRequest(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
+  assert.equal(reasonToExcuseFailedRequest(failed, 900, TIMES), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "timeout" }, 1_700, TIMES), undefined);
   const local = { ...failed, kind: "local", client: "new-1" } as const;
-  assert.equal(requestExemption({ ...local, detail: "connect: who knows" }, 0, TIMES), undefined);
-  assert.ok(requestExemption({ ...local, detail: "connect: Cannot assign requested address (os error 99)" }, 0, TIMES));
-  assert.equal(streamExemption("closed_early: 11 of 12 chunks", 1_990, TIMES), undefined);
-  assert.ok(streamExemption("closed_early: 11 of 12 chunks", 2_010, TIMES));
-  assert.equal(streamExemption("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...local, detail: "connect: who knows" }, 0, TIMES), undefined);
+  assert.ok(
+    reasonToExcuseFailedRequest(
+      { ...local, detail: "connect: Cannot assign requested address (os error 99)" },
+      0,
+      TIMES,
+    ),
+  );
+  assert.equal(reasonToExcuseBrokenStream("closed_early: 11 of 12 chunks", 1_990, TIMES), undefined);
+  assert.ok(reasonToExcuseBrokenStream("closed_early: 11 of 12 chunks", 2_010, TIMES));
+  assert.equal(reasonToExcuseBrokenStream("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
 });
 
 Deno.test("a stall of the soak process is detected as soon as it ends, and soon forgotten", () => {
   let nowMs = 0;
-  using standstills = monitorStalls(() => nowMs);
+  using standstills = monitorEventLoopStalls(() => nowMs);
   nowMs = 1_500;
   assert.equal(standstills.recentMs(), 1_500);
   nowMs = 1_600;
@@ -172,21 +178,24 @@ Deno.test("soak handoffs are counted by trigger and outcome", () => {
 
 Deno.test("a memory leak shows in the trend, but a steady sawtooth does not", () => {
   const leaking = Array.from({ length: 1_000 }, (_, at) => makeSample(at, { rssAnonKb: 24_000 + at + 500 * (at % 7) }));
-  const found = trend(leaking, ({ rssAnonKb }) => rssAnonKb);
+  const found = computeResourceTrend(leaking, ({ rssAnonKb }) => rssAnonKb);
   assert.ok(Math.abs(found.perThousandHandoffs! - 1_000) < 20, String(found.perThousandHandoffs));
   assert.ok(found.late - found.early > 500);
   const steady = Array.from({ length: 1_000 }, (_, at) => makeSample(at, { rssAnonKb: 24_000 + 500 * (at % 7) }));
-  assert.ok(Math.abs(trend(steady, ({ rssAnonKb }) => rssAnonKb).perThousandHandoffs!) < 20);
-  assert.equal(trend([makeSample(0), makeSample(9)], ({ threads }) => threads).perThousandHandoffs, undefined);
-  assert.equal(trend([], ({ threads }) => threads).most, 0);
+  assert.ok(Math.abs(computeResourceTrend(steady, ({ rssAnonKb }) => rssAnonKb).perThousandHandoffs!) < 20);
+  assert.equal(
+    computeResourceTrend([makeSample(0), makeSample(9)], ({ threads }) => threads).perThousandHandoffs,
+    undefined,
+  );
+  assert.equal(computeResourceTrend([], ({ threads }) => threads).most, 0);
   assert.equal(slope([[1, 5], [1, 7]]), 0);
 });
 
 Deno.test("downsampling keeps the peaks", () => {
   const items = Array.from({ length: 1_000 }, (_, at) => at === 501 ? 99 : 1);
-  const kept = downsample(items, 100, (item) => item);
+  const kept = downsampleKeepingPeaks(items, 100, (item) => item);
   assert.ok(kept.length <= 100 && kept.includes(99));
-  assert.deepEqual(downsample([1, 2], 100, (item) => item), [1, 2]);
+  assert.deepEqual(downsampleKeepingPeaks([1, 2], 100, (item) => item), [1, 2]);
 });
 
 Deno.test("each kind of failure fails the soak with its own message", () => {
@@ -216,7 +225,7 @@ Deno.test("the soak report starts by stating whether the run was complete and wh
 });
 
 Deno.test("a soak plot is well-formed even for empty data and special characters", () => {
-  assert.deepEqual([0.3, 1, 1.2, 24, 51, 5_000].map(roundUp), [0.5, 1, 2, 50, 100, 5_000]);
+  assert.deepEqual([0.3, 1, 1.2, 24, 51, 5_000].map(roundUpToNiceAxisLimit), [0.5, 1, 2, 50, 100, 5_000]);
   const nothing = plot([{ title: "a < b", unit: "ms", lines: [{ name: "", points: [] }] }], "min");
   assert.ok(!nothing.includes("NaN") && nothing.includes("a &lt; b"));
   const svg = plot([{ title: "a", unit: "ms", lines: [{ name: "x", points: [[0, 0], [10, 5]] }] }], "min");
