@@ -7,8 +7,8 @@ import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import type { Json } from "../../support/envoy/listeners.ts";
 
-/** Whatever the load, a quarter of the requests goes to an upstream that is not there; the others are answered with `status`. */
-export function routes(illPort: number, status = 200): (bootstrap: Json) => void {
+/** Returns a bootstrap edit that routes 25% of requests to an unreachable upstream. The rest get `status`. */
+export function routes(unreachablePort: number, status = 200): (bootstrap: Json) => void {
   return ({ static_resources: { listeners, clusters } }) => {
     const [{ typed_config: { route_config } }] = listeners[0].filter_chains[0].filters;
     const [{ routes }] = route_config.virtual_hosts;
@@ -17,12 +17,12 @@ export function routes(illPort: number, status = 200): (bootstrap: Json) => void
     routes.unshift({ match: { prefix: "/direct", runtime_fraction }, route: { cluster: "ill" } });
     const ill = structuredClone(clusters[0]);
     ill.name = ill.load_assignment.cluster_name = "ill";
-    ill.load_assignment.endpoints[0].lb_endpoints[0].endpoint.address.socket_address.port_value = illPort;
+    ill.load_assignment.endpoints[0].lb_endpoints[0].endpoint.address.socket_address.port_value = unreachablePort;
     clusters.push(ill);
   };
 }
 
-/** So many of a hundred requests wait for a second before they are answered. */
+/** Returns a bootstrap edit that delays `numerator` percent of requests by one second. */
 export function delays(numerator: number): (bootstrap: Json) => void {
   return ({ static_resources: { listeners: [listener] } }) => {
     const delay = { fixed_delay: "1s", percentage: { numerator, denominator: "HUNDRED" } };

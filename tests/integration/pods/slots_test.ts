@@ -26,7 +26,7 @@ function startContainer(node: NodeFixture, name: string, options: Partial<PodOpt
   return node.startPod(name, { ...SHUTDOWN, bootstrapPath, flags: ["--slot", slot, ...flags], ...rest });
 }
 
-/** Writes the desired slot to a file, as kubelet does for a pod annotation, and returns the file's path. */
+/** Writes which container (a or b) should serve to a file, as kubelet does for an annotation. Returns the path. */
 function writeSlotAnnotation(node: NodeFixture, slot: string): string {
   const path = node.directory.at("active-slot");
   Deno.writeTextFileSync(`${path}.new`, slot);
@@ -112,7 +112,7 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
   assert.equal(response.headers.get("x-generation"), "second");
   const a2 = startContainer(node, "a2", { version: "1.39.3" });
   await a2.waitForEvent("standby_began");
-  // Kill only the Envoy: its supervisor keeps running and lets the other slot take over.
+  // Kill only the Envoy: its supervisor keeps running and lets the pod's standby container take over.
   const before = b.log.events.length;
   const newest = [...b.findEnvoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
@@ -121,7 +121,7 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
   await a2.waitForLive(0);
   await b.waitForEvent("standby_began", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
-  // Kill both containers: the slot that served last starts first.
+  // Kill both containers: the container that served last starts its Envoy first.
   await Promise.all([a2.kill(), b.kill()]);
   const b3 = startContainer(node, "b3");
   const a3 = startContainer(node, "a3", { version: "1.39.3" });
@@ -150,7 +150,7 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   assert.equal((list as { refusal: { name: string } }[])[0]?.refusal.name, refused.refusal);
   assertNoFailures(await traffic.stop());
   assert.deepEqual([a.eventsNamed("successor_attached"), b.eventsNamed("epoch_spawned")], [[], []]);
-  // An invalid slot name is logged, and the previously requested slot stays in effect.
+  // If the annotation names no container (slot a or b), epochd logs that and keeps the previous choice.
   writeSlotAnnotation(node, "c");
   await b.waitForEvent("slot_file_unusable");
   // A replacement container with a working Envoy carries out the pending takeover.
@@ -237,7 +237,7 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   assert.match(stderr, /refused \(child_died\)/);
   await until("slot a serves again", async () => (await a.status()).ready);
   assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
-  // Both slots write to the same handoff history.
+  // Both Envoy containers of the pod write to the same handoff history.
   const { stdout } = await a.command("history", "--kind", "handoff");
   assert.match(stdout, /\(slot b\) +failed .*child_died/);
   assert.ok(isAlive(a.pid ?? 0) && isAlive(b.pid ?? 0), "both containers must still be running");

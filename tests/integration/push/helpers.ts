@@ -16,7 +16,7 @@ export interface StoredBinary {
   readonly signed: boolean;
 }
 
-/** Starts epochd with --binary-dir set to `slots` in the fixture's directory. */
+/** Starts epochd with --binary-dir set to a subdirectory of the fixture's directory. */
 export async function startWithBinaryStore(fixture: Fixture, options: Partial<EpochdOptions> = {}): Promise<Epochd> {
   const { extraArguments = [] } = options;
   return await fixture.start({

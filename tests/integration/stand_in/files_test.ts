@@ -1,5 +1,6 @@
 /**
- * Tests epochd-stand-in with hot restart sockets that are files. native_test.ts covers its replies.
+ * Tests epochd-stand-in, the helper that answers hot restart RPCs in place of a dead Envoy, with sockets that are files.
+ * native_test.ts covers its replies.
  *
  * @module
  */
@@ -15,7 +16,7 @@ const program = await ensureStandInExecutableBuilt();
 const ANSWER = "000000000000000412021a00";
 const TERMINATE = "00000000000000040a022a00";
 
-/** For epoch 4 of base id 7: its slot is 1, its successor's 2. */
+/** Runs the helper that replaces a dead Envoy (epoch 4, base id 7) on its hot restart socket, until it exits. */
 async function run(path: string, timeoutMs = 60_000): Promise<{ readonly code: number; readonly stderr: string }> {
   const args = ["7", "4", `${timeoutMs}`, path];
   const { code, stderr } = await new Deno.Command(program, { args, stdin: "null" }).output();

@@ -1,5 +1,6 @@
 /**
- * Tests epochd-stand-in without an Envoy: which senders it replies to, its replies, and how it exits.
+ * Tests epochd-stand-in, the helper that answers hot restart RPCs in place of a dead Envoy: which senders it replies
+ * to, its replies, and how it exits. No Envoy is started.
  *
  * @module
  */
@@ -21,7 +22,7 @@ const STATS = "0a021a00";
 const TERMINATE = "0a022a00";
 const ANSWER = "000000000000000412021a00";
 
-/** A whole message: its length, then the protobuf. */
+/** Encodes a hot restart message: an 8-byte length followed by the protobuf bytes. */
 function message(hex: string): Uint8Array<ArrayBuffer> {
   return fromHex((hex.length / 2).toString(16).padStart(16, "0") + hex);
 }
@@ -33,7 +34,10 @@ interface Standing extends AsyncDisposable {
   readonly said: () => string;
 }
 
-/** Stands in for epoch 4 of a free base id: its slot is 1, its successor's 2. */
+/**
+ * Starts the helper that answers hot restart RPCs in place of a dead Envoy of epoch 4. That epoch uses socket index 1,
+ * and its successor uses index 2.
+ */
 async function stand(
   { timeoutMs = 60_000, path = program, baseId = freeBaseId(), more = [] as readonly string[] } = {},
 ): Promise<Standing> {
