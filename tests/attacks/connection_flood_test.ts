@@ -91,7 +91,7 @@ function hasAcceptedConnection(socketLinkPath: string): boolean {
 }
 
 /** Connects three clients while epochd has no free file descriptors, then restores its limit. */
-async function connectWithoutDescriptors(epochd: Epochd, port: number): Promise<Disposable> {
+async function connectWhileEpochdIsOutOfDescriptors(epochd: Epochd, port: number): Promise<Disposable> {
   const setDescriptorLimit = (count: number) => {
     const args = ["--pid", String(epochd.pid), `--nofile=${count}:`];
     assert.ok(new Deno.Command("prlimit", { args, stdout: "null", stderr: "null" }).outputSync().success);
@@ -118,7 +118,7 @@ async function connectWithoutDescriptors(epochd: Epochd, port: number): Promise<
 Deno.test("the API port keeps accepting after epochd briefly runs out of file descriptors", async () => {
   await using fixture = createFixture();
   const { epochd, port, keys } = await startWithApiKeys(fixture);
-  using _ = await connectWithoutDescriptors(epochd, port);
+  using _ = await connectWhileEpochdIsOutOfDescriptors(epochd, port);
   assert.equal((await within("a response", sendRequest({ port }, "GET /v1/status", { key: keys.read }))).status, 200);
 });
 
@@ -138,7 +138,7 @@ Deno.test(
     // node:tls may not call accept() until descriptors are available again, so repeat until the listener breaks. A
     // request to the broken listener fails when epochd closes it.
     await until("accept() has failed for lack of descriptors", async () => {
-      using _ = await connectWithoutDescriptors(epochd, port);
+      using _ = await connectWhileEpochdIsOutOfDescriptors(epochd, port);
       return !await within("a response or a reset", isResponding());
     });
     await epochd.waitForEvent(

@@ -30,7 +30,7 @@ async function startWithMetrics(fixture: Fixture, ...extraArguments: string[]) {
   return { epochd, metrics: { port } };
 }
 
-async function sendWithoutReading(port: number, requestLine: string): Promise<Deno.Conn> {
+async function sendRequestAndLeaveResponseUnread(port: number, requestLine: string): Promise<Deno.Conn> {
   const client = await Deno.connect({ hostname: "127.0.0.1", port });
   await client.write(new TextEncoder().encode(`${requestLine} HTTP/1.1\r\nhost: localhost\r\n\r\n`));
   return client;
@@ -51,7 +51,7 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
     using clients = new DisposableStack();
     const stalled = [];
     for (const method of ["HEAD", "GET", "GET", "GET"]) {
-      stalled.push(clients.use(await sendWithoutReading(metrics.port, `${method} ${SCRAPE}`)));
+      stalled.push(clients.use(await sendRequestAndLeaveResponseUnread(metrics.port, `${method} ${SCRAPE}`)));
     }
     assert.ok(await countScrapedSeries() > 100_000);
     // A client that read nothing must still be connected. Had it blocked the other scrape, epochd would have dropped

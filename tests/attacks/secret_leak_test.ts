@@ -90,7 +90,7 @@ Deno.test("validation errors never contain a secret from any string field of the
     const flags = { baseId: 0, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs: [] };
     const { refusal } = await checks.validate(plan, flags, "", AbortSignal.timeout(60_000));
     if (refusal !== undefined) refusals++;
-    assertSecretNotLeaked(refusal?.detail ?? "", secret);
+    assertNoSecretFragmentInMessage(refusal?.detail ?? "", secret);
     if (field < 0) assert.match(refusal?.detail ?? "", /[Dd]uplicate/);
   };
   const waiting = [doubled, ...cases].entries();
@@ -107,13 +107,13 @@ Deno.test("a bootstrap parse error does not quote the offending text", () => {
       const text of [`{"key": "${secret}" ${secret}}`, `{"key": ${secret}`, `key: *${secret}\n`, `a: "${secret}\\q"`]
     ) {
       const read = parseBootstrap(text, name);
-      assertSecretNotLeaked(read.kind === "malformed" ? read.problem : "", secret);
+      assertNoSecretFragmentInMessage(read.kind === "malformed" ? read.problem : "", secret);
     }
   }
 });
 
 /** Asserts that the message contains no six-character substring of the secret. */
-function assertSecretNotLeaked(message: string, secret: string): void {
+function assertNoSecretFragmentInMessage(message: string, secret: string): void {
   for (let at = 0; at + 6 <= secret.length; at++) {
     assert.ok(!message.includes(secret.slice(at, at + 6)), `the secret ${secret} leaked in: ${message}`);
   }

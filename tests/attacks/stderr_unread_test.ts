@@ -8,7 +8,7 @@ import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, createFixture, runProbe } from "../integration/fixture.ts";
+import { assertNoFailures, createFixture, runReadinessProbe } from "../integration/fixture.ts";
 
 Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the serving epoch stays ready", async () => {
   await using fixture = createFixture();
@@ -48,11 +48,11 @@ Deno.test("a handoff blocked by a full stderr pipe reports that cause, and the s
     // timeout.
     const { ready, lastRefusal } = await fetchServiceStatus();
     assert.equal(ready, true, JSON.stringify(lastRefusal));
-    assert.equal((await runProbe({ readyMarker })).code, 0);
+    assert.equal((await runReadinessProbe({ readyMarker })).code, 0);
     assertNoFailures(await traffic.stop());
   } finally {
     // Drain the pipe so that the blocked processes can exit.
-    await reader.read();
+    await reader.startReading();
     epochd.kill("SIGTERM");
     await within("epochd's exit", epochd.status);
     removeSharedMemory(baseId);
@@ -67,7 +67,7 @@ async function fillPipe(fifo: string): Promise<void> {
   assert.ok(success);
 }
 
-/** Keeps a FIFO open for reading and writing, but does not read from it until `read()` is called. */
+/** Keeps a FIFO open for reading and writing, but does not read from it until `startReading()` is called. */
 class StalledPipeReader implements AsyncDisposable {
   readonly #child: Deno.ChildProcess;
 
@@ -76,7 +76,7 @@ class StalledPipeReader implements AsyncDisposable {
     this.#child = new Deno.Command("python3", { args: ["-c", program, fifo], stdin: "piped" }).spawn();
   }
 
-  read(): Promise<void> {
+  startReading(): Promise<void> {
     return this.#child.stdin.close();
   }
 

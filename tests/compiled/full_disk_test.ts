@@ -18,7 +18,7 @@ await compile();
 
 const ignore = namespaceSkipReason !== undefined;
 
-function waitForGeneration(listener: Target, generation: string) {
+function waitUntilBootstrapGenerationIsServed(listener: Target, generation: string) {
   const fetchGeneration = async () => (await fetchOnce(listener, { path: "/direct" })).headers.get("x-generation");
   return until(`Envoy serves the bootstrap "${generation}"`, async () => await fetchGeneration() === generation);
 }
@@ -44,13 +44,13 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   const { problem } = await epochd.waitForEvent("launch_record_failed");
   assert.equal(problem, `${disk.path}/state/launched-0 cannot be written: no space left on device`);
   await until("epoch 0 is LIVE again", () => findEvents(epochd, "epoch_live").length === 2);
-  await waitForGeneration(fixture.listener, "first");
+  await waitUntilBootstrapGenerationIsServed(fixture.listener, "first");
 
   fixture.editBootstrap({ generation: "second" });
   assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
   clearInterval(keepFull);
   disk.empty();
-  await waitForGeneration(fixture.listener, "second");
+  await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
   assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);
 });
 
@@ -69,5 +69,5 @@ Deno.test("an edit of epochd.yaml that failed on a full disk is applied once the
   configure(fixture.editBootstrap({ generation: "second" }, fixture.directory.at("second.yaml")));
   assert.match(JSON.stringify(await epochd.waitForEvent("config_refused")), /no space left/);
   disk.empty();
-  await waitForGeneration(fixture.listener, "second");
+  await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
 });

@@ -46,7 +46,7 @@ Deno.test("upgrade does not replace the file that the socket reports as the supe
  * Runs `epochd doctor` against a fake API whose configured "Envoy" only creates a file. Returns doctor's stderr and the
  * owner of that file, which shows whether and as whom the binary ran.
  */
-async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
+async function runDoctorAgainstFakeApi(dir: TempDir, prepare: (socketDir: string) => void) {
   Deno.chmodSync(dir.path, 0o755);
   Deno.mkdirSync(dir.at("out"));
   Deno.chmodSync(dir.at("out"), 0o1777);
@@ -79,20 +79,20 @@ async function runDoctor(dir: TempDir, prepare: (socketDir: string) => void) {
 
 Deno.test("doctor runs the binary reported by a socket that belongs to the same user", async () => {
   await using dir = tempDir();
-  assert.deepEqual((await runDoctor(dir, () => {})).ranAs, [Deno.uid(), Deno.gid()]);
+  assert.deepEqual((await runDoctorAgainstFakeApi(dir, () => {})).ranAs, [Deno.uid(), Deno.gid()]);
 });
 
 Deno.test("doctor as root drops to the socket owner's uid to run the binary that the socket reports", {
   ignore: rootSkipReason !== undefined,
 }, async () => {
   await using dir = tempDir();
-  const { ranAs } = await runDoctor(dir, (socketDir) => Deno.chownSync(socketDir, OTHER_UID, 0));
+  const { ranAs } = await runDoctorAgainstFakeApi(dir, (socketDir) => Deno.chownSync(socketDir, OTHER_UID, 0));
   assert.deepEqual(ranAs, [OTHER_UID, OTHER_UID]);
 });
 
 Deno.test("doctor runs no binary reported by a socket in a world-writable directory", async () => {
   await using dir = tempDir();
-  const { stderr, ranAs } = await runDoctor(dir, (socketDir) => Deno.chmodSync(socketDir, 0o777));
+  const { stderr, ranAs } = await runDoctorAgainstFakeApi(dir, (socketDir) => Deno.chmodSync(socketDir, 0o777));
   assert.equal(ranAs, undefined);
   assert.match(stderr, /socket_untrusted\): other users could replace the API socket/);
 });

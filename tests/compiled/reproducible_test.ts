@@ -10,7 +10,7 @@ import { tempDir } from "../support/tempdir.ts";
  * relative to the project, so both builds must be at the same directory depth. A normal clone keeps its packages in
  * .tools/, so its location does not matter.
  */
-async function buildInTempDir(): Promise<string> {
+async function compileInTempDirAndReadManifest(): Promise<string> {
   await using directory = tempDir();
   for (const input of [...INPUTS, "tools/toolchain.ts"]) {
     await Deno.mkdir(dirname(directory.at(input)), { recursive: true });
@@ -29,5 +29,5 @@ async function runOrThrow(command: string, args: readonly string[], env: Record<
 }
 
 Deno.test("two builds in different directories are byte-identical", async () => {
-  assert.equal(await buildInTempDir(), await buildInTempDir());
+  assert.equal(await compileInTempDirAndReadManifest(), await compileInTempDirAndReadManifest());
 });

@@ -22,7 +22,7 @@ export const OTHER_VERSION = `${version.slice(0, -1)}${version.endsWith("9") ? "
 const LIBRARY = "libgcc_s.so.1";
 
 /** Writes a copy of the compiled epochd with its version string patched to `OTHER_VERSION`, and returns `to`. */
-export async function writeOtherVersion(to: string): Promise<string> {
+export async function copyEpochdWithPatchedVersion(to: string): Promise<string> {
   const bytes = await Deno.readFile(join(distDir, "epochd"));
   const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`version = "${text}";`));
   const at = new TextDecoder("latin1").decode(bytes).indexOf(new TextDecoder().decode(from));
@@ -74,7 +74,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     await Deno.copyFile(join(distDir, LIBRARY), directory.at(dir, LIBRARY));
   }
   for (const name of ["epochd", "epochd-launch"]) await Deno.copyFile(join(distDir, name), directory.at("bin", name));
-  await writeOtherVersion(other);
+  await copyEpochdWithPatchedVersion(other);
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const bootstrapPath = directory.at("envoy.yaml");

@@ -12,14 +12,14 @@ import { runEpochd } from "../support/epochd.ts";
 import { argvOf, environmentOf } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  addAccessLog,
   assertNoFailures,
   assertStreamCompletes,
   assertTerminatedBySuccessors,
   createFixture,
   findEvents,
   installByRename,
-  runProbe,
+  makeAccessLogBootstrapEdit,
+  runReadinessProbe,
   waitForHandoff,
 } from "./fixture.ts";
 
@@ -31,7 +31,7 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.39.3"), envoy);
   const epochd = await fixture.start({ ...DIST, envoyPath: envoy, concurrency: 2, extraArguments: ["--watch-binary"] });
-  await until("the probe reports ready", async () => (await runProbe(epochd, [], "dist")).code === 0);
+  await until("the probe reports ready", async () => (await runReadinessProbe(epochd, [], "dist")).code === 0);
   const traffic = fixture.startTraffic();
   const changes: readonly (readonly [source: string, change: () => unknown])[] = [
     ["bootstrap", () => fixture.editBootstrap({ generation: "second" })],
@@ -62,13 +62,13 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), changes.map(([source]) => source));
   assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
-  const gone = await runProbe(epochd, [], "dist");
+  const gone = await runReadinessProbe(epochd, [], "dist");
   assert.equal(gone.code, 1);
 });
 
 Deno.test("compiled: Envoy keeps serving through an invalid bootstrap and a SIGSTOP of epochd, and its crash makes epochd exit with 1", async () => {
   await compile();
-  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: makeAccessLogBootstrapEdit("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
   const epochd = await fixture.start({ ...DIST, extraArguments: ["--no-watch-config", ...flags] });
   fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });

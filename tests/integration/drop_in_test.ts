@@ -14,7 +14,7 @@ import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-import { addAccessLog, assertNoFailures, createFixture } from "./fixture.ts";
+import { assertNoFailures, createFixture, makeAccessLogBootstrapEdit } from "./fixture.ts";
 
 interface Case {
   readonly args: readonly string[];
@@ -64,7 +64,7 @@ Deno.test("for command lines that do not serve, the drop-in has the same exit co
 });
 
 Deno.test("a serving drop-in matches Envoy in access log, output files and signal handling", async (test) => {
-  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: makeAccessLogBootstrapEdit("stdout") } });
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     await test.step(signal, async () => {
       const seen = [];

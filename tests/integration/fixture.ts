@@ -151,13 +151,13 @@ export function installByRename(from: string, to: string): void {
 }
 
 /** Installs a file as `install` does, by unlinking the target and then writing it, so it is incomplete for a while. */
-export function installByUnlink(from: string, to: string): void {
+export function replaceFileByUnlinkAndCopy(from: string, to: string): void {
   Deno.removeSync(to);
   Deno.copyFileSync(from, to);
 }
 
 /** Runs epochd-probe on epochd's ready marker. The probe runs from source or compiled, to match `program`. */
-export async function runProbe(
+export async function runReadinessProbe(
   epochd: Pick<Epochd, "readyMarker">,
   args: readonly string[] = [],
   program: Program | undefined = undefined,
@@ -178,7 +178,9 @@ export function withWrapper(command: readonly [string, ...string[]], program: re
 }
 
 /** Returns a bootstrap `change` that adds an access log of request paths, written to a file or to stdout. */
-export function addAccessLog(to: { readonly path: string } | "stdout"): NonNullable<BootstrapOptions["change"]> {
+export function makeAccessLogBootstrapEdit(
+  to: { readonly path: string } | "stdout",
+): NonNullable<BootstrapOptions["change"]> {
   const api = "type.googleapis.com/envoy.extensions.access_loggers";
   const log_format = { text_format_source: { inline_string: "request %REQ(:PATH)%\n" } };
   const sink = to === "stdout"

@@ -10,13 +10,13 @@ import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
-  addAccessLog,
   assertNoFailures,
   assertStreamCompletes,
   assertTerminatedBySuccessors,
   createFixture,
   findEnvoyLogLines,
   findEvents,
+  makeAccessLogBootstrapEdit,
   waitForHandoff,
 } from "./fixture.ts";
 
@@ -126,7 +126,7 @@ Deno.test("SIGTERM during a handoff lets the predecessor finish before it drains
 Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async () => {
   await using fixture = createFixture();
   const logPath = fixture.directory.at("access.log");
-  fixture.editBootstrap({ change: addAccessLog({ path: logPath }) });
+  fixture.editBootstrap({ change: makeAccessLogBootstrapEdit({ path: logPath }) });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
   const epochd = await fixture.start({ parentShutdownTimeMs: 60_000, extraArguments: flags });
   const rotate = async (rotation: number) => {

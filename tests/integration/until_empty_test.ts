@@ -23,18 +23,18 @@ const UPPER_BOUND = { drainTimeMs: 1_000, parentShutdownTimeMs: 900_000 };
 const STREAM_SECONDS = Number(Deno.env.get("EPOCHD_STREAM_SECONDS") ?? 2);
 const CHUNK_MS = 50;
 
-async function shown(epochd: Epochd): Promise<ServiceStatus> {
+async function fetchServiceStatus(epochd: Epochd): Promise<ServiceStatus> {
   const { services } = await epochd.status() as { services: Record<string, ServiceStatus> };
   return services.envoy!;
 }
 
 Deno.test("until_empty: an idle predecessor ends long before its time, one that holds a client lives on, nothing fails", async () => {
-  await using fixture = createFixture({ bootstrap: { change: inspected } });
+  await using fixture = createFixture({ bootstrap: { change: addTlsInspectorToListeners } });
   const epochd = await fixture.start({ ...UPPER_BOUND, extraArguments: ["--drain", "until_empty"] });
   const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
   const holdsOne = (epoch: number) =>
     until(`epoch ${epoch} is held by one connection`, async () => {
-      const { drain } = await shown(epochd);
+      const { drain } = await fetchServiceStatus(epochd);
       return drain?.epoch === epoch && drain.heldBy === "connections" && drain.connections === 1;
     });
   for (const number of [1, 2]) {
@@ -68,7 +68,10 @@ Deno.test("until_empty: an idle predecessor ends long before its time, one that 
   await waitForHandoff(epochd, 5, "done");
 
   let standIn: number | undefined;
-  await until("a stand-in answers", async () => (standIn = (await shown(epochd)).standIn?.pid) !== undefined);
+  await until(
+    "a stand-in answers",
+    async () => (standIn = (await fetchServiceStatus(epochd)).standIn?.pid) !== undefined,
+  );
   const since = epochd.log.events.length;
   Deno.kill(standIn!, "SIGKILL");
   const { pid } = await epochd.waitForEvent("stand_in_began", undefined, { since });
@@ -90,7 +93,7 @@ Deno.test("until_empty: kill -9 of the successor, then of epochd, beside a stand
   const standsIn = async (number: number) => {
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, number, "done");
-    return await until("a stand-in answers", async () => (await shown(epochd)).standIn?.pid);
+    return await until("a stand-in answers", async () => (await fetchServiceStatus(epochd)).standIn?.pid);
   };
   const first = await standsIn(1);
   const { pid } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
@@ -98,7 +101,7 @@ Deno.test("until_empty: kill -9 of the successor, then of epochd, beside a stand
   await epochd.waitForEvent("serving_epoch_died");
   await until(
     "epoch 0 serves again",
-    async () => (await shown(epochd)).epochs.some(({ epoch, role }) => epoch === 0 && role === "newest"),
+    async () => (await fetchServiceStatus(epochd)).epochs.some(({ epoch, role }) => epoch === 0 && role === "newest"),
   );
   assert.equal((await fetchOnce(fixture.listener, { path: "/direct" })).status, 200);
   await until("its stand-in is gone", () => !isAlive(first));
@@ -162,7 +165,7 @@ for (const version of ENVOY_VERSIONS) {
     assert.equal((await epochd.command("drain", "--finish")).code, 0);
     assert.equal((await cut.outcome).kind, "broken");
     await waitForHandoff(epochd, 2, "done");
-    const second = await entryOf(epochd, 2);
+    const second = await fetchHandoffRecord(epochd, 2);
     assert.deepEqual([second?.connectionsAtDrain, second?.connectionsAtEnd], [0, 0]);
   });
 }
@@ -181,17 +184,17 @@ Deno.test("until_empty: a handoff right after a drain that cut a stream + the pr
   await held.opened;
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 2);
-  await until("one connection drains", async () => (await entryOf(epochd, 2))?.connectionsAtEnd === 1);
+  await until("one connection drains", async () => (await fetchHandoffRecord(epochd, 2))?.connectionsAtEnd === 1);
   await assertStreamCompletes(held);
   await waitForHandoff(epochd, 2, "done");
 });
 
-async function entryOf(epochd: Epochd, number: number): Promise<HandoffRecord | undefined> {
+async function fetchHandoffRecord(epochd: Epochd, number: number): Promise<HandoffRecord | undefined> {
   const { stdout } = await epochd.command("history", "--json", "--kind", "handoff");
   return (JSON.parse(stdout) as HandoffRecord[]).find(({ handoff }) => handoff === number);
 }
 
-function inspected(bootstrap: Record<string, unknown>): void {
+function addTlsInspectorToListeners(bootstrap: Record<string, unknown>): void {
   const { listeners } = bootstrap.static_resources as { listeners: Record<string, unknown>[] };
   const type = "type.googleapis.com/envoy.extensions.filters.listener.tls_inspector.v3.TlsInspector";
   for (const listener of listeners) {

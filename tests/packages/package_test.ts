@@ -14,7 +14,7 @@ import { listReleaseFiles, type ReleaseFile } from "../../tools/release/content.
 import { buildDebAndRpmPackages, PACKAGERS } from "../../tools/release/packages.ts";
 
 import { projectDir } from "../../tools/toolchain.ts";
-import { OTHER_VERSION, writeOtherVersion } from "../compiled/upgrade_fixture.ts";
+import { copyEpochdWithPatchedVersion, OTHER_VERSION } from "../compiled/upgrade_fixture.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
@@ -153,7 +153,7 @@ async function preparePackages(directory: TempDir, packager: string): Promise<vo
 
 /** Returns the release files with epochd replaced by a build of another version, and the checksum manifest updated. */
 async function withOtherVersion(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
-  const epochd = await writeOtherVersion(directory.at("epochd"));
+  const epochd = await copyEpochdWithPatchedVersion(directory.at("epochd"));
   const digests = await Promise.all(
     programFiles.map((name) => sha256File(name === "epochd" ? epochd : join(distDir, name))),
   );

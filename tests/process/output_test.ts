@@ -25,7 +25,7 @@ const OUTPUTS = {
 for (const [description, redirection] of Object.entries(OUTPUTS)) {
   Deno.test(`epochd starts, hands off and exits with 0 with ${description}`, async () => {
     await using pipes = tempDir();
-    using pipe = await openPipe(pipes.at("stderr"));
+    using pipe = await createNamedPipe(pipes.at("stderr"));
     if (description.includes("full and never")) await pipe.fill();
     await using fixture = createFakeEnvoyFixture();
     const epochd = fixture.start({
@@ -62,7 +62,7 @@ for (const [description, redirection] of Object.entries(OUTPUTS)) {
 
 Deno.test("a blocked stderr does not keep epochd from exiting with 1 after Envoy dies", async () => {
   await using pipes = tempDir();
-  using pipe = await openPipe(pipes.at("stderr"));
+  using pipe = await createNamedPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({
@@ -77,7 +77,7 @@ Deno.test("a blocked stderr does not keep epochd from exiting with 1 after Envoy
 
 Deno.test("signals do not change the exit code while epochd waits to flush its log to a blocked stderr", async () => {
   await using pipes = tempDir();
-  using pipe = await openPipe(pipes.at("stderr"));
+  using pipe = await createNamedPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({
@@ -96,7 +96,7 @@ Deno.test("signals do not change the exit code while epochd waits to flush its l
 
 Deno.test("buffered log lines are written in order once a blocked stderr is read again", async () => {
   await using pipes = tempDir();
-  using pipe = await openPipe(pipes.at("stderr"));
+  using pipe = await createNamedPipe(pipes.at("stderr"));
   await pipe.fill();
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({
@@ -143,7 +143,7 @@ async function waitForServingEpoch(socket: string, epoch: number): Promise<void>
 }
 
 /** Creates a FIFO and keeps it open in this process without reading from it. */
-async function openPipe(path: string) {
+async function createNamedPipe(path: string) {
   const { success } = await new Deno.Command("mkfifo", { args: [path] }).output();
   assert.ok(success);
   const file = Deno.openSync(path, { read: true, write: true });

@@ -9,7 +9,7 @@ import { writeProgram } from "../support/system/program.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 /** Runs tools/test.ts with a PATH on which every Go build and apt-get call fails and dpkg lists no package. */
-async function runOnBrokenMachine(ci: "true" | "", ...args: string[]) {
+async function runTestRunnerWithBrokenTools(ci: "true" | "", ...args: string[]) {
   await using bin = tempDir();
   const log = bin.write("apt-get.log", "");
   writeProgram(bin.at("go"), "#!/bin/sh\necho 'the build broke' >&2\nexit 1\n");
@@ -26,10 +26,10 @@ async function runOnBrokenMachine(ci: "true" | "", ...args: string[]) {
 const PASSING_FILE = "tests/unit/base/build_test.ts";
 
 Deno.test("a tool that fails to build skips its tests, but fails them with CI=true", async () => {
-  const local = await runOnBrokenMachine("", PASSING_FILE, "control_plane");
+  const local = await runTestRunnerWithBrokenTools("", PASSING_FILE, "control_plane");
   assert.match(local.stdout, /\n\d+ passed, 0 failed, \d+ skipped\n$/);
   assert.equal(local.code, 0);
-  const ci = await runOnBrokenMachine("true", PASSING_FILE, "control_plane");
+  const ci = await runTestRunnerWithBrokenTools("true", PASSING_FILE, "control_plane");
   assert.match(ci.stdout, /FAILED tests\/control_plane\/.*the build broke/);
   assert.match(ci.stdout, /\n\d+ passed, [1-9]\d* failed\n$/);
   assert.equal(ci.code, 1);
@@ -38,13 +38,13 @@ Deno.test("a tool that fails to build skips its tests, but fails them with CI=tr
 Deno.test("Debian packages are installed only with CI=true or --install-packages, and a failure fails the run", async () => {
   // The filter selects no test: only the preparation matters here.
   const args = ["tests/peers/promtool_test.ts", "--filter", "no such test"];
-  const plain = await runOnBrokenMachine("", ...args);
+  const plain = await runTestRunnerWithBrokenTools("", ...args);
   assert.match(plain.stdout, /MISSING chromium .*\n.*--install-packages/);
   assert.equal(plain.calledAptGet, false);
   for (
     const run of [
-      await runOnBrokenMachine("true", ...args),
-      await runOnBrokenMachine("", ...args, "--install-packages"),
+      await runTestRunnerWithBrokenTools("true", ...args),
+      await runTestRunnerWithBrokenTools("", ...args, "--install-packages"),
     ]
   ) {
     assert.match(run.stdout, /FAILED install Debian packages: apt-get .*\nno network[^]*\n0 passed, 1 failed\n$/);
@@ -53,7 +53,7 @@ Deno.test("Debian packages are installed only with CI=true or --install-packages
 
 Deno.test("an unknown target or flag exits with 2 and is named", async () => {
   for (const bad of ["no-such-suite", "docs", "--no-such-flag"]) {
-    const { code, stdout } = await runOnBrokenMachine("", bad);
+    const { code, stdout } = await runTestRunnerWithBrokenTools("", bad);
     assert.equal(code, 2);
     assert.ok(stdout.split("\n")[0]!.includes(bad), stdout);
   }

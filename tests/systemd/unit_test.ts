@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { writeOtherVersion } from "../compiled/upgrade_fixture.ts";
+import { copyEpochdWithPatchedVersion } from "../compiled/upgrade_fixture.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { freePort, freePorts } from "../support/ports.ts";
@@ -80,7 +80,7 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
   assert.equal(await here.show("ActiveState"), "active");
   Deno.writeTextFileSync(here.bootstrapPath, good);
 
-  const other = await writeOtherVersion(here.directory.at("new/epochd"));
+  const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
   for (const [to, epoch] of [[other, 2], [`${EPOCHD}.previous`, 3], [`${EPOCHD}.previous`, 4]] as const) {
     const before = await here.show("MainPID");
     const { code, stdout, stderr } = await here.run(EPOCHD, "upgrade", "--to", to, "--json");
@@ -145,7 +145,7 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   const main = await here.show("MainPID");
   const traffic = startTraffic({ port });
-  const other = await writeOtherVersion(here.directory.at("new/epochd"));
+  const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
   // The new Envoy waits for this control plane, so the kill comes before LIVE however busy the machine is.
   // upgrade_killed_test.ts covers a kill after LIVE, which refuses connections.
   await using controlPlane = startBlackHole(freePort());
@@ -187,7 +187,7 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
     });
     await until("the restarted epochd has taken over", () => isAlone(epoch));
   }
-  const other = await writeOtherVersion(here.directory.at("new/epochd"));
+  const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
   const { code, stderr } = await here.run(EPOCHD, "upgrade", "--to", other);
   assert.equal(code, 0, stderr);
   await until("the upgrade has finished", () => isAlone(3));

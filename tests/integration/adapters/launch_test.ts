@@ -36,7 +36,7 @@ function launchCommand(dir: TempDir, ...command: [string, ...string[]]) {
 /**
  * Waits until the epochd-launch watcher holds a pidfd for `pid`. If the process exits earlier, its exit code is lost.
  */
-async function waitUntilWatched(pid: number): Promise<void> {
+async function waitUntilExitWatcherHoldsPidfd(pid: number): Promise<void> {
   const hasPidfd = (watcher: number) =>
     [...Deno.readDirSync(`/proc/${watcher}/fd`)]
       .some(({ name }) => Deno.readLinkSync(`/proc/${watcher}/fd/${name}`).includes("pidfd"));
@@ -60,7 +60,7 @@ Deno.test("a launched process is detached from the supervisor, gets its environm
     Deno.pid,
   ]);
   assert.ok(isAlive(record) && isAlive(record.supervisor));
-  await waitUntilWatched(child.pid);
+  await waitUntilExitWatcherHoldsPidfd(child.pid);
   assert.ok(child.signal("SIGTERM"));
   assert.deepEqual(await within("the process's exit", child.exit), { code: 143, signal: "SIGTERM" });
   assert.equal(child.signal("SIGTERM"), false);
@@ -75,7 +75,7 @@ for (const code of [0, 7]) {
       "-c",
       `until [ -e ${dir.at("go")} ]; do sleep 0.05; done; exit ${code}`,
     );
-    await waitUntilWatched(child.pid);
+    await waitUntilExitWatcherHoldsPidfd(child.pid);
     dir.write("go", "");
     assert.deepEqual(await within("the process's exit", child.exit), { code });
   });

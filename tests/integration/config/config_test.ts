@@ -11,34 +11,34 @@ import { callApi, createConfigFixture, type FixtureService } from "./config_fixt
 import { assertNoFailures, findEvents } from "../fixture.ts";
 
 /** Asserts that the service has exactly one Envoy and returns its pid. */
-function getOnlyPid(service: FixtureService): number {
+function getSingleEnvoyPid(service: FixtureService): number {
   const pids = service.findPids();
   assert.equal(pids.length, 1, `${service.name}: ${pids.join(", ")}`);
   return pids[0]!;
 }
 
-async function waitForOnlyPid(service: FixtureService): Promise<number> {
+async function waitForSingleEnvoyPid(service: FixtureService): Promise<number> {
   await until(`${service.name} has exactly one Envoy`, () => service.findPids().length === 1);
-  return getOnlyPid(service);
+  return getSingleEnvoyPid(service);
 }
 
 Deno.test("a PATCH of one service hot restarts only that service and drops no request", async () => {
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
   const [edge, core] = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
-  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  const before = [getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)];
   const dynamic = await callApi(epochd, "PATCH", "/v1/config/services/edge", { watchdog: "5s" });
   assert.deepEqual([dynamic.status, dynamic.body.verdict], [200, "dynamic"]);
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)], before);
   const dry = await callApi(epochd, "PATCH", "/v1/config/services/edge?dry_run=true", { parent_shutdown_time: "3s" });
   assert.equal(dry.body.services.edge.action, "hot_restart");
   assert.ok(dry.body.services.edge.connections > 0, JSON.stringify(dry.body));
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)], before);
   const hot = await callApi(epochd, "PATCH", "/v1/config/services/edge?wait=drained", { parent_shutdown_time: "3s" });
   assert.deepEqual([hot.status, hot.body.services.edge.outcome], [200, "drained"]);
-  assert.notEqual(await waitForOnlyPid(fixture.edge), before[0]);
-  assert.equal(getOnlyPid(fixture.core), before[1]);
-  const args = Deno.readTextFileSync(`/proc/${getOnlyPid(fixture.edge)}/cmdline`).split("\0");
+  assert.notEqual(await waitForSingleEnvoyPid(fixture.edge), before[0]);
+  assert.equal(getSingleEnvoyPid(fixture.core), before[1]);
+  const args = Deno.readTextFileSync(`/proc/${getSingleEnvoyPid(fixture.edge)}/cmdline`).split("\0");
   assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "3");
   assert.match(fixture.readConfig(), /^# two services\n[^]*parent_shutdown_time: 3s\n[^]*watchdog: 5s\n/);
   const fixed = await callApi(epochd, "PATCH", "/v1/config/services/edge", { base_id: 7, drain_time: "2s" });
@@ -51,13 +51,13 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
   const traffic = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
-  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  const before = [getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)];
   const added = await callApi(epochd, "PATCH", "/v1/config?wait=live", {
     services: { extra: fixture.buildSettings(fixture.extra) },
   });
   assert.equal(added.status, 200, JSON.stringify(added.body));
   assert.deepEqual([added.body.verdict, added.body.services.extra.outcome], ["dynamic", "live"]);
-  getOnlyPid(fixture.extra);
+  getSingleEnvoyPid(fixture.extra);
   await until("the added service is ready", async () => (await callApi(epochd, "GET", "/readyz")).status === 200);
   // The ready marker is written shortly after the service becomes ready.
   await until(
@@ -72,7 +72,7 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
   await epochd.waitForEvent("ended", ({ service }) => service === "extra");
   await until("the removed service's Envoy has exited", () => fixture.extra.findPids().length === 0);
   assert.equal((await callApi(epochd, "GET", "/v1/services/extra/epochs")).status, 404);
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before);
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)], before);
   for (const one of traffic) assertNoFailures(await one.stop());
   assert.ok(isAlive(epochd.pid));
   epochd.signal("SIGTERM");
@@ -82,7 +82,7 @@ Deno.test("a service is added and removed by the API under traffic, and the othe
 Deno.test("an added service that cannot start does not affect the other services", async () => {
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
-  const before = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()];
+  const before = [getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core), fixture.readConfig()];
   fixture.directory.write(
     "extra.yaml",
     "static_resources: {listeners: [{nonsense: 1}]}\nadmin: {address: {pipe: {path: /x}}}",
@@ -91,7 +91,7 @@ Deno.test("an added service that cannot start does not affect the other services
   const refused = await callApi(epochd, "PATCH", "/v1/config", { services });
   assert.deepEqual([refused.status, refused.body.type], [409, "urn:epochd:problem:preflight_failed"]);
   assert.match(refused.body.detail, /service extra would not start: .*nonsense/);
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core), fixture.readConfig()], before);
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core), fixture.readConfig()], before);
   // This bootstrap passes validation, but Envoy exits at startup.
   fixture.extra.editBootstrap("first", unbindableListenerOptions());
   const taken = await callApi(epochd, "PATCH", "/v1/config?wait=live&persist=false", { services });
@@ -99,7 +99,7 @@ Deno.test("an added service that cannot start does not affect the other services
   const ready = await callApi(epochd, "GET", "/readyz");
   assert.equal(ready.status, 503);
   assert.match(ready.body.detail, /^not ready: extra \(ended/);
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], before.slice(0, 2));
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)], before.slice(0, 2));
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("config_applied", ({ source }) => source === "signal");
   await until(
@@ -112,7 +112,7 @@ Deno.test("a change to a static setting is refused by file watch, SIGHUP and rel
   await using fixture = createConfigFixture();
   const epochd = await fixture.start();
   const traffic = [fixture.startTraffic(fixture.edge), fixture.startTraffic(fixture.core)];
-  const [edge, core] = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  const [edge, core] = [getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)];
   fixture.editConfig(`base_id: ${fixture.core.baseId}`, `base_id: ${fixture.extra.baseId}`);
   await epochd.waitForEvent(
     "config_refused",
@@ -124,7 +124,7 @@ Deno.test("a change to a static setting is refused by file watch, SIGHUP and rel
   assert.deepEqual([reload.status, reload.body.fields[0].field], [409, "services.core.base_id"]);
   const status = await callApi(epochd, "GET", "/v1/status");
   assert.equal(status.body.config.refused.name, "static_parameter");
-  assert.deepEqual([getOnlyPid(fixture.edge), getOnlyPid(fixture.core)], [edge, core]);
+  assert.deepEqual([getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)], [edge, core]);
   fixture.editConfig(`base_id: ${fixture.extra.baseId}`, `base_id: ${fixture.core.baseId}`);
   // The file matches the running configuration again, so the watcher only has to clear the reported refusal.
   fixture.editConfig(
@@ -132,14 +132,14 @@ Deno.test("a change to a static setting is refused by file watch, SIGHUP and rel
     "$1drain_time: 1s\n    envoy_args: [--component-log-level, upstream:info]",
   );
   await epochd.waitForEvent("handoff_done", ({ service }) => service === "core");
-  assert.equal(getOnlyPid(fixture.edge), edge);
-  assert.notEqual(await waitForOnlyPid(fixture.core), core);
-  const [, coreNow] = [getOnlyPid(fixture.edge), getOnlyPid(fixture.core)];
+  assert.equal(getSingleEnvoyPid(fixture.edge), edge);
+  assert.notEqual(await waitForSingleEnvoyPid(fixture.core), core);
+  const [, coreNow] = [getSingleEnvoyPid(fixture.edge), getSingleEnvoyPid(fixture.core)];
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "core" && handoff === 2);
   await epochd.waitForEvent("handoff_done", ({ service, handoff }) => service === "edge" && handoff === 1);
-  assert.notEqual(await waitForOnlyPid(fixture.edge), edge);
-  assert.notEqual(await waitForOnlyPid(fixture.core), coreNow);
+  assert.notEqual(await waitForSingleEnvoyPid(fixture.edge), edge);
+  assert.notEqual(await waitForSingleEnvoyPid(fixture.core), coreNow);
   for (const one of traffic) assertNoFailures(await one.stop());
   assert.equal((await callApi(epochd, "GET", "/v1/status")).body.config.refused, undefined);
 });
@@ -185,7 +185,7 @@ Deno.test("a rollback restores log.level and the previous Envoy flags", async ()
   const back = await epochd.command("rollback", "--wait", "--json");
   assert.equal(back.code, 0, back.stderr);
   assert.equal(JSON.parse(back.stdout).services.edge.outcome, "drained");
-  const args = Deno.readTextFileSync(`/proc/${await waitForOnlyPid(fixture.edge)}/cmdline`).split("\0");
+  const args = Deno.readTextFileSync(`/proc/${await waitForSingleEnvoyPid(fixture.edge)}/cmdline`).split("\0");
   assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "2");
   assert.match(fixture.readConfig(), /level: info/);
   const list = await epochd.command("rollback", "--list");

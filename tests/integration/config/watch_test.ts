@@ -124,7 +124,7 @@ Deno.test("a deleted bootstrap is logged and ignored, and its replacement trigge
   assert.deepEqual(findEvents(epochd, "handoff_began"), []);
   fixture.editBootstrap({ generation: "second" });
   await waitForHandoff(epochd, 1);
-  await until("responses come from the new bootstrap", async () => await fetchGeneration(fixture) === "second");
+  await until("responses come from the new bootstrap", async () => await fetchGenerationHeader(fixture) === "second");
 });
 
 Deno.test("with --no-watch-config an edit takes effect only on SIGHUP", async () => {
@@ -135,12 +135,12 @@ Deno.test("with --no-watch-config an edit takes effect only on SIGHUP", async ()
   const { source } = await epochd.waitForEvent("handoff_began");
   assert.equal(source, "signal");
   await waitForHandoff(epochd, 1);
-  await until("responses come from the new bootstrap", async () => await fetchGeneration(fixture) === "second");
+  await until("responses come from the new bootstrap", async () => await fetchGenerationHeader(fixture) === "second");
   assert.deepEqual(findEvents(epochd, "watch_changed", "content_changed"), []);
 });
 
 /** Returns the x-generation header of a new request. Poll it: the predecessor may still accept right after LIVE. */
-async function fetchGeneration(fixture: Fixture): Promise<string | undefined> {
+async function fetchGenerationHeader(fixture: Fixture): Promise<string | undefined> {
   return (await fetchOnce(fixture.listener, { path: "/direct" })).headers.get("x-generation");
 }
 

@@ -31,7 +31,9 @@ const SINK = { envoy_grpc: { cluster_name: "away" } };
  * Returns a function that adds all features to a bootstrap, and the client targets that exercise them. Targets in the
  * other network namespace are returned separately.
  */
-export function buildFeatures({ directory, ports, deadPort, hasIpv6, hasWasm, otherNetwork }: FeatureOptions) {
+export function buildListenersForEnvoyFeatures(
+  { directory, ports, deadPort, hasIpv6, hasWasm, otherNetwork }: FeatureOptions,
+) {
   const left = [...ports];
   const listeners: Json[] = [];
   const [targets, otherNetworkTargets]: [Target[], Target[]] = [[], []];

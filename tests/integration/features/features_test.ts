@@ -10,7 +10,7 @@ import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { freePort, freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { createFixture, findEvents } from "../fixture.ts";
-import { buildFeatures, WASM } from "./bootstrap.ts";
+import { buildListenersForEnvoyFeatures, WASM } from "./bootstrap.ts";
 import { Clients, type Report } from "./clients.ts";
 
 const SECRET = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret";
@@ -45,7 +45,7 @@ for (const version of ENVOY_VERSIONS) {
       }
       directory.write("runtime/all/some/key", "1");
       Deno.writeFileSync(directory.at("filter.wasm"), WASM);
-      const { change, targets, otherNetworkTargets } = buildFeatures({
+      const { change, targets, otherNetworkTargets } = buildListenersForEnvoyFeatures({
         directory: directory.path,
         ports: freePorts(20),
         deadPort: freePort(),

@@ -9,11 +9,11 @@ import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startUpstream } from "../../support/traffic/upstream.ts";
 import { createFixture, waitForHandoff } from "../fixture.ts";
-import { routes, shown } from "./verdict_helpers.ts";
+import { fetchServiceStatus, makeFailingUpstreamBootstrapEdit } from "./verdict_helpers.ts";
 
 Deno.test("taken back: the next epochd of the node does not take a refused bootstrap either, and a person's word does", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: makeFailingUpstreamBootstrapEdit(illPort) } });
   const options = {
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
@@ -29,7 +29,7 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
   const first = await fixture.start(options);
   const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
   await until("there was traffic", () => traffic.snapshot().requests > 300);
-  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  fixture.editBootstrap({ generation: "bad", change: makeFailingUpstreamBootstrapEdit(illPort, 503) });
   await waitForHandoff(first, 2);
   await traffic.stop();
   first.signal("SIGKILL");
@@ -39,7 +39,7 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
   const next = await fixture.start(options);
   await next.waitForEvent("last_good_bootstrap_used");
   assert.equal(await generation(), "first");
-  assert.deepEqual((await shown(next)).refused.map(({ refusal: { name } }) => name), ["verdict_bad"]);
+  assert.deepEqual((await fetchServiceStatus(next)).refused.map(({ refusal: { name } }) => name), ["verdict_bad"]);
   const result = await next.command("restart", "--wait=live");
   assert.equal(result.code, 0, result.stderr);
   assert.equal(await until("the refused one answers", async () => await generation() === "bad" && "bad"), "bad");
@@ -47,7 +47,7 @@ Deno.test("taken back: the next epochd of the node does not take a refused boots
 
 Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until that names it anew", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: makeFailingUpstreamBootstrapEdit(illPort) } });
   const approved = fixture.directory.write("approved", "*");
   const epochd = await fixture.start({
     drainTimeMs: 1_000,
@@ -59,7 +59,7 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   });
   const traffic = fixture.startTraffic({ requestsPerSecond: 150 });
   await until("there was traffic", () => traffic.snapshot().requests > 300);
-  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  fixture.editBootstrap({ generation: "bad", change: makeFailingUpstreamBootstrapEdit(illPort, 503) });
   await waitForHandoff(epochd, 2);
   const { why } = await epochd.waitForEvent("gate_closed");
   assert.match(String(why), /^bootstrap [0-9a-f]{12} was rolled back on this node; to retry it, .* DIGEST@MARK$/);
@@ -70,13 +70,13 @@ Deno.test("taken back: a refused bootstrap waits at the gate of the fleet until 
   Deno.writeTextFileSync(approved, "*@again");
   await waitForHandoff(epochd, 3);
   await waitForHandoff(epochd, 4);
-  assert.equal((await shown(epochd)).refused[0]?.mark, "again");
+  assert.equal((await fetchServiceStatus(epochd)).refused[0]?.mark, "again");
   await traffic.stop();
 });
 
 Deno.test("taken back: an upstream that dies just after a handoff condemns the epoch, until what came back fails as often", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: makeFailingUpstreamBootstrapEdit(illPort) } });
   const upstream = startUpstream(illPort);
   const epochd = await fixture.start({
     drainTimeMs: 1_000,
@@ -93,6 +93,6 @@ Deno.test("taken back: an upstream that dies just after a handoff condemns the e
   await epochd.waitForEvent("verdict_withdrawn");
   await waitForHandoff(epochd, 3);
   assert.notEqual((await judged(3)).outcome, "bad");
-  assert.deepEqual((await shown(epochd)).refused, []);
+  assert.deepEqual((await fetchServiceStatus(epochd)).refused, []);
   await traffic.stop();
 });

@@ -8,7 +8,7 @@ import type { Epochd } from "../../support/epochd.ts";
 import type { Json } from "../../support/envoy/listeners.ts";
 
 /** Returns a bootstrap edit that routes 25% of requests to an unreachable upstream. The rest get `status`. */
-export function routes(unreachablePort: number, status = 200): (bootstrap: Json) => void {
+export function makeFailingUpstreamBootstrapEdit(unreachablePort: number, status = 200): (bootstrap: Json) => void {
   return ({ static_resources: { listeners, clusters } }) => {
     const [{ typed_config: { route_config } }] = listeners[0].filter_chains[0].filters;
     const [{ routes }] = route_config.virtual_hosts;
@@ -23,7 +23,7 @@ export function routes(unreachablePort: number, status = 200): (bootstrap: Json)
 }
 
 /** Returns a bootstrap edit that delays `numerator` percent of requests by one second. */
-export function delays(numerator: number): (bootstrap: Json) => void {
+export function makeRequestDelayBootstrapEdit(numerator: number): (bootstrap: Json) => void {
   return ({ static_resources: { listeners: [listener] } }) => {
     const delay = { fixed_delay: "1s", percentage: { numerator, denominator: "HUNDRED" } };
     const typed_config = { "@type": "type.googleapis.com/envoy.extensions.filters.http.fault.v3.HTTPFault", delay };
@@ -31,7 +31,7 @@ export function delays(numerator: number): (bootstrap: Json) => void {
   };
 }
 
-export async function shown(epochd: Epochd): Promise<ServiceStatus> {
+export async function fetchServiceStatus(epochd: Epochd): Promise<ServiceStatus> {
   const { services } = await epochd.status() as { services: Record<string, ServiceStatus> };
   return services.envoy!;
 }

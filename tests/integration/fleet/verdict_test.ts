@@ -7,11 +7,15 @@ import assert from "node:assert/strict";
 import { freePorts } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { createFixture, findEvents, waitForHandoff } from "../fixture.ts";
-import { delays, routes, shown } from "./verdict_helpers.ts";
+import {
+  fetchServiceStatus,
+  makeFailingUpstreamBootstrapEdit,
+  makeRequestDelayBootstrapEdit,
+} from "./verdict_helpers.ts";
 
 Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for all do, and what served before comes back", async () => {
   const [illPort] = freePorts(1) as [number];
-  await using fixture = createFixture({ bootstrap: { change: routes(illPort) } });
+  await using fixture = createFixture({ bootstrap: { change: makeFailingUpstreamBootstrapEdit(illPort) } });
   const epochd = await fixture.start({
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
@@ -28,7 +32,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   assert.equal(outcome, "good", String(why));
   assert.match(String(why), /requests failed/);
 
-  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  fixture.editBootstrap({ generation: "bad", change: makeFailingUpstreamBootstrapEdit(illPort, 503) });
   const bad = await judged(2);
   assert.deepEqual([bad.outcome, bad.level], ["bad", "error"], String(bad.why));
   await waitForHandoff(epochd, 3);
@@ -41,7 +45,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
     return response.status === 200 && response.headers.get("x-generation") === "second";
   });
   await waitForHandoff(epochd, 3, "done");
-  const { refused, verdict } = await shown(epochd);
+  const { refused, verdict } = await fetchServiceStatus(epochd);
   assert.deepEqual([verdict?.epoch, verdict?.outcome, verdict?.back], [2, "bad", { kind: "serves", epoch: 3 }]);
   assert.deepEqual([refused[0]?.refusal.name, refused[0]?.refusal.detail], ["verdict_bad", bad.why]);
   const { stdout } = await epochd.command("history", "--json");
@@ -51,7 +55,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   const since = epochd.log.nextEventIndex();
   fixture.editBootstrap({ generation: "second" });
   await epochd.waitForEvent("content_changed", undefined, { since });
-  fixture.editBootstrap({ generation: "bad", change: routes(illPort, 503) });
+  fixture.editBootstrap({ generation: "bad", change: makeFailingUpstreamBootstrapEdit(illPort, 503) });
   await epochd.waitForEvent("handoff_failed", ({ refusal }) => refusal === "refused_before");
 
   const reports = await Promise.all([once, twice].map((one) => one.stop()));
@@ -65,7 +69,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
 });
 
 Deno.test("verdict: an epoch that is as slow as the one before stays, a slower one goes back", async () => {
-  await using fixture = createFixture({ bootstrap: { change: delays(25) } });
+  await using fixture = createFixture({ bootstrap: { change: makeRequestDelayBootstrapEdit(25) } });
   const windowMs = 6_000;
   const epochd = await fixture.start({
     drainTimeMs: 1_000,
@@ -85,10 +89,10 @@ Deno.test("verdict: an epoch that is as slow as the one before stays, a slower o
   const { outcome, why } = await judged(1);
   assert.equal(outcome, "good", String(why));
 
-  fixture.editBootstrap({ generation: "slow", change: delays(100) });
+  fixture.editBootstrap({ generation: "slow", change: makeRequestDelayBootstrapEdit(100) });
   const bad = await judged(2);
   assert.equal(bad.outcome, "bad", String(bad.why));
   assert.match(String(bad.why), /^\d+ of \d+ \(.+ %\) requests took 500ms or longer, before \d+ of \d+ \(.+ %\)$/);
   await waitForHandoff(epochd, 3);
-  assert.deepEqual((await shown(epochd)).refused.map(({ refusal }) => refusal.detail), [bad.why]);
+  assert.deepEqual((await fetchServiceStatus(epochd)).refused.map(({ refusal }) => refusal.detail), [bad.why]);
 });

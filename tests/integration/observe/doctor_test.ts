@@ -15,7 +15,7 @@ interface Finding {
   readonly todo?: string;
 }
 
-function parseFindings(stdout: string): (check: string) => Finding {
+function createFindingLookup(stdout: string): (check: string) => Finding {
   const { services } = JSON.parse(stdout);
   return (check) =>
     services[0].findings.find((finding: Finding) => finding.check === check) ??
@@ -27,7 +27,7 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
   const epochd = await fixture.start();
   const { code, stdout, stderr } = await epochd.command("doctor", "--json");
   assert.deepEqual([code, stderr], [0, ""], stdout);
-  const getFinding = parseFindings(stdout);
+  const getFinding = createFindingLookup(stdout);
   const checks = JSON.parse(stdout).services[0].findings as Finding[];
   assert.deepEqual(checks.filter(({ verdict }) => verdict === "fail"), []);
   assert.match(
@@ -54,14 +54,14 @@ Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a 
   fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   const { code, stdout } = await epochd.command("doctor", "--json");
   assert.equal(code, 1);
-  const getFinding = parseFindings(stdout);
+  const getFinding = createFindingLookup(stdout);
   assert.equal(getFinding("segment").verdict, "warn");
   assert.match(getFinding("segment").todo ?? "", /epochd clears the flag/);
   assert.equal(getFinding("preflight").verdict, "fail");
   assert.match(getFinding("preflight").found, /no_such_field/);
   fixture.editBootstrap({ change: (bootstrap) => delete bootstrap.admin });
   assert.equal(
-    parseFindings((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
+    createFindingLookup((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
     "ok",
     "the running Envoy still has an admin",
   );
@@ -88,7 +88,7 @@ Deno.test("without a supervisor, doctor checks the flags that `epochd run` would
     String(epochd.baseId),
   ]);
   assert.equal(held.code, 1);
-  const getFinding = parseFindings(held.stdout);
+  const getFinding = createFindingLookup(held.stdout);
   assert.equal(getFinding("base_id").verdict, "fail");
   assert.match(getFinding("base_id").found, new RegExp(`held by process ${epochd.envoyPids()[0]} \\(envoy\\)`));
   // Use a second bootstrap, because the running Envoy holds the first one's ports.

@@ -8,10 +8,16 @@ import { epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { readProcessInfo } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { addAccessLog, assertNoFailures, createFixture, findEnvoyLogLines, waitForHandoff } from "../fixture.ts";
+import {
+  assertNoFailures,
+  createFixture,
+  findEnvoyLogLines,
+  makeAccessLogBootstrapEdit,
+  waitForHandoff,
+} from "../fixture.ts";
 
 Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () => {
-  await using fixture = createFixture({ bootstrap: { change: addAccessLog("stdout") } });
+  await using fixture = createFixture({ bootstrap: { change: makeAccessLogBootstrapEdit("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
   const epochd = await fixture.start({ extraArguments: flags, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
   const [envoy] = epochd.envoyPids();

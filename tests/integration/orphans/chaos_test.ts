@@ -31,7 +31,7 @@ class ChaosRun {
   }
 
   /** Returns each supervisor's log events as text, without Envoy's lines. */
-  logs(): readonly string[] {
+  formatSupervisorLogs(): readonly string[] {
     return this.#supervisors.map(({ pid, log }) => {
       return [`--- supervisor ${pid}`, ...log.events.map((event) => JSON.stringify(event))].join("\n");
     });
@@ -142,7 +142,7 @@ Deno.test(`random kills and pauses fail no request and leave no process behind (
   try {
     assertNoFailures(await traffic.stop());
   } catch (error) {
-    throw new Error([...chaos.history, ...chaos.logs()].join("\n"), { cause: error });
+    throw new Error([...chaos.history, ...chaos.formatSupervisorLogs()].join("\n"), { cause: error });
   }
   assert.equal(await chaos.running[0]!.stop(), 0);
   await until("no Envoy is left", () => host.findEnvoys().size === 0);

@@ -20,7 +20,7 @@ await ensureStandInExecutableBuilt();
 const NO_FLUSH = { statsFlushIntervalMs: 240_000 };
 
 /** Starts two pods and waits until only the second one accepts connections. */
-async function startOldAndNewPod(
+async function startTwoPodsAndHandOff(
   node: ReturnType<typeof createNodeFixture>,
   given: Pick<PodOptions, "parentShutdownTime" | "watchdog">,
 ) {
@@ -39,7 +39,7 @@ async function startOldAndNewPod(
 
 Deno.test("the old pod's supervisor resumes its Envoy if that is paused while draining", async () => {
   await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
-  const { old, next, pid, traffic } = await startOldAndNewPod(node, { parentShutdownTime: "8s" });
+  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, { parentShutdownTime: "8s" });
   Deno.kill(pid, "SIGSTOP");
   await old.waitForEvent("superseded");
   await next.waitForReady();
@@ -49,7 +49,7 @@ Deno.test("the old pod's supervisor resumes its Envoy if that is paused while dr
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
   await using node = createNodeFixture(NO_FLUSH);
-  const { old, next, pid, traffic } = await startOldAndNewPod(node, { parentShutdownTime: "8s", watchdog: "30s" });
+  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, { parentShutdownTime: "8s", watchdog: "30s" });
   await using _ = await freezeMainThread(pid);
   await old.waitForEvent("predecessor_overdue", undefined, 90_000);
   await old.waitForEvent("superseded");
@@ -61,7 +61,10 @@ Deno.test("the old pod's supervisor kills its Envoy if that ignores the successo
 
 Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
   await using node = createNodeFixture(NO_FLUSH);
-  const { old, next, pid, traffic } = await startOldAndNewPod(node, { parentShutdownTime: "900s", watchdog: "30s" });
+  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, {
+    parentShutdownTime: "900s",
+    watchdog: "30s",
+  });
   await using _ = await freezeMainThread(pid);
   const result = await next.command("drain", "--finish");
   assert.equal(result.code, 0, result.stderr);

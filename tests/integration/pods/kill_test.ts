@@ -31,7 +31,7 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   let poisoned = 0;
   for (let moment = 0; moment < KILL_POINTS; moment++) {
     const joining = node.startPod(`joining-${moment}`, { bootstrap: stuckOnXds });
-    if (moment % 2 === 0) await waitPartOfStartup(joining, moment / KILL_POINTS);
+    if (moment % 2 === 0) await sleepForFractionOfPodStartup(joining, moment / KILL_POINTS);
     else await killJoiningEnvoy(joining, moment / KILL_POINTS);
     // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
     if (moment === KILL_POINTS - 2) await joining.waitForEvent("epoch_progress");
@@ -125,7 +125,7 @@ Deno.test("killing a joining supervisor outside a container leaves the old Envoy
 });
 
 /** Waits for a `fraction` (0 to 1) of a pod's startup. The pod needs under 1.5 s to reach its control plane. */
-async function waitPartOfStartup(joining: Pod, fraction: number): Promise<void> {
+async function sleepForFractionOfPodStartup(joining: Pod, fraction: number): Promise<void> {
   if (fraction > 0.4) await joining.waitForEvent("supervisor_started");
   await pause(fraction * 1_000);
 }

@@ -10,7 +10,7 @@ import { until } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
-import { computeCountedRatios, startCounterScraper } from "./support/scrape.ts";
+import { computeCountedToSentRatios, startCounterScraper } from "./support/scrape.ts";
 
 const ROLLS = 5;
 const REQUESTS = 1_500;
@@ -64,7 +64,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   // Compare Envoy's request counter with the requests sent, per 2 s window. The ratio dips if a handoff loses the
   // parent's last counts, and spikes if it counts them twice.
-  const windows = computeCountedRatios(scraped, 2_000);
+  const windows = computeCountedToSentRatios(scraped, 2_000);
   assert.ok(windows.length >= ROLLS, `only ${scraped.length} samples`);
   const [least, most] = [Math.min(...windows), Math.max(...windows)];
   assert.ok(least > 0.8 && most < 1.25, `ratios of counted to sent requests in 2 s windows: ${windows.join(", ")}`);

@@ -27,7 +27,7 @@ function startContainer(node: NodeFixture, name: string, options: Partial<PodOpt
 }
 
 /** Writes which container (a or b) should serve to a file, as kubelet does for an annotation. Returns the path. */
-function writeSlotAnnotation(node: NodeFixture, slot: string): string {
+function writeActiveContainerAnnotationFile(node: NodeFixture, slot: string): string {
   const path = node.directory.at("active-slot");
   Deno.writeTextFileSync(`${path}.new`, slot);
   Deno.renameSync(`${path}.new`, path);
@@ -40,24 +40,24 @@ function createNodeWithBootstrap(): NodeFixture {
   return node;
 }
 
-async function waitUntilAbleToTakeOver(slot: Pod): Promise<void> {
+async function waitUntilStandbyContainerPassesPreflight(slot: Pod): Promise<void> {
   await slot.waitForEvent("standby_checked", ({ refusal }) => refusal === undefined);
 }
 
 Deno.test("slots take over from each other by annotation and by command, and one is always ready", async () => {
   await using node = createNodeWithBootstrap();
-  const file = ["--slot-file", writeSlotAnnotation(node, "")];
+  const file = ["--slot-file", writeActiveContainerAnnotationFile(node, "")];
   const a = startContainer(node, "a", { version: "1.39.3", flags: file });
   const b = startContainer(node, "b", { version: "1.40.0", flags: file });
   await a.waitForLive(0);
-  await waitUntilAbleToTakeOver(b);
+  await waitUntilStandbyContainerPassesPreflight(b);
   assert.deepEqual([(await b.status()).phase, b.eventsNamed("epoch_spawned")], ["standing_by", []]);
   await until("slot a's ready marker is fresh", () => isReadyMarkerFresh(a.marker));
   const traffic = node.startTraffic({ requestsPerSecond: 500 });
   const readiness = watchReadiness([a, b], node.listenPort);
   const first = traffic.hold();
   await first.opened;
-  writeSlotAnnotation(node, "b");
+  writeActiveContainerAnnotationFile(node, "b");
   await b.waitForLive(1);
   await assertStreamCompletes(first);
   await a.waitForEvent("standby_began");
@@ -93,7 +93,7 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
   const a = startContainer(node, "a", { version: "1.39.3" });
   const b = startContainer(node, "b");
   await a.waitForLive(0);
-  await waitUntilAbleToTakeOver(b);
+  await waitUntilStandbyContainerPassesPreflight(b);
   // "second" is the last accepted bootstrap. The failover must use it and not the invalid edit that follows.
   node.writeBootstrap("envoy", { generation: "second" });
   await a.waitForLive(1);
@@ -132,14 +132,14 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
 
 Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not affect the serving slot", async () => {
   await using node = createNodeWithBootstrap();
-  const file = ["--slot-file", writeSlotAnnotation(node, "a")];
+  const file = ["--slot-file", writeActiveContainerAnnotationFile(node, "a")];
   const a = startContainer(node, "a", { flags: file });
   await a.waitForLive(0);
   const b = startContainer(node, "b", { envoyPath: "/bin/false", flags: file });
   const refused = await b.waitForEvent("standby_checked");
   assert.ok(typeof refused.refusal === "string" && refused.refusal !== "", JSON.stringify(refused));
   const traffic = node.startTraffic();
-  writeSlotAnnotation(node, "b");
+  writeActiveContainerAnnotationFile(node, "b");
   const failed = await b.waitForEvent("handoff_failed");
   assert.deepEqual([failed.refusal, failed.from], [refused.refusal, 0]);
   const { code, stderr } = await b.command("takeover", "--wait");
@@ -151,11 +151,11 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   assertNoFailures(await traffic.stop());
   assert.deepEqual([a.eventsNamed("successor_attached"), b.eventsNamed("epoch_spawned")], [[], []]);
   // If the annotation names no container (slot a or b), epochd logs that and keeps the previous choice.
-  writeSlotAnnotation(node, "c");
+  writeActiveContainerAnnotationFile(node, "c");
   await b.waitForEvent("slot_file_unusable");
   // A replacement container with a working Envoy carries out the pending takeover.
   await b.kill();
-  writeSlotAnnotation(node, "b");
+  writeActiveContainerAnnotationFile(node, "b");
   await startContainer(node, "b2", { flags: file }).waitForLive(1);
 });
 
@@ -164,7 +164,7 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   const a = startContainer(node, "a");
   const b = startContainer(node, "b");
   await a.waitForLive(0);
-  await waitUntilAbleToTakeOver(b);
+  await waitUntilStandbyContainerPassesPreflight(b);
   const traffic = node.startTraffic();
   assert.equal(await a.stop(), 0);
   await b.waitForReady();
@@ -175,7 +175,7 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   const first = startContainer(otherNode, "a", { flags: off });
   const second = startContainer(otherNode, "b", { flags: off });
   await first.waitForLive(0);
-  await waitUntilAbleToTakeOver(second);
+  await waitUntilStandbyContainerPassesPreflight(second);
   await first.kill();
   const third = startContainer(otherNode, "a3", { flags: off });
   await third.waitForLive(0);
@@ -190,7 +190,7 @@ Deno.test("the old slot serves again if the new slot's Envoy dies soon after a t
   const a = startContainer(node, "a", { version: "1.39.3", ...long });
   const b = startContainer(node, "b", { version: "1.40.0", ...long });
   await a.waitForLive(0);
-  await waitUntilAbleToTakeOver(b);
+  await waitUntilStandbyContainerPassesPreflight(b);
   const held = node.startTraffic().hold();
   await held.opened;
   const takeover = b.command("takeover", "--wait");
@@ -264,6 +264,6 @@ Deno.test("a standby whose bootstrap references a missing file can take over onc
   const b = startContainer(node, "b", { bootstrapPath });
   assert.equal((await b.waitForEvent("standby_checked")).refusal, "bootstrap_invalid");
   node.directory.write("late.yaml", "resources: []\n");
-  await waitUntilAbleToTakeOver(b);
+  await waitUntilStandbyContainerPassesPreflight(b);
   assert.equal((await b.status()).step, "able");
 });

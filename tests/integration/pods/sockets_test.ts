@@ -17,7 +17,7 @@ const ABSTRACT = ["--hot-restart-sockets", "abstract"];
  * Returns the kind of hot restart socket (files or abstract) that the pod's latest Envoy uses, and the `keptSockets`
  * field of epochd's status.
  */
-async function readSocketKinds(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
+async function readHotRestartSocketKinds(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
   const { pid } = await until(
     "the pod's Envoy is running",
     () => [...pod.findEnvoys()].map(([, pid]) => ({ pid })).at(-1),
@@ -34,17 +34,17 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   await using node = createNodeFixture();
   const a = node.startPod("a", { flags: ABSTRACT });
   await a.waitForReady();
-  assert.deepEqual(await readSocketKinds(a), ["abstract", undefined]);
+  assert.deepEqual(await readHotRestartSocketKinds(a), ["abstract", undefined]);
   let traffic = node.startTraffic();
   const b = node.startPod("b");
   await b.waitForReady();
-  assert.deepEqual(await readSocketKinds(b), ["abstract", "abstract"]);
+  assert.deepEqual(await readHotRestartSocketKinds(b), ["abstract", "abstract"]);
   assertNoFailures(await traffic.stop());
   const { stdout, stderr } = await b.command("status");
   assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained` to switch/);
   assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 inherited abstract sockets/);
   await drainAndColdRestart(b);
-  assert.deepEqual(await readSocketKinds(b), ["files", undefined]);
+  assert.deepEqual(await readHotRestartSocketKinds(b), ["files", undefined]);
   traffic = node.startTraffic();
   // Mount the same state directory at another path in this pod, as a hostPath volume may be.
   const elsewhere = node.directory.at("elsewhere");
@@ -52,8 +52,8 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   const mount = ["sh", "-c", `mount --bind "${node.stateDir}" "${elsewhere}" && exec "$@"`, "sh"];
   const c = node.startPod("c", { wrapper: mount, flags: [...ABSTRACT, "--state-dir", elsewhere] });
   await c.waitForReady();
-  assert.deepEqual(await readSocketKinds(c), ["files", "files"]);
+  assert.deepEqual(await readHotRestartSocketKinds(c), ["files", "files"]);
   assertNoFailures(await traffic.stop());
   await drainAndColdRestart(c);
-  assert.deepEqual(await readSocketKinds(c), ["abstract", undefined]);
+  assert.deepEqual(await readHotRestartSocketKinds(c), ["abstract", undefined]);
 });

@@ -37,7 +37,7 @@ for (const count of [2, 3]) {
 Deno.test("a joining pod skips validation only if its bootstrap and binary match the serving pod's", async () => {
   await using node = createNodeFixture();
   const path = node.writeBootstrap("shared");
-  const [a, b] = await rollPods(node, path);
+  const [a, b] = await startPodThenReplaceIt(node, path);
   assert.deepEqual(b.eventsNamed("preflight_passed").map(({ cached }) => cached), [true]);
   assert.equal(await a.stop(), 0);
   const other = node.startPod("other", { bootstrapPath: path, version: "1.39.3" });
@@ -57,7 +57,7 @@ Deno.test("a joining pod skips validation only if its bootstrap and binary match
 Deno.test("a bootstrap edit seen by two pods triggers a handoff only in the serving pod", async () => {
   await using node = createNodeFixture();
   const path = node.writeBootstrap("shared");
-  const [a, b] = await rollPods(node, path);
+  const [a, b] = await startPodThenReplaceIt(node, path);
   const traffic = node.startTraffic();
   node.writeBootstrap("shared", { generation: "edited" });
   await b.waitForEvent("handoff_done", ({ to }) => to === 2);
@@ -185,7 +185,7 @@ Deno.test("--base-id auto with --cross-pod exits with 2", async () => {
 });
 
 /** Starts two pods with the same bootstrap and waits until the second has superseded the first. */
-async function rollPods(node: NodeFixture, bootstrapPath: string): Promise<[Pod, Pod]> {
+async function startPodThenReplaceIt(node: NodeFixture, bootstrapPath: string): Promise<[Pod, Pod]> {
   const a = node.startPod("a", { bootstrapPath });
   await a.waitForReady();
   const b = node.startPod("b", { bootstrapPath });

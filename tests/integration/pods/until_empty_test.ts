@@ -17,7 +17,7 @@ await ensureStandInExecutableBuilt();
 /** No test waits for the end of this time. */
 const UPPER_BOUND = { drainTime: "1s", parentShutdownTime: "900s", watchdog: "30s" };
 
-async function heldByOne(pod: Pod): Promise<void> {
+async function waitUntilDrainHasOneConnectionLeft(pod: Pod): Promise<void> {
   await until("one connection holds the old pod's Envoy", async () => {
     const drain = (await pod.status()).drain as { heldBy: string; connections: number } | undefined;
     return drain?.heldBy === "connections" && drain.connections === 1;
@@ -35,7 +35,7 @@ Deno.test("until_empty between pods: the old pod's Envoy ends with its last conn
     await held.opened;
     const next = node.startPod(`p${epoch}`, options);
     await next.waitForLive(epoch);
-    await heldByOne(old);
+    await waitUntilDrainHasOneConnectionLeft(old);
     await assertStreamCompletes(held);
     await old.waitForEvent("predecessor_empty");
     await next.waitForReady();
@@ -58,7 +58,7 @@ Deno.test("until_empty between pods: kill -9 of the old pod, which a connection 
   const next = node.startPod("p1", options);
   await next.waitForLive(1);
   const traffic = node.startTraffic({ keepAliveClients: 0, newConnectionClients: 2 });
-  await heldByOne(old);
+  await waitUntilDrainHasOneConnectionLeft(old);
   await old.kill();
   assert.equal((await held.outcome).kind, "broken");
   await next.waitForReady();

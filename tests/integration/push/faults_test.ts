@@ -30,7 +30,7 @@ async function assertPushRefused(epochd: Epochd, args: readonly string[], stderr
 }
 
 /** Pipes the first `bytes` bytes of a file into `epochd push -`, as with `kubectl exec -i`. */
-async function pushStdin(epochd: Epochd, file: string, bytes: number, ...args: string[]) {
+async function pushFilePrefixViaStdin(epochd: Epochd, file: string, bytes: number, ...args: string[]) {
   const [path, ...first] = epochdCommand();
   const line = `head -c ${bytes} '${file}' | "$@"`;
   const { code, stdout, stderr } = await new Deno.Command("sh", {
@@ -140,12 +140,20 @@ Deno.test("push from stdin detects a truncated upload by its digest or by the EL
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
   const file = envoyPath("1.40.0");
   const digest = sha256(file);
-  const cut = await pushStdin(epochd, file, 90_000_000, "--sha256", digest);
+  const cut = await pushFilePrefixViaStdin(epochd, file, 90_000_000, "--sha256", digest);
   assert.deepEqual([cut.code, /digest.differs/.test(cut.stderr)], [1, true], cut.stderr);
-  const blind = await pushStdin(epochd, file, 90_000_000);
+  const blind = await pushFilePrefixViaStdin(epochd, file, 90_000_000);
   assert.deepEqual([blind.code, /truncated/.test(blind.stderr)], [1, true], blind.stderr);
   assert.deepEqual(listStoreEntries(fixture), []);
-  const whole = await pushStdin(epochd, file, 1_000_000_000, "--sha256", digest.toUpperCase(), "--wait=live", "--json");
+  const whole = await pushFilePrefixViaStdin(
+    epochd,
+    file,
+    1_000_000_000,
+    "--sha256",
+    digest.toUpperCase(),
+    "--wait=live",
+    "--json",
+  );
   assert.equal(whole.code, 0, whole.stderr);
   assert.equal(JSON.parse(whole.stdout).digest, digest);
   assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
@@ -199,7 +207,7 @@ Deno.test("push reports a full disk and leaves no partial upload", async () => {
   const left = () => [...Deno.readDirSync(`${directory}/envoy`)].map(({ name }) => name).filter((n) => n !== ".lock");
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   await assertPushRefused(epochd, [envoyPath("1.40.0")], /disk.full.*free/);
-  const streamed = await pushStdin(epochd, envoyPath("1.40.0"), 1_000_000_000);
+  const streamed = await pushFilePrefixViaStdin(epochd, envoyPath("1.40.0"), 1_000_000_000);
   assert.deepEqual([streamed.code, /disk.full/.test(streamed.stderr)], [1, true], streamed.stderr);
   assert.deepEqual(left().filter((name) => name.startsWith(".")), []);
   assert.equal((await listStoredBinaries(epochd)).length, 1);

@@ -14,7 +14,7 @@ import {
   createFixture,
   findEvents,
   installByRename,
-  installByUnlink,
+  replaceFileByUnlinkAndCopy,
   waitForHandoff,
 } from "../fixture.ts";
 
@@ -29,8 +29,8 @@ Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failin
   const traffic = fixture.startTraffic({ requestsPerSecond: 200 });
   const upgrades: readonly (readonly [EnvoyVersion, Install])[] = [
     ["1.39.3", installByRename],
-    ["1.40.0", installByUnlink],
-    ["1.39.3", installByUnlink],
+    ["1.40.0", replaceFileByUnlinkAndCopy],
+    ["1.39.3", replaceFileByUnlinkAndCopy],
     ["1.38.3", installByRename],
   ];
   for (const [at, [version, install]] of upgrades.entries()) {

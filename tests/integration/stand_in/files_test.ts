@@ -17,7 +17,10 @@ const ANSWER = "000000000000000412021a00";
 const TERMINATE = "00000000000000040a022a00";
 
 /** Runs the helper that replaces a dead Envoy (epoch 4, base id 7) on its hot restart socket, until it exits. */
-async function run(path: string, timeoutMs = 60_000): Promise<{ readonly code: number; readonly stderr: string }> {
+async function runStandInWithSocketPath(
+  path: string,
+  timeoutMs = 60_000,
+): Promise<{ readonly code: number; readonly stderr: string }> {
   const args = ["7", "4", `${timeoutMs}`, path];
   const { code, stderr } = await new Deno.Command(program, { args, stdin: "null" }).output();
   return { code, stderr: new TextDecoder().decode(stderr) };
@@ -32,14 +35,14 @@ Deno.test("stand-in: takes the file of the dead one, closed to others, and answe
   ];
   {
     await using _alive = await new DatagramSocket(parent, child).untilBound();
-    assert.deepEqual(await run(path), {
+    assert.deepEqual(await runStandInWithSocketPath(path), {
       code: exitCodes.nameTaken,
       stderr: `error: another process has the name ${parent}\n`,
     });
   }
   const dead = Deno.lstatSync(parent).ino;
   await using successor = await new DatagramSocket(child, parent).untilBound();
-  const standing = run(path);
+  const standing = runStandInWithSocketPath(path);
   await until("what the dead one may owe", () => successor.received.some(({ hex }) => hex === ANSWER));
   const { ino, mode } = Deno.lstatSync(parent);
   assert.notEqual(ino, dead);
@@ -76,13 +79,15 @@ while not os.path.exists(sys.argv[2]):
       missed += 1
 print(looks > 0, missed)`;
   const looking = new Deno.Command("python3", { args: ["-c", look, parent, dir.at("over")], stdin: "null" }).output();
-  for (let at = 0; at < 200; at++) assert.equal((await run(dir.at("envoy"), 1)).code, exitCodes.boundOver);
+  for (let at = 0; at < 200; at++) {
+    assert.equal((await runStandInWithSocketPath(dir.at("envoy"), 1)).code, exitCodes.boundOver);
+  }
   dir.write("over", "");
   assert.equal(new TextDecoder().decode((await looking).stdout), "True 0\n");
 });
 
 Deno.test("stand-in: a path that is too long for a socket is misuse", async () => {
-  assert.deepEqual(await run(`/${"x".repeat(100)}`), {
+  assert.deepEqual(await runStandInWithSocketPath(`/${"x".repeat(100)}`), {
     code: exitCodes.misuse,
     stderr: "error: SOCKET_PATH: is too long for a socket\n",
   });

@@ -23,11 +23,11 @@ const TERMINATE = "0a022a00";
 const ANSWER = "000000000000000412021a00";
 
 /** Encodes a hot restart message: an 8-byte length followed by the protobuf bytes. */
-function message(hex: string): Uint8Array<ArrayBuffer> {
+function encodeLengthPrefixedMessage(hex: string): Uint8Array<ArrayBuffer> {
   return fromHex((hex.length / 2).toString(16).padStart(16, "0") + hex);
 }
 
-interface Standing extends AsyncDisposable {
+interface StandInProcess extends AsyncDisposable {
   readonly pid: number;
   readonly baseId: number;
   readonly exit: Promise<Deno.CommandStatus>;
@@ -38,9 +38,9 @@ interface Standing extends AsyncDisposable {
  * Starts the helper that answers hot restart RPCs in place of a dead Envoy of epoch 4. That epoch uses socket index 1,
  * and its successor uses index 2.
  */
-async function stand(
+async function startStandInProcess(
   { timeoutMs = 60_000, path = program, baseId = freeBaseId(), more = [] as readonly string[] } = {},
-): Promise<Standing> {
+): Promise<StandInProcess> {
   const child = new Deno.Command(path, {
     args: [`${baseId}`, "4", `${timeoutMs}`, ...more],
     stdin: "null",
@@ -73,16 +73,16 @@ async function stand(
   };
 }
 
-function successor(baseId: number, { slot = 2, padded = true } = {}): Promise<DatagramSocket> {
+function bindFakeSuccessorSocket(baseId: number, { slot = 2, padded = true } = {}): Promise<DatagramSocket> {
   const name = `envoy_domain_socket_child_${socketNumber(baseId, slot)}`;
   return new DatagramSocket(name, `envoy_domain_socket_parent_${socketNumber(baseId, 1)}`, padded).untilBound();
 }
 
-function count(socket: DatagramSocket, hex: string): number {
+function countReceivedDatagrams(socket: DatagramSocket, hex: string): number {
   return socket.received.filter((one) => one.hex === hex).length;
 }
 
-async function run(
+async function runStandInToCompletion(
   ...args: string[]
 ): Promise<{ readonly code: number; readonly stdout: string; readonly stderr: string }> {
   const { code, stdout, stderr } = await new Deno.Command(program, { args, stdin: "null" }).output();
@@ -92,20 +92,20 @@ async function run(
 
 Deno.test("stand-in: answers every question of Envoy with empty statistics, and ends at Terminate", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using standing = await stand({ baseId });
-  await until("what the dead one may owe", () => count(child, ANSWER) === 1);
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using standing = await startStandInProcess({ baseId });
+  await until("what the dead one may owe", () => countReceivedDatagrams(child, ANSWER) === 1);
   // Statistics, a listen socket.
   const questions = [STATS, "0a170a157463703a2f2f3132372e302e302e313a3537373833"];
   for (const [at, question] of questions.entries()) {
-    await child.send(message(question));
-    await until("an answer", () => count(child, ANSWER) === at + 2);
+    await child.send(encodeLengthPrefixedMessage(question));
+    await until("an answer", () => countReceivedDatagrams(child, ANSWER) === at + 2);
   }
   // Drain and a forwarded packet expect none, as the count after the next question shows.
-  for (const question of ["0a022200", "0a023200"]) await child.send(message(question));
-  await child.send(message(STATS));
-  await until("an answer", () => count(child, ANSWER) === questions.length + 2);
-  await child.send(message(TERMINATE));
+  for (const question of ["0a022200", "0a023200"]) await child.send(encodeLengthPrefixedMessage(question));
+  await child.send(encodeLengthPrefixedMessage(STATS));
+  await until("an answer", () => countReceivedDatagrams(child, ANSWER) === questions.length + 2);
+  await child.send(encodeLengthPrefixedMessage(TERMINATE));
   assert.equal((await within("its end", standing.exit)).code, exitCodes.terminated);
   assert.equal(child.received.length, questions.length + 2);
   assert.equal(standing.said(), "");
@@ -113,24 +113,24 @@ Deno.test("stand-in: answers every question of Envoy with empty statistics, and 
 
 Deno.test("stand-in: answers shutdown_admin as a parent does", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using _standing = await stand({ baseId });
-  await child.send(message("0a021200"));
-  await until("its word", () => count(child, "0000000000000006120412021001") === 1);
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using _standing = await startStandInProcess({ baseId });
+  await child.send(encodeLengthPrefixedMessage("0a021200"));
+  await until("its word", () => countReceivedDatagrams(child, "0000000000000006120412021001") === 1);
 });
 
 Deno.test("stand-in: says to a question of a later Envoy that it does not know it", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using _standing = await stand({ baseId });
-  await child.send(message("0a023a00"));
-  await until("its word", () => count(child, "00000000000000021801") === 1);
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using _standing = await startStandInProcess({ baseId });
+  await child.send(encodeLengthPrefixedMessage("0a023a00"));
+  await until("its word", () => countReceivedDatagrams(child, "00000000000000021801") === 1);
 });
 
 Deno.test("stand-in: garbage is neither answered nor obeyed, whatever it is", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using standing = await stand({ baseId });
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using standing = await startStandInProcess({ baseId });
   const garbage = [
     "",
     "00",
@@ -152,63 +152,63 @@ Deno.test("stand-in: garbage is neither answered nor obeyed, whatever it is", as
   ];
   for (const hex of garbage) await child.send(fromHex(hex));
   await child.send(new Uint8Array(60_000).fill(0x2a));
-  await child.send(message(STATS));
-  await until("the answer to the one question", () => count(child, ANSWER) === 2);
+  await child.send(encodeLengthPrefixedMessage(STATS));
+  await until("the answer to the one question", () => countReceivedDatagrams(child, ANSWER) === 2);
   assert.equal(child.received.length, 2);
   assert.equal(isAlive(standing.pid), true);
 });
 
 Deno.test("stand-in: answers and obeys only the successor", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using other = await successor(baseId, { slot: 0 });
-  await using standing = await stand({ baseId });
-  for (const question of [STATS, TERMINATE]) await other.send(message(question));
-  await child.send(message(STATS));
-  await until("the successor's answer", () => count(child, ANSWER) === 2);
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using other = await bindFakeSuccessorSocket(baseId, { slot: 0 });
+  await using standing = await startStandInProcess({ baseId });
+  for (const question of [STATS, TERMINATE]) await other.send(encodeLengthPrefixedMessage(question));
+  await child.send(encodeLengthPrefixedMessage(STATS));
+  await until("the successor's answer", () => countReceivedDatagrams(child, ANSWER) === 2);
   assert.deepEqual(other.received, []);
   assert.equal(isAlive(standing.pid), true);
 });
 
 Deno.test("stand-in: a name that only begins alike is not the successor's", async () => {
   const baseId = freeBaseId();
-  await using shorter = await successor(baseId, { padded: false });
-  await using standing = await stand({ baseId });
-  await shorter.send(message(TERMINATE));
-  await shorter.send(message(STATS));
-  await using child = await successor(baseId);
-  await child.send(message(STATS));
-  await until("the successor's answer", () => count(child, ANSWER) === 1);
+  await using shorter = await bindFakeSuccessorSocket(baseId, { padded: false });
+  await using standing = await startStandInProcess({ baseId });
+  await shorter.send(encodeLengthPrefixedMessage(TERMINATE));
+  await shorter.send(encodeLengthPrefixedMessage(STATS));
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await child.send(encodeLengthPrefixedMessage(STATS));
+  await until("the successor's answer", () => countReceivedDatagrams(child, ANSWER) === 1);
   assert.deepEqual(shorter.received, []);
   assert.equal(isAlive(standing.pid), true);
 });
 
 Deno.test("stand-in: has and asks the names that Envoy has where its numbers are from 2^31 on", async () => {
   const baseId = freeLargeBaseId();
-  await using child = await successor(baseId);
-  await using standing = await stand({ baseId });
-  await until("what the dead one may owe", () => count(child, ANSWER) === 1);
-  await child.send(message(TERMINATE));
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using standing = await startStandInProcess({ baseId });
+  await until("what the dead one may owe", () => countReceivedDatagrams(child, ANSWER) === 1);
+  await child.send(encodeLengthPrefixedMessage(TERMINATE));
   assert.equal((await within("its end", standing.exit)).code, exitCodes.terminated);
 });
 
 Deno.test("stand-in: two hundred questions in a row do not block the successor", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using standing = await stand({ baseId });
-  for (let at = 0; at < 200; at++) await child.send(message(STATS));
-  await child.send(message(TERMINATE));
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using standing = await startStandInProcess({ baseId });
+  for (let at = 0; at < 200; at++) await child.send(encodeLengthPrefixedMessage(STATS));
+  await child.send(encodeLengthPrefixedMessage(TERMINATE));
   assert.equal((await within("its end", standing.exit)).code, exitCodes.terminated);
 });
 
 Deno.test("stand-in: ends when its time is over", async () => {
-  await using standing = await stand({ timeoutMs: 300 });
+  await using standing = await startStandInProcess({ timeoutMs: 300 });
   assert.equal((await within("its end", standing.exit)).code, exitCodes.boundOver);
 });
 
 Deno.test("stand-in: never takes a name that is in use", async () => {
-  await using first = await stand();
-  const second = await run(`${first.baseId}`, "1", "1000");
+  await using first = await startStandInProcess();
+  const second = await runStandInToCompletion(`${first.baseId}`, "1", "1000");
   assert.equal(second.code, exitCodes.nameTaken);
   assert.equal(
     second.stderr,
@@ -219,18 +219,18 @@ Deno.test("stand-in: never takes a name that is in use", async () => {
 
 Deno.test("stand-in: awaits the end of the Envoy whose name it takes, and says when it is ready", async () => {
   const baseId = freeBaseId();
-  await using child = await successor(baseId);
-  await using living = await stand({ baseId });
-  await until("what the living one says first", () => count(child, ANSWER) === 1);
+  await using child = await bindFakeSuccessorSocket(baseId);
+  await using living = await startStandInProcess({ baseId });
+  await until("what the living one says first", () => countReceivedDatagrams(child, ANSWER) === 1);
   const args = [`${baseId}`, "4", "60000", "await"];
   const waiting = new Deno.Command(program, { args, stdin: "null", stdout: "piped" }).spawn();
   const reader = waiting.stdout.pipeThrough(new TextDecoderStream()).getReader();
   assert.equal((await reader.read()).value, "ready\n");
-  await child.send(message(STATS));
-  await until("the living one answers", () => count(child, ANSWER) === 2);
+  await child.send(encodeLengthPrefixedMessage(STATS));
+  await until("the living one answers", () => countReceivedDatagrams(child, ANSWER) === 2);
   Deno.kill(living.pid, "SIGKILL");
   assert.equal((await within("it has the name", reader.read())).value, "up\n");
-  await child.send(message(TERMINATE));
+  await child.send(encodeLengthPrefixedMessage(TERMINATE));
   assert.equal((await within("its end", waiting.status)).code, exitCodes.terminated);
   await reader.cancel();
 });
@@ -250,13 +250,13 @@ for (
   ] as const
 ) {
   Deno.test(`stand-in: ${JSON.stringify(args)} is misuse`, async () => {
-    const { code, stdout, stderr } = await run(...args);
+    const { code, stdout, stderr } = await runStandInToCompletion(...args);
     assert.deepEqual([code, stdout, stderr], [exitCodes.misuse, "", `error: ${line}\n`]);
   });
 }
 
 Deno.test("stand-in: --help says what it is", async () => {
-  const { code, stdout } = await run("--help");
+  const { code, stdout } = await runStandInToCompletion("--help");
   assert.equal(code, 0);
   assert.match(stdout, /^Usage: epochd-stand-in BASE_ID EPOCH BOUND_MS/);
 });
@@ -264,7 +264,7 @@ Deno.test("stand-in: --help says what it is", async () => {
 for (const outlives of [false, true]) {
   Deno.test(`stand-in: ${outlives ? "lives on, where it is told to," : "ends"} when its supervisor dies`, async () => {
     const baseId = freeBaseId();
-    const child = await successor(baseId);
+    const child = await bindFakeSuccessorSocket(baseId);
     // A supervisor in between, with a shell's patience.
     const script = `${program} ${baseId} 4 60000 ${outlives ? "outlive" : ""} & echo $!; wait`;
     const shell = new Deno.Command("sh", { args: ["-c", script], stdin: "null", stdout: "piped" }).spawn();
@@ -276,8 +276,8 @@ for (const outlives of [false, true]) {
     await shell.status;
     await reader.cancel();
     if (outlives) {
-      await child.send(message(STATS));
-      await until("an answer", () => count(child, ANSWER) === 2);
+      await child.send(encodeLengthPrefixedMessage(STATS));
+      await until("an answer", () => countReceivedDatagrams(child, ANSWER) === 2);
       assert.equal(isAlive(pid), true);
       // No other process ends it, and the next Envoy needs the name.
       await child[Symbol.asyncDispose]();
@@ -300,8 +300,8 @@ for (
     const path = dir.at("stand-in");
     await compileStandInWithCustomCompiler(compiler, flags, path);
     const baseId = freeBaseId();
-    await using child = await successor(baseId);
-    await using standing = await stand({ baseId, path });
+    await using child = await bindFakeSuccessorSocket(baseId);
+    await using standing = await startStandInProcess({ baseId, path });
     const byte = fc.oneof(fc.nat(255), fc.constantFrom(0x0a, 0x12, 0x1a, 0x22, 0x80, 0xff, 0, 1, 2));
     const body = fc.array(byte, { maxLength: 24 });
     const datagram = fc.oneof(
@@ -312,10 +312,10 @@ for (
     // The one that it obeys.
     const harmless = datagram.filter((bytes) => bytes[8] !== 0x0a || !bytes.includes(0x2a));
     await fc.assert(fc.asyncProperty(harmless, (bytes) => child.send(bytes)), { numRuns: runs });
-    const before = count(child, ANSWER);
-    await child.send(message(STATS));
-    await until("an answer", () => count(child, ANSWER) > before);
-    await child.send(message(TERMINATE));
+    const before = countReceivedDatagrams(child, ANSWER);
+    await child.send(encodeLengthPrefixedMessage(STATS));
+    await until("an answer", () => countReceivedDatagrams(child, ANSWER) > before);
+    await child.send(encodeLengthPrefixedMessage(TERMINATE));
     assert.equal((await within("its end", standing.exit)).code, exitCodes.terminated);
     assert.equal(standing.said(), "");
   });

@@ -36,7 +36,7 @@ async function startTlsServer(onConnection: (connection: Connection) => void, li
  * The client awaits `beforeRead` before each read. The server closes the connection after writing the response and then
  * calls `afterClose`.
  */
-async function countReceivedBytes(
+async function sendTlsResponseAndCountReceivedBytes(
   bytes: number,
   afterClose: () => void,
   beforeRead: () => Promise<void>,
@@ -87,7 +87,10 @@ Deno.test(
     let paused: Promise<void> | undefined;
     // Until the server closes the connection, the client reads more slowly than the server writes, so all buffers fill
     // up.
-    assert.equal(await countReceivedBytes(12e6, () => paused = pause(1_000), () => paused ?? pause(1)), 12e6);
+    assert.equal(
+      await sendTlsResponseAndCountReceivedBytes(12e6, () => paused = pause(1_000), () => paused ?? pause(1)),
+      12e6,
+    );
   },
 );
 
@@ -96,6 +99,6 @@ Deno.test(
   { ignore: !hasOpenssl },
   async () => {
     const blockEventLoop = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_000);
-    assert.equal(await countReceivedBytes(100, blockEventLoop, () => Promise.resolve()), 100);
+    assert.equal(await sendTlsResponseAndCountReceivedBytes(100, blockEventLoop, () => Promise.resolve()), 100);
   },
 );

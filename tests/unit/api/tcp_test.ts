@@ -19,7 +19,7 @@ import { sendRequest as onSocket, startTestApi, type TestApiServer } from "./sup
 
 const noTls = !hasOpenssl || isOlderVersion(Deno.version.deno, minDenoForClientCerts);
 
-function testTls(name: string, fn: () => Promise<void>): void {
+function registerTestRequiringTls(name: string, fn: () => Promise<void>): void {
   Deno.test({ name, ignore: noTls, fn });
 }
 
@@ -69,7 +69,7 @@ function sendTcpRequest(
   });
 }
 
-async function fetchStatus(call: TcpRequest): Promise<number | undefined> {
+async function fetchHttpStatusCode(call: TcpRequest): Promise<number | undefined> {
   return (await sendTcpRequest(call))?.status;
 }
 
@@ -98,18 +98,18 @@ Deno.test("over TCP, the role of the API key limits what a client may do, and un
   const path = writeKeysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatEntry(entry)));
   await using api = await startTcpApi({ "api-keys-file": path });
   const { port } = api;
-  assert.equal(await fetchStatus({ port }), 401);
+  assert.equal(await fetchHttpStatusCode({ port }), 401);
   for (const target of ["/healthz", "/openapi.json", "/nothing"]) {
-    assert.equal(await fetchStatus({ port, target }), 401);
+    assert.equal(await fetchHttpStatusCode({ port, target }), 401);
   }
-  assert.equal(await fetchStatus({ port, key: "epochd_read_wrong" }), 401);
-  assert.equal(await fetchStatus({ port, key: read!.key }), 200);
+  assert.equal(await fetchHttpStatusCode({ port, key: "epochd_read_wrong" }), 401);
+  assert.equal(await fetchHttpStatusCode({ port, key: read!.key }), 200);
   const restart = { port, method: "POST", target: "/v1/services/edge/restart" };
   const rollback = { port, method: "POST", target: "/v1/config/rollback" };
   assert.deepEqual(
     await Promise.all([read!, operate!, admin!].map(async ({ key }) => [
-      await fetchStatus({ ...restart, key }),
-      await fetchStatus({ ...rollback, key }),
+      await fetchHttpStatusCode({ ...restart, key }),
+      await fetchHttpStatusCode({ ...rollback, key }),
     ])),
     [[403, 403], [202, 403], [202, 404]],
   );
@@ -126,8 +126,8 @@ Deno.test("API keys are reloaded on change: an invalid file is ignored and a del
   const path = writeKeysFile(dir, formatEntry(one.entry));
   await using api = await startTcpApi({ "api-keys-file": path });
   const fetchStatusWithBothKeys = async () => [
-    await fetchStatus({ port: api.port, key: one.key }),
-    await fetchStatus({ port: api.port, key: two.key }),
+    await fetchHttpStatusCode({ port: api.port, key: one.key }),
+    await fetchHttpStatusCode({ port: api.port, key: two.key }),
   ];
   assert.deepEqual(await fetchStatusWithBothKeys(), [200, 401]);
   writeKeysFile(dir, "nonsense");
@@ -143,7 +143,7 @@ Deno.test("API keys are reloaded on change: an invalid file is ignored and a del
   await until("the second key is revoked", async () => (await fetchStatusWithBothKeys())[1] === 401);
 });
 
-testTls(
+registerTestRequiringTls(
   "with a client CA, only certificates that it signed are accepted, and their names determine the role",
   async () => {
     await using dir = tempDir();
@@ -161,7 +161,7 @@ testTls(
       "api-client-role": ["admin:CN=alice,O=ops", "operate:URI:spiffe://x/ci"],
     });
     const fetchStatusAs = (client?: Certificate, more: Partial<TcpRequest> = {}) =>
-      fetchStatus({ port: api.port, tls: { ca: ca.certPath, client }, ...more });
+      fetchHttpStatusCode({ port: api.port, tls: { ca: ca.certPath, client }, ...more });
     assert.equal(await fetchStatusAs(ops), 200);
     assert.equal(await fetchStatusAs(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
     assert.equal(await fetchStatusAs(ci), 200);
@@ -169,14 +169,18 @@ testTls(
     assert.equal(await fetchStatusAs(stranger), 401);
     assert.equal(await fetchStatusAs(undefined), undefined, "a client without a certificate must not get a response");
     assert.equal(await fetchStatusAs(forged), undefined, "a certificate from another CA must not get a response");
-    assert.equal(await fetchStatus({ port: api.port }), undefined, "a plaintext request must not get a response");
+    assert.equal(
+      await fetchHttpStatusCode({ port: api.port }),
+      undefined,
+      "a plaintext request must not get a response",
+    );
     const audit = api.logged.flatMap((fact) => fact.kind === "api_audit" ? [fact.who] : []);
     assert.ok(audit.includes("certificate O=ops,CN=alice from 127.0.0.1"), audit.join());
     assert.ok(audit.includes("certificate CN=stranger without a role from 127.0.0.1"), audit.join());
   },
 );
 
-testTls("a changed server certificate is loaded only once it matches the private key", async () => {
+registerTestRequiringTls("a changed server certificate is loaded only once it matches the private key", async () => {
   await using dir = tempDir();
   const ca = makeAuthority(dir);
   const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
@@ -187,7 +191,7 @@ testTls("a changed server certificate is loaded only once it matches the private
     "api-keys-file": writeKeysFile(dir, formatEntry(entry)),
   });
   const call = { port: api.port, key, tls: { ca: ca.certPath } };
-  assert.equal(await fetchStatus(call), 200);
+  assert.equal(await fetchHttpStatusCode(call), 200);
   const next = makeAuthority(dir, "next");
   const other = makeCertificate(dir, "other", { altNames: "DNS:localhost", issuer: "next" });
   Deno.copyFileSync(other.certPath, server.certPath);
@@ -195,13 +199,13 @@ testTls("a changed server certificate is loaded only once it matches the private
     "the mismatched certificate is logged",
     () => api.logged.some((fact) => fact.kind === "api_credentials_failed"),
   );
-  assert.equal(await fetchStatus(call), 200);
+  assert.equal(await fetchHttpStatusCode(call), 200);
   Deno.copyFileSync(other.keyPath, server.keyPath);
   await until(
     "the new certificate is served",
-    async () => await fetchStatus({ ...call, tls: { ca: next.certPath } }) === 200,
+    async () => await fetchHttpStatusCode({ ...call, tls: { ca: next.certPath } }) === 200,
   );
-  assert.equal(await fetchStatus(call), undefined);
+  assert.equal(await fetchHttpStatusCode(call), undefined);
 });
 
 Deno.test("api.listen retries a port that is in use while the unix socket keeps serving", async () => {
@@ -216,7 +220,7 @@ Deno.test("api.listen retries a port that is in use while the unix socket keeps 
   await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "api_listen_retrying"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("the API listens on the port", async () => await fetchStatus({ port, key }) === 200);
+  await until("the API listens on the port", async () => await fetchHttpStatusCode({ port, key }) === 200);
   assert.equal(
     api.logged.filter(({ kind }) => kind === "api_listen_retrying").length,
     1,
@@ -224,7 +228,7 @@ Deno.test("api.listen retries a port that is in use while the unix socket keeps 
   );
 });
 
-testTls(
+registerTestRequiringTls(
   "garbage, incomplete handshakes and idle TLS clients are disconnected without blocking the unix socket",
   async () => {
     await using dir = tempDir();
@@ -253,13 +257,13 @@ testTls(
     await Promise.all(ended);
     await until(
       "a valid TLS client is served again",
-      async () => await fetchStatus({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
+      async () => await fetchHttpStatusCode({ port: api.port, key, tls: { ca: ca.certPath } }) === 200,
     );
     assert.deepEqual(api.logged.filter(({ kind }) => kind === "bug"), []);
   },
 );
 
-testTls(
+registerTestRequiringTls(
   "over TCP, only an admin can push a binary, and the body of any other client is not read",
   async () => {
     await using dir = tempDir();
@@ -299,18 +303,18 @@ Deno.test("metrics.listen serves only metrics, in plaintext and without authenti
   assert.deepEqual(await sendTcpRequest({ port, target: "/metrics?x=1" }), { status: 200, body: "epochd_ready 1\n" });
   assert.deepEqual(await sendTcpRequest({ port, target: "/metrics", method: "HEAD" }), { status: 200, body: "" });
   for (const target of ["/", "/v1/status", "/metrics/", "/healthz", "/v1/config"]) {
-    assert.equal(await fetchStatus({ port, target }), 404, target);
+    assert.equal(await fetchHttpStatusCode({ port, target }), 404, target);
   }
   for (const method of ["POST", "PUT", "DELETE", "OPTIONS", "TRACE"]) {
-    assert.equal(await fetchStatus({ port, method, target: "/metrics" }), 405, method);
+    assert.equal(await fetchHttpStatusCode({ port, method, target: "/metrics" }), 405, method);
   }
-  assert.equal(await fetchStatus({ port, method: "POST", target: "/v1/services/edge/restart" }), 404);
+  assert.equal(await fetchHttpStatusCode({ port, method: "POST", target: "/v1/services/edge/restart" }), 404);
   const rebound = { port, target: "/metrics", hostHeader: `evil.example:${port}` };
-  assert.equal(await fetchStatus(rebound), 403, "a DNS rebinding request must be rejected");
+  assert.equal(await fetchHttpStatusCode(rebound), 403, "a DNS rebinding request must be rejected");
   assert.deepEqual(api.control.triggers, []);
   await api.close();
   assert.equal(
-    await fetchStatus({ port, target: "/metrics" }),
+    await fetchHttpStatusCode({ port, target: "/metrics" }),
     undefined,
     "the metrics listener must close with the API",
   );
@@ -323,5 +327,8 @@ Deno.test("metrics.listen retries a port that is in use while the unix socket ke
   await until("the busy port is logged", () => api.logged.some(({ kind }) => kind === "metrics_listen_retrying"));
   assert.equal((await onSocket(api.path, "GET", "/readyz")).status, 200);
   holder.close();
-  await until("the metrics listener has the port", async () => await fetchStatus({ port, target: "/metrics" }) === 200);
+  await until(
+    "the metrics listener has the port",
+    async () => await fetchHttpStatusCode({ port, target: "/metrics" }) === 200,
+  );
 });

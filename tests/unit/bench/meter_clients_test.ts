@@ -23,7 +23,7 @@ const OK_WITH_CLOSE = encoder.encode("HTTP/1.1 200 OK\r\ncontent-length: 3\r\nco
 /** The fake server's reaction after each read. `connection` and `reads` count from 0. */
 type ServerScript = (conn: Deno.Conn, connection: number, reads: number) => Promise<unknown> | void;
 
-async function runClientAgainstScript(
+async function runClientAgainstScriptedServer(
   client: (context: ClientContext) => Promise<void>,
   script: ServerScript | undefined,
   isDone: (tally: Tally) => boolean,
@@ -80,7 +80,7 @@ const hasLoss = (tally: Tally) => tally.counts().losses.length > 0;
 const hasResponses = (count: number) => (tally: Tally) => tally.counts().answered >= count;
 
 Deno.test("HTTP/1.1 meter client: `connection: close` is a graceful close, not a loss", async () => {
-  const counts = await runClientAgainstScript(
+  const counts = await runClientAgainstScriptedServer(
     runKeepAliveClient,
     (conn) => write(conn, OK_WITH_CLOSE),
     hasResponses(5),
@@ -94,14 +94,21 @@ Deno.test("HTTP/1.1 meter client: an idle connection that the server closes is c
     await write(conn, OK);
     conn.close();
   };
-  const counts = await runClientAgainstScript(runKeepAliveClient, script, (tally) => tally.counts().idleClosed >= 3);
+  const counts = await runClientAgainstScriptedServer(
+    runKeepAliveClient,
+    script,
+    (tally) => tally.counts().idleClosed >= 3,
+  );
   assert.deepEqual([counts.losses, counts.closeNotices], [[], 0]);
 });
 
 Deno.test("HTTP/1.1 meter client: a connection closed before the response is a reset", async () => {
-  assert.deepEqual(listLossKinds(await runClientAgainstScript(runKeepAliveClient, (conn) => conn.close(), hasLoss)), [
-    "reset",
-  ]);
+  assert.deepEqual(
+    listLossKinds(await runClientAgainstScriptedServer(runKeepAliveClient, (conn) => conn.close(), hasLoss)),
+    [
+      "reset",
+    ],
+  );
 });
 
 Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong response", async () => {
@@ -110,7 +117,7 @@ Deno.test("HTTP/1.1 meter client: a 503 or an unexpected body is a wrong respons
   for (const text of [bad, other]) {
     assert.deepEqual(
       listLossKinds(
-        await runClientAgainstScript(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss),
+        await runClientAgainstScriptedServer(runKeepAliveClient, (conn) => write(conn, encoder.encode(text)), hasLoss),
       ),
       [
         "wrong",
@@ -130,7 +137,7 @@ for (
   })
 ) {
   Deno.test(`meter client ${name}: a port without a listener counts as refused`, async () => {
-    const counts = await runClientAgainstScript(client, undefined, hasLoss);
+    const counts = await runClientAgainstScriptedServer(client, undefined, hasLoss);
     assert.deepEqual([listLossKinds(counts), counts.answered], [["refused"], 0]);
   });
 }
@@ -144,16 +151,24 @@ for (
   })
 ) {
   Deno.test(`meter client ${name}: a connection closed mid-request is a reset`, async () => {
-    assert.deepEqual(listLossKinds(await runClientAgainstScript(client, (conn) => conn.close(), hasLoss)), ["reset"]);
+    assert.deepEqual(listLossKinds(await runClientAgainstScriptedServer(client, (conn) => conn.close(), hasLoss)), [
+      "reset",
+    ]);
   });
 }
 
 Deno.test("UDP meter client: a datagram without a reply counts as unanswered", async () => {
-  assert.deepEqual(listLossKinds(await runClientAgainstScript(runUdpClient, undefined, hasLoss)), ["unanswered"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScriptedServer(runUdpClient, undefined, hasLoss)), [
+    "unanswered",
+  ]);
 });
 
 Deno.test("TCP meter client: an echo with other content is a wrong response", async () => {
-  const counts = await runClientAgainstScript(runTcpClient, (conn) => write(conn, encoder.encode("x\n")), hasLoss);
+  const counts = await runClientAgainstScriptedServer(
+    runTcpClient,
+    (conn) => write(conn, encoder.encode("x\n")),
+    hasLoss,
+  );
   assert.deepEqual(listLossKinds(counts), ["wrong"]);
 });
 
@@ -167,7 +182,7 @@ const makeGoAwayFrame = (lastId: number) => makeFrame(7, 0, 0, 0, 0, 0, lastId, 
 const RESPONSE_THEN_GOAWAY = [...makeHeadersFrame(1), ...makeDataFrame(1), ...makeGoAwayFrame(1)];
 
 Deno.test("HTTP/2 meter client: a GOAWAY after the response is a graceful close, not a loss", async () => {
-  const counts = await runClientAgainstScript(runHttp2Client, async (conn, _, reads) => {
+  const counts = await runClientAgainstScriptedServer(runHttp2Client, async (conn, _, reads) => {
     if (reads > 0) return;
     await write(conn, Uint8Array.of(...SETTINGS, ...RESPONSE_THEN_GOAWAY));
   }, hasResponses(4));
@@ -176,7 +191,7 @@ Deno.test("HTTP/2 meter client: a GOAWAY after the response is a graceful close,
 });
 
 Deno.test("HTTP/2 meter client: a request that a GOAWAY marks as unprocessed is retried", async () => {
-  const counts = await runClientAgainstScript(runHttp2Client, async (conn, connection, reads) => {
+  const counts = await runClientAgainstScriptedServer(runHttp2Client, async (conn, connection, reads) => {
     if (reads > 0) return;
     const frames = connection === 0 ? makeGoAwayFrame(0) : RESPONSE_THEN_GOAWAY;
     await write(conn, Uint8Array.of(...SETTINGS, ...frames));
@@ -191,15 +206,17 @@ Deno.test("HTTP/2 meter client: REFUSED_STREAM is a graceful close, and any othe
     const frames = connection === 0 ? makeFrame(3, 0, 1, 0, 0, 0, code) : RESPONSE_THEN_GOAWAY;
     await write(conn, Uint8Array.of(...SETTINGS, ...frames));
   };
-  const refused = await runClientAgainstScript(runHttp2Client, resetStreamWith(7), hasResponses(1));
+  const refused = await runClientAgainstScriptedServer(runHttp2Client, resetStreamWith(7), hasResponses(1));
   assert.deepEqual([refused.losses, refused.sent], [[], refused.answered]);
   assert.ok(refused.closeNotices >= 1, JSON.stringify(refused));
-  assert.deepEqual(listLossKinds(await runClientAgainstScript(runHttp2Client, resetStreamWith(2), hasLoss)), ["reset"]);
+  assert.deepEqual(listLossKinds(await runClientAgainstScriptedServer(runHttp2Client, resetStreamWith(2), hasLoss)), [
+    "reset",
+  ]);
 });
 
 Deno.test("HTTP/2 meter client: a status other than 200 is a wrong response", async () => {
   const notFound = makeFrame(1, 5, 1, 0x8d);
-  const counts = await runClientAgainstScript(runHttp2Client, async (conn, _, reads) => {
+  const counts = await runClientAgainstScriptedServer(runHttp2Client, async (conn, _, reads) => {
     if (reads === 0) await write(conn, Uint8Array.of(...SETTINGS, ...notFound));
   }, hasLoss);
   assert.deepEqual(listLossKinds(counts), ["wrong"]);

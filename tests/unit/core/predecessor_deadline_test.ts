@@ -24,7 +24,7 @@ const SHORT = { ...settings, parentShutdownTimeMs: 5_000 };
 const long = { ...plan("b1"), parentShutdownTimeMs: 45_000 };
 const DEADLINE_MS = 55_000;
 
-function applyEvent(state: State, event: EventData, atMs = 3_000) {
+function applyEventAndCollectDeadlines(state: State, event: EventData, atMs = 3_000) {
   const { effects, facts, state: next } = transition(state, { ...event, atMs }, SHORT);
   const getTimerMs = (name: TimerName) =>
     effects.flatMap((effect) => effect.kind === "set_timer" && effect.name === name ? [effect.afterMs] : []).at(-1);
@@ -51,27 +51,31 @@ const initialising = makeState({
 
 Deno.test("an overdue predecessor is logged with the deadline that its timer was set to", () => {
   const identity = { epoch: 1, state: "LIVE", version: "v/1.40.0", hotRestartVersion: "11.104" } as const;
-  const live = applyEvent(initialising, {
+  const live = applyEventAndCollectDeadlines(initialising, {
     kind: "identity",
     attempt: 3,
     sentAtMs: 2_900,
     response: { kind: "answered", identity },
   });
   assert.equal(live.getTimerMs("predecessor"), DEADLINE_MS);
-  const overdue = applyEvent(live.next, { kind: "timer", name: "predecessor" }, 3_000 + DEADLINE_MS);
+  const overdue = applyEventAndCollectDeadlines(live.next, { kind: "timer", name: "predecessor" }, 3_000 + DEADLINE_MS);
   assert.deepEqual(overdue.loggedDeadlinesMs, [DEADLINE_MS]);
 });
 
 Deno.test("the parent of a successor that went LIVE unobserved gets the deadline from that successor's plan", () => {
-  const { next } = applyEvent(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
-  const died = applyEvent(next, { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" } });
+  const { next } = applyEventAndCollectDeadlines(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
+  const died = applyEventAndCollectDeadlines(next, {
+    kind: "segment_repaired",
+    attempt: 3,
+    outcome: { kind: "clean" },
+  });
   assert.equal(died.getTimerMs("predecessor"), DEADLINE_MS);
 });
 
 Deno.test("an overdue third generation is logged with the deadline of its own handoff", () => {
   const old = { ...makePredecessor(2, 0), overdueAfterMs: DEADLINE_MS };
   const state = makeServingState({ epoch: makeEpoch(4, 2) }, { thirdGenerations: [old] });
-  const { loggedDeadlinesMs } = applyEvent(
+  const { loggedDeadlinesMs } = applyEventAndCollectDeadlines(
     state,
     { kind: "timer", name: "third_generation" },
     old.drainsSinceMs + DEADLINE_MS,

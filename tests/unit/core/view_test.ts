@@ -6,12 +6,12 @@ import type { QueuedTriggers, State } from "../../../lib/core/model/state.ts";
 import { makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
 
 /** Returns the status as an API client sees it, without the fields that are undefined. */
-function statusAsJson(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
+function deriveStatusWithJsonRoundTrip(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
   return JSON.parse(JSON.stringify(deriveStatus(state, nowMs)));
 }
 
 Deno.test("the status shows all details of the serving epoch", () => {
-  const { phase, ready, note, epochs } = statusAsJson(makeServingState(), 11_500);
+  const { phase, ready, note, epochs } = deriveStatusWithJsonRoundTrip(makeServingState(), 11_500);
   assert.deepEqual({ phase, ready, note }, { phase: "serving", ready: true, note: undefined });
   assert.deepEqual(epochs, [{
     epoch: 0,
@@ -34,7 +34,7 @@ Deno.test("the status lists epochs from newest to oldest", () => {
       thirdGenerations: [makePredecessor(2, 0)],
     }),
   };
-  const { step, epochs } = statusAsJson(state, 2_000);
+  const { step, epochs } = deriveStatusWithJsonRoundTrip(state, 2_000);
   assert.equal(step, "predecessor_drains");
   assert.deepEqual(epochs.map(({ epoch, role }) => [epoch, role]), [
     [2, "newest"],
@@ -45,7 +45,7 @@ Deno.test("the status lists epochs from newest to oldest", () => {
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
   const state = makeServingState({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
-  const { ready, note } = statusAsJson(state, 2_000);
+  const { ready, note } = deriveStatusWithJsonRoundTrip(state, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
 });
 
@@ -53,23 +53,29 @@ Deno.test("the status of an epoch that lost its admin interface is ready, with a
   const state = makeServingState({
     health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined },
   });
-  const { ready, note } = statusAsJson(state, 2_000);
+  const { ready, note } = deriveStatusWithJsonRoundTrip(state, 2_000);
   assert.equal(ready, true);
   assert.match(note ?? "", /took the admin/);
 });
 
 Deno.test("the status is not ready if the ready marker cannot be written", () => {
-  const { ready, note } = statusAsJson({ ...makeServingState(), markerProblem: "no space left on device" }, 2_000);
+  const { ready, note } = deriveStatusWithJsonRoundTrip({
+    ...makeServingState(),
+    markerProblem: "no space left on device",
+  }, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "ready marker: no space left on device" });
 });
 
 Deno.test("the status lists refusals with their age", () => {
   const entry = { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", tries: 1 };
-  const { refused } = statusAsJson({ ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }] }, 2_000);
+  const { refused } = deriveStatusWithJsonRoundTrip(
+    { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }] },
+    2_000,
+  );
   assert.deepEqual(refused, [
     { refusal: refusal("child_died", "why"), bootstrapDigest: "b1", binaryDigest: "x0", agoMs: 500 },
   ]);
-  const later = statusAsJson(
+  const later = deriveStatusWithJsonRoundTrip(
     { ...makeServingState(), refused: [{ ...entry, atMs: 1_500 }], requestedLiveAtMs: 1_600 },
     2_000,
   );
@@ -86,7 +92,7 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
     notBeforeMs: 0,
   } as const;
   const waiting = (state: State, reason: QueuedTriggers["waitReason"], untilMs?: number) =>
-    statusAsJson({ ...state, pending: { ...pending, waitReason: reason, untilMs } }, 4_000).waiting;
+    deriveStatusWithJsonRoundTrip({ ...state, pending: { ...pending, waitReason: reason, untilMs } }, 4_000).waiting;
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
   assert.deepEqual(waiting(makeServingState(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
@@ -105,13 +111,16 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
 
 Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
   const peerEpoch = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
-  const withPeer = statusAsJson(makeServingState({}, { peerEpoch }), 2_000);
+  const withPeer = deriveStatusWithJsonRoundTrip(makeServingState({}, { peerEpoch }), 2_000);
   assert.deepEqual([withPeer.ready, withPeer.step, withPeer.note], [
     false,
     "predecessor_drains",
     "epoch 1 of another supervisor is draining; ready when it has exited",
   ]);
-  const takenOver = statusAsJson(makeServingState({}, { peerEpoch: { ...peerEpoch, orphanPid: 7 } }), 2_000);
+  const takenOver = deriveStatusWithJsonRoundTrip(
+    makeServingState({}, { peerEpoch: { ...peerEpoch, orphanPid: 7 } }),
+    2_000,
+  );
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);
 });
 
@@ -119,7 +128,7 @@ Deno.test("a refusal stays current until a requested epoch is LIVE or the file c
   const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
   const refused = [{ refusal: invalidBootstrap, bootstrapDigest: "b1", binaryDigest: "x0", atMs: 2_000, tries: 0 }];
   const isRefusalCurrent = (more: Partial<State>) =>
-    statusAsJson({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.isCurrent !== false;
+    deriveStatusWithJsonRoundTrip({ ...makeServingState(), refused, ...more }, 3_000).refused[0]!.isCurrent !== false;
   const seen = (digest: string) => ({ seen: { bootstrap: { kind: "usable", digest } } }) as const;
   assert.deepEqual([isRefusalCurrent({}), isRefusalCurrent(seen("b1")), isRefusalCurrent(seen("b0"))], [
     true,
@@ -130,21 +139,24 @@ Deno.test("a refusal stays current until a requested epoch is LIVE or the file c
 });
 
 Deno.test("the status does not count refusals before a spawn as handoffs", () => {
-  const { handoffs, refusals } = statusAsJson({ ...makeServingState(), handoffs: 6, refusals: 2 }, 2_000);
+  const { handoffs, refusals } = deriveStatusWithJsonRoundTrip(
+    { ...makeServingState(), handoffs: 6, refusals: 2 },
+    2_000,
+  );
   assert.deepEqual([handoffs, refusals], [4, 2]);
 });
 
 Deno.test("the status shows each watched file's digest or error, or that it has not been read yet", () => {
   const watch = { bootstrap: "events", binary: "polling" } as const;
   const seen = { bootstrap: { kind: "unusable", problem: "it is a directory" } } as const;
-  assert.deepEqual(statusAsJson({ ...makeServingState(), watch, seen }, 2_000).watch, [
+  assert.deepEqual(deriveStatusWithJsonRoundTrip({ ...makeServingState(), watch, seen }, 2_000).watch, [
     { subject: "bootstrap", mode: "events", content: "it is a directory" },
     { subject: "binary", mode: "polling", content: "not read yet" },
   ]);
 });
 
 Deno.test("the status of an exited service shows its exit code and reason", () => {
-  const { phase, epochs, exitCode, note } = statusAsJson(
+  const { phase, epochs, exitCode, note } = deriveStatusWithJsonRoundTrip(
     makeState({ kind: "ended", exitCode: 1, reason: "epoch 0 died" }),
     2_000,
   );

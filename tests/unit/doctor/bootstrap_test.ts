@@ -3,7 +3,11 @@ import { checkBootstrap } from "../../../lib/doctor/bootstrap.ts";
 import type { Finding } from "../../../lib/doctor/check.ts";
 import { createFakeMachine } from "./fake_machine.ts";
 
-async function runBootstrapChecks(bootstrap: unknown, version = "x/1.39.3/y", config: Record<string, unknown> = {}) {
+async function checkBootstrapAndGetFindingLookup(
+  bootstrap: unknown,
+  version = "x/1.39.3/y",
+  config: Record<string, unknown> = {},
+) {
   await using host = createFakeMachine();
   const path = host.dir.write("envoy.json", JSON.stringify(bootstrap));
   const service = host.running({}, { envoy_config: path, ...config });
@@ -18,19 +22,19 @@ const makeSocketAddress = (protocol: string) => ({
 const plainUdpBootstrap = { static_resources: { listeners: [{ name: "dns", address: makeSocketAddress("UDP") }] } };
 
 Deno.test("doctor fails a plain UDP listener if the serving Envoy is older than 1.40", async () => {
-  const old = (await runBootstrapChecks(plainUdpBootstrap))("udp");
+  const old = (await checkBootstrapAndGetFindingLookup(plainUdpBootstrap))("udp");
   assert.equal(old.verdict, "fail");
   assert.match(
     old.found,
     /dns: with Envoy 1\.39\.3 as the predecessor, clients get no responses from LIVE until the predecessor exits \(parent_shutdown_time 45s\)/,
   );
-  assert.equal((await runBootstrapChecks(plainUdpBootstrap, "x/1.40.0/y"))("udp").verdict, "ok");
-  assert.equal((await runBootstrapChecks(plainUdpBootstrap, "x/2.1.0/y"))("udp").verdict, "ok");
+  assert.equal((await checkBootstrapAndGetFindingLookup(plainUdpBootstrap, "x/1.40.0/y"))("udp").verdict, "ok");
+  assert.equal((await checkBootstrapAndGetFindingLookup(plainUdpBootstrap, "x/2.1.0/y"))("udp").verdict, "ok");
 });
 
 Deno.test("doctor accepts HTTP/3 and TCP listeners, reads camelCase fields and notes that LDS listeners are unchecked", async () => {
   const quic = { name: "h3", address: makeSocketAddress("UDP"), udpListenerConfig: { quicOptions: {} } };
-  const found = (await runBootstrapChecks({
+  const found = (await checkBootstrapAndGetFindingLookup({
     staticResources: { listeners: [quic, { name: "tcp", address: makeSocketAddress("TCP") }] },
   }))("udp");
   assert.deepEqual([found.verdict, found.found], ["ok", "1 HTTP/3 listener, not interrupted by a handoff"]);
@@ -39,11 +43,12 @@ Deno.test("doctor accepts HTTP/3 and TCP listeners, reads camelCase fields and n
       listeners: [{ address: { socketAddress: { protocol: "UDP", address: "::1", portValue: 53 } } }],
     },
   };
-  assert.match((await runBootstrapChecks(camel))("udp").found, /::1:53/);
-  const lds =
-    (await runBootstrapChecks({ dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout: "0s" } } }))(
-      "udp",
-    );
+  assert.match((await checkBootstrapAndGetFindingLookup(camel))("udp").found, /::1:53/);
+  const lds = (await checkBootstrapAndGetFindingLookup({
+    dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout: "0s" } },
+  }))(
+    "udp",
+  );
   assert.match(lds.found, /listeners from a control plane were not checked/);
 });
 
@@ -56,38 +61,46 @@ Deno.test("doctor warns if initial_fetch_timeout lets a successor go LIVE withou
       lds_config: { ...source, ...more },
     },
   });
-  const byDefault = (await runBootstrapChecks(makeAdsBootstrap({})))("control_plane");
+  const byDefault = (await checkBootstrapAndGetFindingLookup(makeAdsBootstrap({})))("control_plane");
   assert.equal(byDefault.verdict, "warn");
   assert.match(byDefault.found, /initial_fetch_timeout of cds_config, lds_config is 15s \(default\)/);
   assert.match(byDefault.found, /after 30s a successor becomes LIVE without/);
-  const shortTimeout = (await runBootstrapChecks(makeAdsBootstrap({}), "x/1.40.0/y", { live_timeout: "20s" }))(
-    "control_plane",
-  );
+  const shortTimeout =
+    (await checkBootstrapAndGetFindingLookup(makeAdsBootstrap({}), "x/1.40.0/y", { live_timeout: "20s" }))(
+      "control_plane",
+    );
   assert.deepEqual([shortTimeout.verdict, /live_timeout 20s expires first/.test(shortTimeout.found)], [
     "ok",
     true,
   ]);
   assert.match(byDefault.todo ?? "", /initial_fetch_timeout: 0s/);
   assert.match(
-    (await runBootstrapChecks(makeAdsBootstrap({ initial_fetch_timeout: "5s" })))("control_plane").found,
+    (await checkBootstrapAndGetFindingLookup(makeAdsBootstrap({ initial_fetch_timeout: "5s" })))("control_plane").found,
     /is 5s/,
   );
   assert.equal(
-    (await runBootstrapChecks(makeAdsBootstrap({ initial_fetch_timeout: "0s" })))("control_plane").verdict,
+    (await checkBootstrapAndGetFindingLookup(makeAdsBootstrap({ initial_fetch_timeout: "0s" })))("control_plane")
+      .verdict,
     "ok",
   );
   assert.equal(
-    (await runBootstrapChecks(makeAdsBootstrap({ initialFetchTimeout: "0s" })))("control_plane").verdict,
+    (await checkBootstrapAndGetFindingLookup(makeAdsBootstrap({ initialFetchTimeout: "0s" })))("control_plane").verdict,
     "ok",
   );
-  assert.equal((await runBootstrapChecks({}))("control_plane").found, "the bootstrap uses no control plane");
+  assert.equal(
+    (await checkBootstrapAndGetFindingLookup({}))("control_plane").found,
+    "the bootstrap uses no control plane",
+  );
   const files = { dynamic_resources: { cds_config: { path_config_source: { path: "/x" } } } };
-  assert.equal((await runBootstrapChecks(files))("control_plane").found, "the bootstrap uses no control plane");
+  assert.equal(
+    (await checkBootstrapAndGetFindingLookup(files))("control_plane").found,
+    "the bootstrap uses no control plane",
+  );
 });
 
 Deno.test("doctor includes --config-yaml and reports unknown for an unreadable bootstrap", async () => {
   const more = { envoy_args: ["--config-yaml", JSON.stringify(plainUdpBootstrap)] };
-  assert.equal((await runBootstrapChecks({}, "x/1.39.3/y", more))("udp").verdict, "fail");
+  assert.equal((await checkBootstrapAndGetFindingLookup({}, "x/1.39.3/y", more))("udp").verdict, "fail");
   await using host = createFakeMachine();
   const findings = await checkBootstrap(host.running({}, { envoy_config: host.dir.at("absent.yaml") }));
   assert.deepEqual(findings.map(({ verdict }) => verdict), ["unknown", "unknown"]);

@@ -336,14 +336,14 @@ Deno.test("an unusable standby in an unchanged pod blocks the rollout only until
  * Makes the node at index `at` run the new bootstrap without approval, as after a SIGHUP, and report it as LIVE for
  * `liveForMs`.
  */
-function applyWithoutApproval(world: SimulatedFleet, at: number, liveForMs = 1_000_000): void {
+function forceNodeToTargetBootstrap(world: SimulatedFleet, at: number, liveForMs = 1_000_000): void {
   Object.assign(world.nodes[at]!, { bootstrap: world.goal.bootstrap, liveAtMs: world.nowMs - liveForMs });
 }
 
 Deno.test("a node that took a change without approval does not count as the canary", () => {
   const world = createStableFleet(5, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
-  applyWithoutApproval(world, 4);
+  forceNodeToTargetBootstrap(world, 4);
   assert.deepEqual(runUntilIdle(world).filter((line) => line.includes("approve two")), ["pod-node1 approve two,one"]);
 });
 
@@ -351,7 +351,7 @@ Deno.test("a named canary that took a change without approval must still pass it
   const world = createStableFleet(4);
   world.spec = { ...SPEC, canary: { kind: "named", nodes: ["node3"] } };
   world.goal = { ...OLD, bootstrap: "two" };
-  applyWithoutApproval(world, 2, 0);
+  forceNodeToTargetBootstrap(world, 2, 0);
   assert.deepEqual(runUntilIdle(world).slice(0, 6), [
     "pod-node3 check",
     "wait for the verdict (pod-node3)",

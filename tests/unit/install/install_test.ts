@@ -11,7 +11,7 @@ import { type TempDir, tempDir } from "../../support/tempdir.ts";
 
 const NAMES = [...programFiles, manifestName];
 
-function writeSource(directory: TempDir, release: string): string {
+function writeFakeReleaseDirectory(directory: TempDir, release: string): string {
   const texts = programFiles.map((name): [string, string] => [name, `${name} of ${release}`]);
   for (const [name, text] of texts) directory.write(`${release}/${name}`, text);
   const manifest = Object.fromEntries(texts.map(([name, text]) => [name, sha256(text)])) as Manifest;
@@ -28,7 +28,7 @@ const readOctalMode = (path: string) => (Deno.statSync(path).mode! & 0o7777).toS
 
 Deno.test("install copies every file and sets its mode", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const target = directory.at("some/where");
   assert.equal(summariseInstallation(await install(source, target)), NAMES.map(() => "installed").join());
   assert.deepEqual(listFileNames(target), [...NAMES].sort());
@@ -40,7 +40,7 @@ Deno.test("install copies every file and sets its mode", async () => {
 
 Deno.test("install sets file modes regardless of the umask", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const before = Deno.umask(0o077);
   await install(source, directory.at("to")).finally(() => Deno.umask(before));
   assert.equal(readOctalMode(directory.at("to/epochd")), "755");
@@ -48,7 +48,7 @@ Deno.test("install sets file modes regardless of the umask", async () => {
 
 Deno.test("installing the same version again leaves every file untouched", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const target = directory.at("to");
   await install(source, target);
   const before = NAMES.map((name) => Deno.statSync(`${target}/${name}`));
@@ -60,10 +60,10 @@ Deno.test("installing the same version again leaves every file untouched", async
 Deno.test("install replaces files by rename, so open file handles keep the old contents", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
-  await install(writeSource(directory, "first"), target);
+  await install(writeFakeReleaseDirectory(directory, "first"), target);
   using running = Deno.openSync(`${target}/epochd`);
   assert.equal(
-    summariseInstallation(await install(writeSource(directory, "second"), target)),
+    summariseInstallation(await install(writeFakeReleaseDirectory(directory, "second"), target)),
     NAMES.map(() => "replaced").join(),
   );
   const old = new Uint8Array(100);
@@ -73,7 +73,7 @@ Deno.test("install replaces files by rename, so open file handles keep the old c
 
 Deno.test("install replaces only the files that are damaged or have the wrong mode", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const target = directory.at("to");
   await install(source, target);
   Deno.writeTextFileSync(`${target}/epochd-probe`, "cut");
@@ -89,7 +89,7 @@ Deno.test("install replaces a symlink without writing to its target", async () =
   const elsewhere = directory.write("elsewhere", "mine");
   Deno.mkdirSync(target);
   Deno.symlinkSync(elsewhere, `${target}/epochd`);
-  await install(writeSource(directory, "first"), target);
+  await install(writeFakeReleaseDirectory(directory, "first"), target);
   assert.equal(Deno.readTextFileSync(elsewhere), "mine");
   assert.equal(Deno.lstatSync(`${target}/epochd`).isFile, true);
 });
@@ -97,7 +97,7 @@ Deno.test("install replaces a symlink without writing to its target", async () =
 for (const name of programFiles) {
   Deno.test(`install fails and copies nothing if the source lacks ${name}`, async () => {
     await using directory = tempDir();
-    const source = writeSource(directory, "first");
+    const source = writeFakeReleaseDirectory(directory, "first");
     Deno.removeSync(`${source}/${name}`);
     const problem = summariseInstallation(await install(source, directory.at("to")));
     assert.equal(problem, `cannot read ${source}/${name}: it does not exist, expected it next to ${source}/SHA256SUMS`);
@@ -106,9 +106,9 @@ for (const name of programFiles) {
 
   Deno.test(`install fails and copies nothing if the source's ${name} is truncated`, async () => {
     await using directory = tempDir();
-    const source = writeSource(directory, "second");
+    const source = writeFakeReleaseDirectory(directory, "second");
     const target = directory.at("to");
-    await install(writeSource(directory, "first"), target);
+    await install(writeFakeReleaseDirectory(directory, "first"), target);
     Deno.truncateSync(`${source}/${name}`, 4);
     const problem = summariseInstallation(await install(source, target));
     assert.ok(problem.startsWith(`${source}/${name} is truncated or modified: 4 bytes with sha256 `), problem);
@@ -119,7 +119,7 @@ for (const name of programFiles) {
 
 Deno.test("install rejects a source whose SHA256SUMS is missing or invalid", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const list = `${source}/${manifestName}`;
   const manifestText = Deno.readTextFileSync(list);
   const cases: [text: string | undefined, problem: string][] = [
@@ -140,7 +140,7 @@ Deno.test("install rejects a source whose SHA256SUMS is missing or invalid", asy
 
 Deno.test("install reports the path that it cannot write and leaves existing files alone", async () => {
   await using directory = tempDir();
-  const source = writeSource(directory, "first");
+  const source = writeFakeReleaseDirectory(directory, "first");
   const file = directory.write("file", "");
   assert.equal(
     summariseInstallation(await install(source, file)),
@@ -164,14 +164,14 @@ Deno.test("install removes only the temporary files of an interrupted installati
   const target = directory.at("to");
   directory.write("to/epochd.epochd-install.tmp", "half");
   directory.write("to/notes.tmp", "someone's");
-  await install(writeSource(directory, "first"), target);
+  await install(writeFakeReleaseDirectory(directory, "first"), target);
   assert.deepEqual(listFileNames(target), [...NAMES, "notes.tmp"].sort());
 });
 
 Deno.test("concurrent installations leave complete files from a single version", async () => {
   await using directory = tempDir();
   const target = directory.at("to");
-  const sources = ["first", "second"].map((release) => writeSource(directory, release));
+  const sources = ["first", "second"].map((release) => writeFakeReleaseDirectory(directory, release));
   const installations = await Promise.all([...sources, ...sources].map((source) => install(source, target)));
   for (const installation of installations) {
     assert.equal(installation.kind, "installed", summariseInstallation(installation));

@@ -10,7 +10,7 @@ function makeEpochStatus(role: EpochStatus["role"]): EpochStatus {
   return { epoch: 1, attempt: 1, role, bootstrapDigest: "b", binaryDigest: "c", admin: "127.0.0.1:1", ageMs: 1 };
 }
 
-function observeFakeSupervisor(
+function createTelemetryForFakeSupervisor(
   control: FakeControl,
   directory: string,
   connectionCount: () => Promise<ConnectionCount | undefined> = () => Promise.resolve(undefined),
@@ -29,7 +29,7 @@ function observeFakeSupervisor(
 Deno.test("metrics include events from before the first scrape, even those evicted from the event buffer", async () => {
   await using dir = tempDir();
   const control = new FakeControl(1_000);
-  const telemetry = observeFakeSupervisor(control, dir.path);
+  const telemetry = createTelemetryForFakeSupervisor(control, dir.path);
   telemetry.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
     control.emit({ kind: "stale_event", of: "identity", attempt: i });
@@ -47,7 +47,7 @@ Deno.test("connection counts are cached for a second and include the predecessor
   await using dir = tempDir();
   const control = new FakeControl();
   let polls = 0;
-  const telemetry = observeFakeSupervisor(control, dir.path, () => {
+  const telemetry = createTelemetryForFakeSupervisor(control, dir.path, () => {
     polls++;
     return Promise.resolve({ active: 5, draining: 2 });
   });
@@ -66,7 +66,7 @@ Deno.test("connection counts are cached for a second and include the predecessor
 Deno.test("a handoff appears in the history with its caller, both while in progress and afterwards", async () => {
   await using dir = tempDir();
   const control = new FakeControl();
-  const telemetry = observeFakeSupervisor(control, dir.path);
+  const telemetry = createTelemetryForFakeSupervisor(control, dir.path);
   const facts = makeHandoffFacts("r1");
   telemetry.recordRequester("r1", "unix socket");
   control.emit(facts.began);
@@ -82,7 +82,7 @@ Deno.test("a predecessor's connections are a gauge while it drains and are count
   await using dir = tempDir();
   const control = new FakeControl();
   let draining = 3;
-  const telemetry = observeFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
+  const telemetry = createTelemetryForFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
   const readMetric = async (name: string) =>
     new RegExp(`^${name}\\{service="edge"\\} (\\d+)$`, "m").exec((await telemetry.metrics()).text)?.[1];
   assert.equal(await readMetric("epochd_connections_cut_total"), "0");

@@ -21,7 +21,7 @@ function makeUpload(text: string): Upload {
 
 type CheckResult = { readonly version: string } | Refusal;
 
-async function createSwitchFixture() {
+async function createBinarySwitchFixture() {
   const directory = tempDir();
   const store = new FileBinaryStore(
     directory.at("slots"),
@@ -99,7 +99,7 @@ async function createSwitchFixture() {
 const getOutcomeName = (switched: SwitchResult) => switched.kind === "refused" ? switched.refusal.name : switched.kind;
 
 Deno.test("a binary that passes probation stays current and becomes the previous binary at the next push", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: one });
   const listed = await fixture.change.list();
@@ -111,7 +111,7 @@ Deno.test("a binary that passes probation stays current and becomes the previous
 });
 
 Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
   await fixture.undo(fixture.store.getBinaryPath(one));
@@ -122,7 +122,7 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
 });
 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   let undone = Promise.resolve();
   fixture.world.onTrigger = () => undone = fixture.links.revertBinarySwitch("it was dropped", "/envoy");
   strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
@@ -132,7 +132,7 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
 });
 
 Deno.test("a push is refused while another switch is in progress or the service is stopping", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const unblockCheck = fixture.blockCheck();
   const first = fixture.change.push(makeUpload("one"), options);
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy");
@@ -144,13 +144,13 @@ Deno.test("a push is refused while another switch is in progress or the service 
     fixture.world.switched = switched;
     strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy", switched);
   }
-  await using other = await createSwitchFixture();
+  await using other = await createBinarySwitchFixture();
   other.world.notNow = "it is stopping";
   strictEqual(getOutcomeName(await other.change.push(makeUpload("two"), options)), "push_not_now");
 });
 
 Deno.test("if the epoch on probation dies while the next push is checked, both binaries are discarded", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   await fixture.pushAndGoLive("one");
   const unblockCheck = fixture.blockCheck();
   const second = fixture.change.push(makeUpload("two"), options);
@@ -163,7 +163,7 @@ Deno.test("if the epoch on probation dies while the next push is checked, both b
 });
 
 Deno.test("a push is refused if the epoch on probation dies while the symlinks are being written", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   await fixture.pushAndGoLive("one");
   const { store } = fixture;
   const switchTo = store.switchTo.bind(store);
@@ -179,7 +179,7 @@ Deno.test("a push is refused if the epoch on probation dies while the symlinks a
 });
 
 Deno.test("probation can end while the next push is being received, and that push continues", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   const unblockCheck = fixture.blockCheck();
   const second = fixture.change.push(makeUpload("two"), options);
@@ -192,7 +192,7 @@ Deno.test("probation can end while the next push is being received, and that pus
 });
 
 Deno.test("a binary accepted just before shutdown needs no repair at the next start", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   void fixture.keep();
   await fixture.links.flushWritesAndUnlock();
@@ -204,7 +204,7 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
 });
 
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   await fixture.undo(fixture.store.getBinaryPath(one));
   deepStrictEqual([await fixture.store.readSymlinkTargets(), fixture.loggedKinds()], [{ current: one }, [
@@ -213,7 +213,7 @@ Deno.test("a binary that another handoff has already started is not rolled back"
 });
 
 Deno.test("a binary that fails its check is not stored, and the store's lock is released", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   fixture.world.checkResult = refusal("hot_restart_version_differs", "other");
   strictEqual(getOutcomeName(await fixture.change.push(makeUpload("one"), options)), "hot_restart_version_differs");
   deepStrictEqual(await fixture.store.list(undefined), []);
@@ -222,14 +222,14 @@ Deno.test("a binary that fails its check is not stored, and the store's lock is 
 });
 
 Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   fixture.world.checkResult = (path: string) => refusal("binary_not_elf", `run ${path}: not an ELF executable`);
   const pushed = await fixture.change.push(makeUpload("one"), options);
   strictEqual(pushed.kind === "refused" && pushed.refusal.detail, "run the pushed executable: not an ELF executable");
 });
 
 Deno.test("after a rollback from a binary that another tool linked, `current` points to the serving binary", async () => {
-  await using fixture = await createSwitchFixture();
+  await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   await fixture.keep();
   const received = await fixture.store.receive(makeUpload("two"));
@@ -243,7 +243,7 @@ Deno.test("after a rollback from a binary that another tool linked, `current` po
 
 Deno.test("if a push fails as the serving epoch dies, `current` is rolled back unless another tool has changed it", async () => {
   for (const isNewer of [false, true]) {
-    await using fixture = await createSwitchFixture();
+    await using fixture = await createBinarySwitchFixture();
     const { links, store } = fixture;
     const one = await fixture.pushAndGoLive("one");
     await fixture.keep();

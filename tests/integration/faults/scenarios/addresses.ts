@@ -114,7 +114,7 @@ export const scenarios: readonly Scenario[] = [{
     }
     await fixture.assertHealthy(0);
     assert.deepEqual([fixture.countEvents("epoch_spawned", begun), fixture.countEvents("admin_lost")], [0, 0]);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `${UNBINDABLE_CASES.length} bootstraps refused; epoch 0 unaffected`;
   },
 }, {
@@ -134,7 +134,7 @@ export const scenarios: readonly Scenario[] = [{
     );
     assert.equal(fixture.countEvents("epoch_spawned", since), 0);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "refused; epoch 0 unaffected";
   },
 }, {
@@ -171,7 +171,7 @@ export const scenarios: readonly Scenario[] = [{
     // This refusal is not cached as refused_before, because the port may have become free.
     assert.equal(refused.refusal, "address_in_use");
     assert.equal(fixture.countEvents("epoch_spawned", since), 0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "2 attempts; no Envoy started";
   },
 }, {
@@ -192,7 +192,7 @@ export const scenarios: readonly Scenario[] = [{
     const live = await fixture.sighupAndWait();
     assert.equal(live.to, 1);
     await fixture.waitForHandoffDone(live);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "two handoffs";
   },
 }, {

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import type { BootstrapOptions } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
-import { createCountingEnvoy } from "../support/envoy_wrappers.ts";
+import { createInvocationCountingEnvoyWrapper } from "../support/envoy_wrappers.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
 
@@ -20,7 +20,7 @@ interface InvalidBootstrapCase {
   readonly detailPattern: RegExp;
 }
 
-function renderWithChange(fixture: ScenarioFixture, change: NonNullable<BootstrapOptions["change"]>): string {
+function renderModifiedBootstrap(fixture: ScenarioFixture, change: NonNullable<BootstrapOptions["change"]>): string {
   return fixture.renderBootstrap({ change });
 }
 
@@ -40,20 +40,26 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
   {
     description: "a field of the wrong type",
     text: (fixture) =>
-      renderWithChange(fixture, (it) => it.static_resources.listeners[0].address.socket_address.port_value = "soon"),
+      renderModifiedBootstrap(
+        fixture,
+        (it) => it.static_resources.listeners[0].address.socket_address.port_value = "soon",
+      ),
     refusal: "bootstrap_invalid",
     detailPattern: /port_value|soon/,
   },
   {
     description: "a value out of range",
     text: (fixture) =>
-      renderWithChange(fixture, (it) => it.static_resources.listeners[0].address.socket_address.port_value = 70_000),
+      renderModifiedBootstrap(
+        fixture,
+        (it) => it.static_resources.listeners[0].address.socket_address.port_value = 70_000,
+      ),
     refusal: "bootstrap_invalid",
     detailPattern: /port_?value/i,
   },
   {
     description: "a route to an unknown cluster",
-    text: (fixture) => renderWithChange(fixture, (it) => it.static_resources.clusters.shift()),
+    text: (fixture) => renderModifiedBootstrap(fixture, (it) => it.static_resources.clusters.shift()),
     refusal: "bootstrap_invalid",
     detailPattern: /unknown cluster 'upstream'/,
   },
@@ -85,14 +91,14 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
   },
   {
     description: "no admin",
-    text: (fixture) => renderWithChange(fixture, (it) => delete it.admin),
+    text: (fixture) => renderModifiedBootstrap(fixture, (it) => delete it.admin),
     refusal: "admin_address_missing",
     detailPattern: /no admin; expected an admin with a fixed address/,
   },
   {
     description: "an admin whose allow_paths excludes /server_info",
     text: (fixture) =>
-      renderWithChange(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
+      renderModifiedBootstrap(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
     refusal: "admin_paths_missing",
     detailPattern: /does not allow \/server_info, .*; expected it to allow/,
   },
@@ -159,7 +165,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
 }, {
   name: "a repeated invalid bootstrap is validated once and refused from the cache after that",
   async run(context) {
-    const counted = createCountingEnvoy(context, envoyPath());
+    const counted = createInvocationCountingEnvoyWrapper(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: counted.path });
     const bad = `${fixture.renderBootstrap()}\nno_such_field: 1\n`;
     const good = fixture.renderBootstrap();
@@ -182,7 +188,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     assert.equal(counted.countValidations(), 1);
     assert.equal(counted.countStarts(), 1);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "one validation for six attempts; `restart --wait` exits with 1 and the reason";
   },
 }, {
@@ -215,7 +221,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
     fixture.writeBootstrapText(good);
     await fixture.waitForEvent("content_restored", undefined, since);
     assert.equal(fixture.countEvents("epoch_spawned"), 1);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "no handoff; epoch 0 kept serving, also after the file was restored";
   },
 }, {
@@ -236,7 +242,7 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   name: "a bootstrap with duplicate listener names is applied without failed requests",
   async run(context) {
     const fixture = await context.startServing();
-    const epoch = await fixture.applyValidChange({
+    const epoch = await fixture.editBootstrapAndAwaitHandoff({
       change: (it) => {
         const copy = structuredClone(it.static_resources.listeners[0]);
         copy.address.socket_address.port_value = freePort();

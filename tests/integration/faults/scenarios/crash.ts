@@ -23,7 +23,7 @@ const LONG_DRAIN = { parentShutdownTimeMs: 8_000 };
 const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
 
 /** Asserts that epochd exits with `code` and leaves no ready marker, Envoy or hot restart socket behind. */
-async function assertExitsCleanly(fixture: ScenarioFixture, code: number): Promise<void> {
+async function assertExitCodeAndNoLeftovers(fixture: ScenarioFixture, code: number): Promise<void> {
   assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, code);
   assert.equal(fixture.hasReadyMarker(), false);
   await until(
@@ -61,7 +61,7 @@ async function crashDuringStuckHandoff(
   const { epoch } = await waitForSingleEpoch(fixture);
   await fixture.assertHealthy(epoch);
   assert.ok(!fixture.traffic.snapshot().generations.includes("stuck"));
-  await fixture.applyValidChange();
+  await fixture.editBootstrapAndAwaitHandoff();
   return `epoch ${epoch} serves the last good bootstrap`;
 }
 
@@ -99,7 +99,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await held.finish()).kind, "complete");
     await fixture.assertHealthy(1);
     assert.equal(fixture.countEvents("handoff_done"), 1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return `epoch 1 restarted; connections refused for ${gap} ms; the stream completed`;
   },
 }, {
@@ -118,7 +118,7 @@ export const scenarios: readonly Scenario[] = [{
       await fixture.waitForEvent("epoch_live", undefined, since);
     }
     assert.ok(revivals >= 1 && revivals <= 5, `${revivals} restarts`);
-    await assertExitsCleanly(fixture, 1);
+    await assertExitCodeAndNoLeftovers(fixture, 1);
     return `${revivals} restarts, then exit 1`;
   },
 }, {
@@ -144,7 +144,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing();
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-    await assertExitsCleanly(fixture, 1);
+    await assertExitCodeAndNoLeftovers(fixture, 1);
     return "exit 1";
   },
 }, {
@@ -152,12 +152,12 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
-    await fixture.applyValidChange();
+    await fixture.editBootstrapAndAwaitHandoff();
     const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     const gap = await waitForOutageDurationMs(fixture, since);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
@@ -172,7 +172,7 @@ export const scenarios: readonly Scenario[] = [{
       if (action === "restart") await fixture.waitForEvent("epoch_live", undefined, since);
     }
     assert.equal(fixture.countEvents("restart_paused"), 1);
-    await assertExitsCleanly(fixture, 1);
+    await assertExitCodeAndNoLeftovers(fixture, 1);
     return "two restarts, the second after a backoff, then exit 1";
   },
 }, {
@@ -187,7 +187,7 @@ export const scenarios: readonly Scenario[] = [{
     // The new epoch's number depends on which of the two exits epochd sees first.
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     return `restarted as epoch ${epoch}; connections refused for ${gap} ms`;
   },
 }, {
@@ -205,7 +205,7 @@ export const scenarios: readonly Scenario[] = [{
     const ended = fixture.epochd.exit.then(() => undefined);
     const epoch = await Promise.race([serves.catch(() => undefined), ended]);
     if (epoch === undefined) {
-      await assertExitsCleanly(fixture, 1);
+      await assertExitCodeAndNoLeftovers(fixture, 1);
       return "exit 1";
     }
     await fixture.assertHealthy(1);
@@ -237,7 +237,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     return `epoch ${epoch} serves`;
   },
 }, {
@@ -246,7 +246,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing();
     await postQuitQuitQuit(fixture);
-    await assertExitsCleanly(fixture, 1);
+    await assertExitCodeAndNoLeftovers(fixture, 1);
     const died = await fixture.waitForEvent("serving_epoch_died", undefined, 0);
     assert.deepEqual([died.exitCode, died.answer], [0, "exit"]);
     return "exit 1";
@@ -260,7 +260,7 @@ export const scenarios: readonly Scenario[] = [{
     await postQuitQuitQuit(fixture);
     const gap = await waitForOutageDurationMs(fixture, since);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
@@ -285,7 +285,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     return `epoch ${epoch} serves; the terminated Envoy also terminated its predecessor`;
   },
 }, {

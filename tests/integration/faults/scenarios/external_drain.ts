@@ -60,7 +60,7 @@ export const scenarios: readonly Scenario[] = [{
     await postToAdmin(fixture, "/healthcheck/ok");
     await fixture.waitForEvent("epoch_restored", undefined, since);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "reported as not ready; requests kept working";
   },
 }];

@@ -86,7 +86,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("admin_restored", undefined, again);
     await fixture.waitForEvent("ready_changed", (event) => event.ready === true, again);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `detected after ${tookMs} ms; ready again after SIGCONT; requests were only delayed`;
   },
 }, {
@@ -100,7 +100,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).exitSignal, "SIGKILL");
     await fixture.waitForEvent("epoch_live", undefined, since);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "killed and restarted as epoch 0";
   },
 }, {
@@ -179,7 +179,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, since);
     await fixture.waitForEvent("handoff_live", undefined, since);
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "not ready while paused, then epoch 1 serves";
   },
 }, {
@@ -193,7 +193,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(fixture.countEvents("epoch_hung", since), 0);
     assert.equal(fixture.countEvents("predecessor_overdue", since), 0);
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "epochd sent SIGCONT; the predecessor exited normally; epoch 1 serves";
   },
 }, {

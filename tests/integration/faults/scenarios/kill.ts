@@ -19,7 +19,7 @@ const KILL_POINTS = 20;
 type KillOutcome = "failed" | "revived";
 
 /** Starts a handoff, kills the successor `afterMs` after its epoch_spawned event, and waits for epochd to recover. */
-async function killChildAfter(
+async function startHandoffAndKillSuccessorAfter(
   fixture: ScenarioFixture,
   afterMs: number,
 ): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
@@ -67,7 +67,7 @@ async function waitForRecovery(
 }
 
 /** Performs one normal handoff and returns the milliseconds from spawn to LIVE. */
-async function measureStartMs(fixture: ScenarioFixture): Promise<number> {
+async function measureSuccessorStartupMs(fixture: ScenarioFixture): Promise<number> {
   const since = fixture.getLogPosition();
   const live = fixture.waitForEvent("epoch_live", undefined, since);
   const done = fixture.waitForEvent("handoff_done", undefined, since);
@@ -88,12 +88,12 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
     mayFail: ["refused", "reset", "closed_early"],
     async run(context) {
       const fixture = await context.startServing({ extraArguments: NO_RETRY });
-      const startMs = await measureStartMs(fixture);
+      const startMs = await measureSuccessorStartupMs(fixture);
       const fates: Record<KillOutcome, number> = { failed: 0, revived: 0 };
       for (const index of indices) {
         const before = fixture.traffic.snapshot().failed;
         const since = fixture.getLogPosition();
-        const { fate, epoch } = await killChildAfter(fixture, startMs * index / (KILL_POINTS - 1));
+        const { fate, epoch } = await startHandoffAndKillSuccessorAfter(fixture, startMs * index / (KILL_POINTS - 1));
         fates[fate]++;
         await fixture.assertHealthy(epoch);
         const failed = fixture.traffic.snapshot().failed - before;
@@ -170,7 +170,7 @@ function createKillBeforeFlagClearScenario(pauseAt: "epoch_spawned" | "epoch_pro
       assert.deepEqual(await waitForRecovery(fixture, since, 0), { fate: "revived", epoch: 1 });
       const gap = await fixture.waitForEvent("service_gap", undefined, since);
       await fixture.assertHealthy(1);
-      assert.equal(await fixture.applyValidChange(), 2);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
       return `treated as a crash after LIVE; a new epoch served ${gap.refusedMs} ms later`;
     },
   };
@@ -193,7 +193,7 @@ export const scenarios: readonly Scenario[] = [...kills, ...flagStillSet, {
     const { fate, epoch } = await waitForRecovery(fixture, since, 0);
     assert.deepEqual({ fate, epoch }, { fate: "failed", epoch: 1 });
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "treated as a successor that failed to start";
   },
 }];

@@ -41,7 +41,7 @@ async function startWithDrainingPredecessor(
  * Sends `signal` to the predecessor Envoy. Returns the pid of the stand-in process that epochd starts to respond on the
  * dead Envoy's hot restart socket.
  */
-async function killPredecessor(
+async function killPredecessorAndGetStandInPid(
   fixture: ScenarioFixture,
   epoch: number,
   signal: Deno.Signal = "SIGKILL",
@@ -92,16 +92,16 @@ async function startWithTerminatingPredecessor(context: ScenarioContext): Promis
   return { fixture, standIn, resumePredecessor };
 }
 
-async function forEachEnvoyVersion(run: (version: EnvoyVersion) => Promise<unknown>): Promise<void> {
+async function runConcurrentlyForEachEnvoyVersion(run: (version: EnvoyVersion) => Promise<unknown>): Promise<void> {
   await Promise.all(ENVOY_VERSIONS.map(run));
 }
 
 const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scenario => ({
   name: `the successor keeps serving when its draining predecessor dies of ${signal}, on every Envoy version`,
   async run(context) {
-    await forEachEnvoyVersion(async (version) => {
+    await runConcurrentlyForEachEnvoyVersion(async (version) => {
       const fixture = await startWithDrainingPredecessor(context, version);
-      await killPredecessor(fixture, 0, signal);
+      await killPredecessorAndGetStandInPid(fixture, 0, signal);
       assert.match(
         (await fixture.fetchStatus()).note ?? "",
         /^epoch 0 died while draining; a stand-in responds to epoch 1/,
@@ -142,13 +142,13 @@ const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") 
 export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "each stand-in exits normally when six predecessors in a row are killed",
   async run(context) {
-    await forEachEnvoyVersion(async (version) => {
+    await runConcurrentlyForEachEnvoyVersion(async (version) => {
       const fixture = await startWithDrainingPredecessor(context, version, {
         ...OUTLASTS_ABORT,
         extraArguments: ["--min-gap", "0"],
       });
       for (let epoch = 0; epoch < 6; epoch++) {
-        await killPredecessor(fixture, epoch);
+        await killPredecessorAndGetStandInPid(fixture, epoch);
         const since = fixture.getLogPosition();
         assert.equal((await fixture.sighupAndWait()).to, epoch + 2);
         await waitForStandInProcessExit(fixture, epoch, since);
@@ -165,7 +165,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
     await fixture.waitForEvent("trigger_deferred", undefined, since);
-    await killPredecessor(fixture, 0);
+    await killPredecessorAndGetStandInPid(fixture, 0);
     assert.equal((await fixture.waitForEvent("handoff_live", undefined, since)).to, 2);
     await waitForStandInProcessExit(fixture, 0, since);
     await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
@@ -174,7 +174,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
 }, {
   name: "the stand-in replies to a request that the killed predecessor left unanswered, on every Envoy version",
   async run(context) {
-    await forEachEnvoyVersion(async (version) => {
+    await runConcurrentlyForEachEnvoyVersion(async (version) => {
       const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
       const admin = { port: fixture.adminPort };
       // epochd resumes a paused predecessor, so keep pausing it until a request is pending on its socket.
@@ -187,7 +187,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
       } finally {
         clearInterval(hold);
       }
-      await killPredecessor(fixture, 0);
+      await killPredecessorAndGetStandInPid(fixture, 0);
       await until(
         "the successor's admin responds",
         () => serverInfo(admin).then(({ epoch }) => epoch === 1, () => false),
@@ -201,7 +201,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "a killed stand-in is restarted",
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.39.3");
-    const first = await killPredecessor(fixture, 0);
+    const first = await killPredecessorAndGetStandInPid(fixture, 0);
     const since = fixture.getLogPosition();
     Deno.kill(first, "SIGKILL");
     await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
@@ -219,7 +219,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
       parentShutdownTimeMs: 60_000,
       extraArguments: ["--on-crash", "restart"],
     });
-    let pid = await killPredecessor(fixture, 0);
+    let pid = await killPredecessorAndGetStandInPid(fixture, 0);
     for (;;) {
       const since = fixture.getLogPosition();
       Deno.kill(pid, "SIGKILL");
@@ -236,9 +236,9 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
 }, {
   name: "stopping epochd while a stand-in runs exits with 0 and leaves no process behind",
   async run(context) {
-    await forEachEnvoyVersion(async (version) => {
+    await runConcurrentlyForEachEnvoyVersion(async (version) => {
       const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
-      const pid = await killPredecessor(fixture, 0);
+      const pid = await killPredecessorAndGetStandInPid(fixture, 0);
       await fixture.traffic.stop();
       fixture.epochd.signal("SIGTERM");
       assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
@@ -258,7 +258,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.38.3", { parentShutdownTimeMs: 60_000 });
-    const pid = await killPredecessor(fixture, 0);
+    const pid = await killPredecessorAndGetStandInPid(fixture, 0);
     Deno.kill(fixture.epochd.pid, "SIGKILL");
     await until("the stand-in has exited", () => !isAlive(pid));
     // This is slow: before it exits, Envoy tries ten times to send Terminate to its missing parent.
@@ -309,7 +309,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
   name: "a handoff that starts just as the stand-in is killed waits for its replacement",
   async run(context) {
     const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
-    const standIn = await killPredecessor(fixture, 0);
+    const standIn = await killPredecessorAndGetStandInPid(fixture, 0);
     const since = fixture.getLogPosition();
     Deno.kill(standIn, "SIGKILL");
     assert.equal((await fixture.sighupAndWait()).to, 2);

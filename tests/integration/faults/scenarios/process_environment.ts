@@ -37,7 +37,7 @@ function readSignalMask(pid: number, name: "SigIgn" | "SigBlk"): bigint {
 }
 
 /** Kills epochd before its Envoy can request the parent-death signal, then starts another epochd. */
-async function killEpochdAfterSpawn(
+async function killEpochdAfterSpawnAndRestart(
   context: ScenarioContext,
   extraArguments: readonly string[] = [],
 ): Promise<{ readonly orphaned: boolean }> {
@@ -76,7 +76,7 @@ function isPortInUse(port: number): boolean {
 }
 
 /** Bind-mounts the file `source` over `path` for the duration of the scenario. Returns false if that is not allowed. */
-function mountFile(context: ScenarioContext, source: string, path: string): boolean {
+function tryBindMountFile(context: ScenarioContext, source: string, path: string): boolean {
   const run = (command: string, ...args: string[]) =>
     new Deno.Command(command, { args, stdout: "null", stderr: "null" }).outputSync().success;
   if (!run("mount", "--bind", source, path)) return false;
@@ -93,7 +93,7 @@ export const scenarios: readonly Scenario[] = [{
       baseId: freeBaseId(),
       before: ({ directory }) => {
         const path = directory.at("envoy.yaml");
-        mounted = mountFile(context, directory.write("outside.yaml", Deno.readTextFileSync(path)), path);
+        mounted = tryBindMountFile(context, directory.write("outside.yaml", Deno.readTextFileSync(path)), path);
       },
     });
     assert.ok(mounted, "cannot bind-mount the bootstrap");
@@ -119,8 +119,8 @@ export const scenarios: readonly Scenario[] = [{
       extraArguments: ["--on-crash", "restart"],
     });
     Deno.removeSync(gone, { recursive: true });
-    assert.equal(await fixture.applyValidChange(), 1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     const { failed } = fixture.traffic.snapshot();
     assert.equal(failed, 0);
     await fixture.traffic.stop();
@@ -136,7 +136,7 @@ export const scenarios: readonly Scenario[] = [{
   name: "epochd works with inherited ignored and blocked signals, and does not pass them on to Envoy",
   async run(context) {
     const fixture = await context.startServing(withPythonPrelude(IGNORE_AND_BLOCK_SIGNALS));
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     assert.equal(fixture.countEvents("bug"), 0);
     assert.equal(readSignalMask(fixture.getEpochPid(1), "SigBlk"), 0n);
     assert.equal((readSignalMask(fixture.getEpochPid(1), "SigIgn") >> 16n) & 1n, 0n, "Envoy must not ignore SIGCHLD");
@@ -150,14 +150,14 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "an Envoy orphaned by killing epochd right after the spawn is terminated by the next epochd",
   async run(context) {
-    assert.equal((await killEpochdAfterSpawn(context)).orphaned, true);
+    assert.equal((await killEpochdAfterSpawnAndRestart(context)).orphaned, true);
     return "the orphan was terminated";
   },
 }, {
   name: "with --cross-pod, Envoy exits with its epochd even if epochd is killed right after the spawn",
   async run(context) {
     for (let round = 0; round < 5; round++) {
-      assert.equal((await killEpochdAfterSpawn(context, ["--cross-pod"])).orphaned, false);
+      assert.equal((await killEpochdAfterSpawnAndRestart(context, ["--cross-pod"])).orphaned, false);
     }
     return "no orphan in 5 kills";
   },

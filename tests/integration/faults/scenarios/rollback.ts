@@ -43,7 +43,10 @@ async function startAndUpgradeEnvoy(
 }
 
 /** Applies a bootstrap named "bad" and kills its epoch after LIVE. Returns the log position just before the kill. */
-async function applyBootstrapAndCrash(fixture: ScenarioFixture, options: { drained: boolean }): Promise<number> {
+async function applyBootstrapThenKillNewEnvoy(
+  fixture: ScenarioFixture,
+  options: { drained: boolean },
+): Promise<number> {
   const since = fixture.getLogPosition();
   fixture.writeBootstrap({ generation: "bad" });
   const live = await fixture.waitForEvent("handoff_live", undefined, since);
@@ -55,7 +58,7 @@ async function applyBootstrapAndCrash(fixture: ScenarioFixture, options: { drain
 }
 
 /** Returns the x-generation header, which identifies the serving bootstrap, from a request on a new connection. */
-async function fetchGeneration(fixture: ScenarioFixture): Promise<string> {
+async function fetchGenerationHeader(fixture: ScenarioFixture): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${fixture.listenPort}/direct`, { headers: { connection: "close" } });
   await response.body?.cancel();
   return response.headers.get("x-generation") ?? "none";
@@ -75,9 +78,9 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ extraArguments: ROLLBACK, parentShutdownTimeMs: 8_000 });
     const held = fixture.traffic.hold();
     await held.opened;
-    const since = await applyBootstrapAndCrash(fixture, { drained: false });
+    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
     const gap = await waitForRollbackOutageMs(fixture, since);
-    assert.equal(await fetchGeneration(fixture), "first");
+    assert.equal(await fetchGenerationHeader(fixture), "first");
     assert.equal((await held.finish()).kind, "complete");
     const { refused } = await fixture.assertHealthy(1);
     assert.equal(refused[0]?.refusal.name, "child_died");
@@ -88,7 +91,7 @@ export const scenarios: readonly Scenario[] = [{
     fixture.writeBootstrap({ generation: "bad" });
     const failed = await fixture.waitForEvent("handoff_failed", undefined, again);
     assert.equal(failed.refusal, "refused_before");
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return `epoch 1 serves the last good bootstrap; connections refused for ${gap} ms`;
   },
 }, {
@@ -96,11 +99,11 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
-    const since = await applyBootstrapAndCrash(fixture, { drained: true });
+    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     const gap = await waitForRollbackOutageMs(fixture, since);
-    assert.equal(await fetchGeneration(fixture), "first");
+    assert.equal(await fetchGenerationHeader(fixture), "first");
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `epoch 0 serves the last good bootstrap; connections refused for ${gap} ms`;
   },
 }, {
@@ -110,10 +113,10 @@ export const scenarios: readonly Scenario[] = [{
     const extraArguments = ["--rollback", "on-crash-within 1s", "--on-crash", "restart"];
     const fixture = await context.startServing({ extraArguments });
     // The drain outlasts the 1 s rollback window.
-    const since = await applyBootstrapAndCrash(fixture, { drained: true });
+    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "restart");
     await fixture.waitForEvent("service_gap", undefined, since);
-    assert.equal(await fetchGeneration(fixture), "bad");
+    assert.equal(await fetchGenerationHeader(fixture), "bad");
     await fixture.assertHealthy(0);
     return "restarted as epoch 0 with the same bootstrap";
   },
@@ -122,10 +125,10 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
     const fixture = await context.startServing({ parentShutdownTimeMs: 8_000 });
-    const since = await applyBootstrapAndCrash(fixture, { drained: false });
+    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
     await fixture.waitForEvent("service_gap", undefined, since);
-    assert.equal(await fetchGeneration(fixture), "bad");
+    assert.equal(await fetchGenerationHeader(fixture), "bad");
     return "restarted as epoch 1 with the same bootstrap";
   },
 }, {
@@ -133,7 +136,7 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
-    const since = await applyBootstrapAndCrash(fixture, { drained: true });
+    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     await waitForRollbackOutageMs(fixture, since);
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     assert.equal(

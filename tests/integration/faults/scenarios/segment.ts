@@ -115,7 +115,7 @@ export const scenarios: readonly Scenario[] = [
       });
       const fixture = await context.startServing({ baseId });
       assert.equal(segmentFlags(baseId) & 1n, 0n);
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       await fixture.assertHealthy(1);
       return "segment recreated; handoffs work";
     },
@@ -141,7 +141,7 @@ export const scenarios: readonly Scenario[] = [
       for (const envoy of [child, parent]) envoy.kill("SIGKILL");
       await Promise.all([child.exit, parent.exit]);
       const fixture = await context.startServing({ baseId });
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       await fixture.assertHealthy(1);
       return "segment recreated; handoffs work";
     },
@@ -179,7 +179,7 @@ export const scenarios: readonly Scenario[] = [
       });
       Deno.chownSync(sharedMemoryPath(baseId), 65_534, 65_534);
       const fixture = await context.startServing({ baseId });
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       assert.equal(Deno.statSync(sharedMemoryPath(baseId)).uid, 0);
       return "segment replaced; handoffs work";
     },

@@ -52,7 +52,7 @@ export const scenarios: readonly Scenario[] = [{
     fixture.writeBootstrap(bad);
     assert.equal((await fixture.waitForEvent("handoff_failed", undefined, again)).refusal, "refused_before");
     assert.equal(fixture.countEvents("epoch_spawned", again), 0);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     assert.doesNotMatch((await fixture.epochd.command("status")).stdout, /refused .* ago/);
     return "one attempt, one drain";
   },
@@ -65,7 +65,7 @@ export const scenarios: readonly Scenario[] = [{
     await until("two handoffs have failed", () => fixture.countEvents("handoff_failed", since) === 2);
     await fixture.assertHealthy(0);
     assert.equal(fixture.countEvents("epoch_live", since), 0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "two attempts; epoch 0 kept serving";
   },
 }, {
@@ -78,7 +78,7 @@ export const scenarios: readonly Scenario[] = [{
       epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap({ ...bad, generation: `bad-${round}` }));
     }
     await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     assert.ok(fixture.traffic.snapshot().generations.every((generation) => !generation.startsWith("bad-")));
     return `ten refused; epoch ${epoch} serves the first bootstrap`;
   },
@@ -96,7 +96,7 @@ export const scenarios: readonly Scenario[] = [{
     const { note } = await fixture.assertHealthy(0);
     assert.match(note ?? "", /took the admin/);
     assert.equal(fixture.countEvents("epoch_hung"), 0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     const { note: after } = await fixture.assertHealthy(1);
     assert.equal(after, undefined);
     return "epoch 0 stayed ready without its admin; epoch 1 has an admin again";
@@ -114,7 +114,7 @@ export const scenarios: readonly Scenario[] = [{
     const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
     assert.equal(failed.refusal, "address_in_use");
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange({ adminPort: freePort() }), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff({ adminPort: freePort() }), 1);
     await fixture.assertHealthy(1);
     return "epoch 0 kept serving; epoch 1 uses another admin port";
   },
@@ -133,7 +133,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("admin_lost", ({ policy }) => policy === "keep", since);
     const { note } = await fixture.assertHealthy(0);
     assert.match(note ?? "", /took the admin/);
-    assert.equal(await fixture.applyValidChange({ adminPort: freePort() }), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff({ adminPort: freePort() }), 1);
     return `${fixture.countEvents("handoff_failed", since)} failed handoffs; epoch 0 kept serving; then epoch 1`;
   },
 }, {
@@ -146,10 +146,10 @@ export const scenarios: readonly Scenario[] = [{
       bootstrap: { adminPath },
       traffic: { admin: { path: adminPath } },
     });
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     const epoch = await runFailingHandoff(fixture, () => fixture.writeBootstrap(unbindableListenerOptions()));
     await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.applyValidChange(), epoch + 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
     await fixture.assertHealthy(epoch + 1);
     return "same as with a TCP admin";
   },

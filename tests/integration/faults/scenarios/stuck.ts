@@ -14,7 +14,7 @@ import type { ScenarioFixture } from "../support/fixture.ts";
 const NO_RETRY = ["--retry-limit", "0"];
 
 /** Shortens live_timeout to 2 s until the current handoff fails, then restores it. Returns the handoff_failed event. */
-async function forceLiveTimeout(fixture: ScenarioFixture, since: number): Promise<LogEvent> {
+async function failHandoffByShorteningLiveTimeout(fixture: ScenarioFixture, since: number): Promise<LogEvent> {
   await fixture.patchSettings({ live_timeout: "2s" });
   const failed = await fixture.waitForEvent("handoff_failed", undefined, since);
   await fixture.patchSettings({ live_timeout: "60s" });
@@ -30,13 +30,13 @@ export const scenarios: readonly Scenario[] = [{
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     const reported = await fixture.waitForEvent("epoch_progress", undefined, since);
     assert.match(String(reported.state), /INITIALIZING/);
-    const failed = await forceLiveTimeout(fixture, since);
+    const failed = await failHandoffByShorteningLiveTimeout(fixture, since);
     assert.equal(failed.refusal, "live_timeout");
     assert.match(String(failed.detail), /2 s: its last state was (PRE_)?INITIALIZING/);
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
     assert.deepEqual([live.from, live.to], [0, 1]);
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "timed out after 2 s; a new epoch with the last good bootstrap took over";
   },
 }, {
@@ -47,9 +47,9 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
-    await forceLiveTimeout(fixture, since);
+    await failHandoffByShorteningLiveTimeout(fixture, since);
     await fixture.assertHealthy(0);
-    assert.equal(await fixture.applyValidChange(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return "timed out after 2 s; epoch 0 kept serving";
   },
 }, {
@@ -75,10 +75,10 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
-    assert.equal((await forceLiveTimeout(fixture, since)).refusal, "live_timeout");
+    assert.equal((await failHandoffByShorteningLiveTimeout(fixture, since)).refusal, "live_timeout");
     await fixture.waitForEvent("handoff_live", undefined, since);
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "timed out after 2 s; a new epoch with the last good bootstrap took over";
   },
 }, {
@@ -90,12 +90,12 @@ export const scenarios: readonly Scenario[] = [{
     fixture.writeBootstrap({ xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } });
     await fixture.waitForEvent("epoch_progress", undefined, since);
     Deno.kill(fixture.getEpochPid(1), "SIGSTOP");
-    assert.equal((await forceLiveTimeout(fixture, since)).refusal, "live_timeout");
+    assert.equal((await failHandoffByShorteningLiveTimeout(fixture, since)).refusal, "live_timeout");
     const exited = await fixture.waitForEvent("epoch_exited", ({ role }) => role === "child", since);
     assert.equal(exited.exitSignal, "SIGKILL");
     await fixture.waitForEvent("handoff_live", undefined, since);
     await fixture.assertHealthy(1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return "killed; a new epoch with the last good bootstrap took over";
   },
 }];

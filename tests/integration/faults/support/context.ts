@@ -94,7 +94,7 @@ export class ScenarioContext implements AsyncDisposable {
     return { ...total, failures };
   }
 
-  logs(): string {
+  formatEpochdLogTails(): string {
     return this.#epochds.map(({ log }) => log.tail(120)).join("\n--\n");
   }
 

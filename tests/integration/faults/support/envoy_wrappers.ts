@@ -16,7 +16,7 @@ export interface CountingEnvoy {
 }
 
 /** Creates a wrapper script around Envoy that records each invocation's arguments. */
-export function createCountingEnvoy(context: ScenarioContext, envoyPath: string): CountingEnvoy {
+export function createInvocationCountingEnvoyWrapper(context: ScenarioContext, envoyPath: string): CountingEnvoy {
   const directory = context.use(tempDir());
   const calls = directory.write("calls", "");
   const path = directory.write("envoy", `#!/bin/sh\necho "$*" >> '${calls}'\nexec '${envoyPath}' "$@"\n`);

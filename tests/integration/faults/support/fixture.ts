@@ -165,7 +165,7 @@ export class ScenarioFixture {
   }
 
   /** Writes a valid new bootstrap, waits for its handoff to complete and returns the new epoch's number. */
-  async applyValidChange(change: Partial<BootstrapOptions> = {}): Promise<number> {
+  async editBootstrapAndAwaitHandoff(change: Partial<BootstrapOptions> = {}): Promise<number> {
     const generation = `good-${++this.#generations}`;
     const since = this.getLogPosition();
     this.writeBootstrap({ ...change, generation });

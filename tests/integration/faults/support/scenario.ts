@@ -73,7 +73,7 @@ export async function runScenario(scenario: Scenario): Promise<ScenarioResult> {
     streamsBroken,
     outcome: errors.length === 0 ? outcome : "FAILED",
     durationMs: Math.round(performance.now() - startMs),
-    error: errors.length === 0 ? undefined : [...errors, context.logs()].join("\n"),
+    error: errors.length === 0 ? undefined : [...errors, context.formatEpochdLogTails()].join("\n"),
   };
 }
 

@@ -8,7 +8,7 @@ export async function holdLock(path: string): Promise<AsyncDisposable> {
   return {
     async [Symbol.asyncDispose]() {
       // The lock is released only when flock(1) and its child have both exited.
-      for (const pid of new TextDecoder().decode((await listChildPids(child.pid)).stdout).trim().split("\n")) {
+      for (const pid of new TextDecoder().decode((await runPsForChildPids(child.pid)).stdout).trim().split("\n")) {
         if (pid !== "") Deno.kill(Number(pid), "SIGKILL");
       }
       await child.status;
@@ -17,6 +17,6 @@ export async function holdLock(path: string): Promise<AsyncDisposable> {
   };
 }
 
-function listChildPids(pid: number): Promise<Deno.CommandOutput> {
+function runPsForChildPids(pid: number): Promise<Deno.CommandOutput> {
   return new Deno.Command("ps", { args: ["-o", "pid=", "--ppid", String(pid)], stdout: "piped" }).output();
 }

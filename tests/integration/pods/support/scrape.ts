@@ -47,7 +47,7 @@ export function startCounterScraper(adminPort: number, counter: string, sent: ()
  * Returns the ratio of the counter's increase to the requests sent, for consecutive windows of at least `windowMs`. A
  * decrease is treated as a counter reset, as in Prometheus.
  */
-export function computeCountedRatios(samples: readonly CounterSample[], windowMs: number): number[] {
+export function computeCountedToSentRatios(samples: readonly CounterSample[], windowMs: number): number[] {
   const found: number[] = [];
   let [increase, from] = [0, samples[0]];
   for (const [i, now] of samples.entries()) {

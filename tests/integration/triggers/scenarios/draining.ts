@@ -18,7 +18,7 @@ import { startBlockedHandoff, startServingWithXds } from "../support/control_pla
 const LONG_DRAIN = { drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 };
 
 /** Replaces the background traffic with a generator that opens only the streams that the scenario requests. */
-async function switchToStreamsOnly(context: ScenarioContext, fixture: ScenarioFixture) {
+async function switchTrafficToLongLivedStreams(context: ScenarioContext, fixture: ScenarioFixture) {
   await fixture.traffic.stop();
   return context.startTraffic(fixture.listenPort, { newConnectionClients: 0, keepAliveClients: 0 });
 }
@@ -41,7 +41,7 @@ function listSignalsAndExits(fixture: ScenarioFixture, since: number): string[] 
 /**
  * Returns true if Envoy logged SIGTERM or SIGINT before its successor's Terminate request, on which it signals itself.
  */
-function wasSignalled(fixture: ScenarioFixture, epoch: number): boolean {
+function wasTerminatedByExternalSignal(fixture: ScenarioFixture, epoch: number): boolean {
   const log = fixture.epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`)).join("\n");
   const beforeTheRequest = log.split("shutting down due to child request")[0] ?? "";
   return /caught (ENVOY_)?SIG(TERM|INT)/.test(beforeTheRequest);
@@ -52,7 +52,7 @@ export const scenarios: readonly Scenario[] = [
     name: "shutdown ends when the last stream finishes, ignoring idle admin connections",
     async run(context) {
       const fixture = await context.startServing(LONG_DRAIN);
-      const streams = await switchToStreamsOnly(context, fixture);
+      const streams = await switchTrafficToLongLivedStreams(context, fixture);
       const stream = streams.hold();
       await stream.opened;
       const scraper = context.use(await HttpConnection.open({ port: fixture.adminPort }));
@@ -78,7 +78,7 @@ export const scenarios: readonly Scenario[] = [
         parentShutdownTimeMs: 4_000,
         bootstrap: { tcpProxyPort },
       });
-      const streams = await switchToStreamsOnly(context, fixture);
+      const streams = await switchTrafficToLongLivedStreams(context, fixture);
       const stream = streams.hold({ chunks: 10_000, everyMs: 50 });
       const raw = context.use(await HttpConnection.open({ port: tcpProxyPort }));
       assert.equal((await raw.request({ path: "/" })).status, 200);
@@ -119,7 +119,7 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       for (const extraArguments of [["--pre-drain-delay", "1h"], []]) {
         const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments });
-        const streams = await switchToStreamsOnly(context, fixture);
+        const streams = await switchTrafficToLongLivedStreams(context, fixture);
         const stream = streams.hold({ chunks: 10_000, everyMs: 50 });
         await stream.opened;
         fixture.epochd.signal("SIGTERM");
@@ -137,14 +137,14 @@ export const scenarios: readonly Scenario[] = [
     mayFail: ["broken_stream"],
     async run(context) {
       const fixture = await context.startServing(LONG_DRAIN);
-      const streams = await switchToStreamsOnly(context, fixture);
+      const streams = await switchTrafficToLongLivedStreams(context, fixture);
       const stream = streams.hold({ chunks: 10_000, everyMs: 50 });
       await stream.opened;
       await fixture.sighupAndWait();
       const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGTERM");
       await fixture.waitForEvent("drain_began", undefined, since);
-      assert.equal(stream.received > 0 && !wasSignalled(fixture, 0), true);
+      assert.equal(stream.received > 0 && !wasTerminatedByExternalSignal(fixture, 0), true);
       fixture.epochd.signal("SIGTERM");
       await assertExitsWithZero(fixture);
       // A terminating Envoy first tells its parent to exit, so the two can be reaped in either order.
@@ -152,7 +152,7 @@ export const scenarios: readonly Scenario[] = [
       const findPosition = (entry: string) => order.includes(entry) ? order.indexOf(entry) : Infinity;
       assert.equal(order[0], "ending newest 1", order.join(", "));
       assert.ok(findPosition("ending predecessor 0") > findPosition("ended newest 1"), order.join(", "));
-      assert.equal(wasSignalled(fixture, 0), false);
+      assert.equal(wasTerminatedByExternalSignal(fixture, 0), false);
       return "the serving epoch was signalled and terminated its predecessor";
     },
   },
@@ -160,7 +160,7 @@ export const scenarios: readonly Scenario[] = [
     name: "one SIGTERM during a handoff drain lets the predecessor's stream finish",
     async run(context) {
       const fixture = await context.startServing({ drainTimeMs: 4_000, parentShutdownTimeMs: 5_000 });
-      const streams = await switchToStreamsOnly(context, fixture);
+      const streams = await switchTrafficToLongLivedStreams(context, fixture);
       const stream = streams.hold();
       await stream.opened;
       await fixture.sighupAndWait();
@@ -173,7 +173,7 @@ export const scenarios: readonly Scenario[] = [
         "ending newest 1",
         "ended newest 1",
       ]);
-      assert.equal(wasSignalled(fixture, 0), false);
+      assert.equal(wasTerminatedByExternalSignal(fixture, 0), false);
       return "the predecessor exited without a signal from epochd";
     },
   },

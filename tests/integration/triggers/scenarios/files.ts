@@ -11,13 +11,13 @@ import { msBetween } from "../../../support/log_lines.ts";
 import { pause, until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
-import { withoutDacOverride } from "../support/program.ts";
+import { epochdCommandWithoutDacOverride } from "../support/program.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 /** Asserts that no handoff has happened yet, by applying a valid change and checking that its handoff is the first. */
-async function assertNoRestartSoFar(fixture: ScenarioFixture): Promise<void> {
+async function assertNextEditCausesFirstHandoff(fixture: ScenarioFixture): Promise<void> {
   await fixture.assertHealthy(0);
-  assert.equal(await fixture.applyValidChange(), 1);
+  assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
   assert.equal(fixture.countEvents("handoff_began"), 1);
 }
 
@@ -111,7 +111,7 @@ export const scenarios: readonly Scenario[] = [
       Deno.chmodSync(path, 0o600);
       Deno.writeTextFileSync(path, text);
       fixture.writeBootstrapText(text);
-      await assertNoRestartSoFar(fixture);
+      await assertNextEditCausesFirstHandoff(fixture);
       return "no handoff; the next real change was detected";
     },
   },
@@ -126,7 +126,7 @@ export const scenarios: readonly Scenario[] = [
       fixture.writeBootstrapText(text);
       const dropped = await fixture.waitForEvent("trigger_dropped", undefined, since);
       assert.equal(dropped.refusal, "unchanged");
-      await assertNoRestartSoFar(fixture);
+      await assertNextEditCausesFirstHandoff(fixture);
       assert.equal(fixture.traffic.snapshot().generations.includes("soon gone"), false);
       return "dropped as unchanged";
     },
@@ -213,7 +213,7 @@ export const scenarios: readonly Scenario[] = [
   ...UNUSABLE_FILE_CASES.map((testCase): Scenario => ({
     name: `while the bootstrap is ${testCase.description}, SIGHUP is refused and the old epoch keeps serving`,
     async run(context) {
-      const program = testCase.description === "made unreadable" ? withoutDacOverride() : epochdCommand();
+      const program = testCase.description === "made unreadable" ? epochdCommandWithoutDacOverride() : epochdCommand();
       const fixture = await context.startServing({ program });
       const text = Deno.readTextFileSync(fixture.bootstrapPath);
       const since = fixture.getLogPosition();
@@ -227,7 +227,7 @@ export const scenarios: readonly Scenario[] = [
       testCase.restoreFile(fixture.bootstrapPath, text);
       await fixture.waitForEvent("content_restored", undefined, back);
       assert.equal(fixture.countEvents("epoch_spawned"), 1, "restoring the same content must not start a handoff");
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       return `refused (${testCase.refusal}); recovered after the file was restored`;
     },
   })),
@@ -238,7 +238,7 @@ export const scenarios: readonly Scenario[] = [
       const since = fixture.getLogPosition();
       Deno.removeSync(fixture.bootstrapPath);
       await fixture.waitForEvent("content_unusable", undefined, since);
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       assert.equal(
         fixture.countEvents("content_restored", since),
         0,

@@ -10,7 +10,7 @@ import { until, within } from "../../../support/until.ts";
 import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import type { ScenarioContext } from "../../faults/support/context.ts";
-import { mustRun, withShellScript } from "../support/program.ts";
+import { mustRun, wrapEpochdInShellScript } from "../support/program.ts";
 import { namespaceSkipReason } from "../../../support/system/privileges.ts";
 
 /** Flags for unshare(1). `--kill-child` ensures that no process outlives an aborted test. */
@@ -18,7 +18,7 @@ const UNSHARE = ["--pid", "--fork", "--mount-proc", "--kill-child"] as const;
 
 /** Starts epochd as PID 1 of a new namespace. Returns the fixture and epochd's pid as seen from the test. */
 async function startAsPid1(context: ScenarioContext, extraArguments: readonly string[] = []) {
-  const program = withShellScript(`exec unshare ${UNSHARE.join(" ")} "$@"`);
+  const program = wrapEpochdInShellScript(`exec unshare ${UNSHARE.join(" ")} "$@"`);
   const fixture = await context.startServing({ program, extraArguments });
   const [init] = childrenOf(fixture.epochd.pid);
   assert.ok(init !== undefined);
@@ -43,10 +43,10 @@ const asInit: readonly Scenario[] = [
     name: "as PID 1, epochd reaps every Envoy and validator and exits with 0 on SIGTERM",
     async run(context) {
       const { fixture, init } = await startAsPid1(context);
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       fixture.writeBootstrapText("nonsense: true\n");
       await fixture.waitForEvent("handoff_failed", undefined, 0);
-      assert.equal(await fixture.applyValidChange(), 2);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
       Deno.kill(init, "SIGHUP");
       await fixture.waitForEvent("handoff_done", (event) => event.to === 3, 0);
       await assertNoZombies(fixture, init);
@@ -76,8 +76,8 @@ const asInit: readonly Scenario[] = [
       // Like a background job in `kubectl exec`: the shell exits and its child is reparented to PID 1.
       await mustRun("nsenter", "--target", String(init), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
       await until("the orphan has become a zombie", () => zombiesOf(init).some(({ name }) => name === "sleep"));
-      assert.equal(await fixture.applyValidChange(), 1);
-      assert.equal(await fixture.applyValidChange(), 2);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
       assert.equal(zombiesOf(init).every(({ name }) => name === "sleep"), true, "Envoys must still be reaped");
       await assertExitsOnSigterm(fixture, init);
       return "one zombie remains; handoffs still work";
@@ -88,13 +88,13 @@ const asInit: readonly Scenario[] = [
     async run(context) {
       // A minimal init: it forwards no signals, reaps all children and exits with epochd.
       const init = `exec unshare ${UNSHARE.join(" ")} sh -c '"$@" & wait $!' sh "$@"`;
-      const fixture = await context.startServing({ program: withShellScript(init) });
+      const fixture = await context.startServing({ program: wrapEpochdInShellScript(init) });
       const [shell] = childrenOf(fixture.epochd.pid);
       assert.ok(shell !== undefined);
       const epochd = childrenOf(shell.pid).find(({ pid }) => pid !== shell.pid);
       assert.ok(epochd !== undefined);
       await mustRun("nsenter", "--target", String(shell.pid), "--pid", "--mount", "sh", "-c", "sleep 0.1 &");
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       await until(
         "there are no zombies",
         () => zombiesOf(shell.pid).length === 0 && zombiesOf(epochd.pid).length === 0,

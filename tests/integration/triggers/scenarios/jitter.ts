@@ -48,7 +48,7 @@ export const scenarios: readonly Scenario[] = [
       const since = fixture.getLogPosition();
       fixture.writeBootstrap({ generation: "second" });
       await fixture.waitForEvent("content_changed", undefined, since);
-      assert.equal(await fixture.applyValidChange(), 1);
+      assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       await fixture.assertHealthy(1);
       return "one handoff, after the delay";
     },
@@ -57,7 +57,7 @@ export const scenarios: readonly Scenario[] = [
     name: "jitter is off by default and never applies to SIGHUP or API requests",
     async run(context) {
       const plain = await context.startServing();
-      assert.equal(await plain.applyValidChange(), 1);
+      assert.equal(await plain.editBootstrapAndAwaitHandoff(), 1);
       assert.equal(plain.countEvents("trigger_deferred"), 0);
       const fixture = await context.startServing({ extraArguments: ["--jitter", "24h"] });
       await fixture.sighupAndWait();

@@ -12,10 +12,13 @@ import { until, within } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import type { FixtureOptions, ScenarioContext } from "../../faults/support/context.ts";
-import { mustRun, withShellScript } from "../support/program.ts";
+import { mustRun, wrapEpochdInShellScript } from "../support/program.ts";
 
 /** Like `context.startServing`, but waits through the API because epochd's log is unavailable. */
-async function startServingWithoutLog(context: ScenarioContext, options: FixtureOptions): Promise<ScenarioFixture> {
+async function startServingWithoutReadingLog(
+  context: ScenarioContext,
+  options: FixtureOptions,
+): Promise<ScenarioFixture> {
   const fixture = context.startEpochd(options);
   await until("the API reports ready", async () => (await fixture.fetchStatus()).ready);
   await until("Envoy serves requests", async () => {
@@ -25,7 +28,7 @@ async function startServingWithoutLog(context: ScenarioContext, options: Fixture
   return fixture;
 }
 
-async function assertApiHandoff(fixture: ScenarioFixture, epoch: number): Promise<void> {
+async function restartViaApiAndAssertEpoch(fixture: ScenarioFixture, epoch: number): Promise<void> {
   const { code, stdout, stderr } = await fixture.epochd.command("restart", "--wait=drained", "--json");
   assert.equal(code, 0, stderr);
   assert.equal(JSON.parse(stdout).to, epoch);
@@ -33,7 +36,7 @@ async function assertApiHandoff(fixture: ScenarioFixture, epoch: number): Promis
 }
 
 /** Asserts that SIGHUP hands off to `epoch` and that SIGTERM then exits cleanly. */
-async function assertHandlesSignals(fixture: ScenarioFixture, epoch: number): Promise<void> {
+async function assertSighupRestartsAndSigtermStops(fixture: ScenarioFixture, epoch: number): Promise<void> {
   fixture.epochd.signal("SIGHUP");
   await until(`epoch ${epoch} is serving`, async () => (await fixture.fetchStatus()).epochs[0]?.epoch === epoch);
   await fixture.assertHealthy(epoch);
@@ -80,9 +83,11 @@ export const scenarios: readonly Scenario[] = [
   {
     name: "handoffs and shutdown work with stdout and stderr closed",
     async run(context) {
-      const fixture = await startServingWithoutLog(context, { program: withShellScript('exec "$@" >&- 2>&-') });
-      await assertApiHandoff(fixture, 1);
-      await assertHandlesSignals(fixture, 2);
+      const fixture = await startServingWithoutReadingLog(context, {
+        program: wrapEpochdInShellScript('exec "$@" >&- 2>&-'),
+      });
+      await restartViaApiAndAssertEpoch(fixture, 1);
+      await assertSighupRestartsAndSigtermStops(fixture, 2);
       return "no effect";
     },
   },
@@ -91,13 +96,13 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
-      const fixture = await startServingWithoutLog(context, {
+      const fixture = await startServingWithoutReadingLog(context, {
         directory,
-        program: withShellScript(`exec "$@" 2>'${stderr.path}'`),
+        program: wrapEpochdInShellScript(`exec "$@" 2>'${stderr.path}'`),
       });
       await stderr.end();
-      await assertApiHandoff(fixture, 1);
-      await assertHandlesSignals(fixture, 2);
+      await restartViaApiAndAssertEpoch(fixture, 1);
+      await assertSighupRestartsAndSigtermStops(fixture, 2);
       return "no effect";
     },
   },
@@ -107,11 +112,11 @@ export const scenarios: readonly Scenario[] = [
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
       const extraArguments = ["--log-path", directory.at("envoy.log")].flatMap((item) => ["--envoy-arg", item]);
-      const program = withShellScript(`exec "$@" 2>'${stderr.path}'`);
-      const fixture = await startServingWithoutLog(context, { directory, program, extraArguments });
+      const program = wrapEpochdInShellScript(`exec "$@" 2>'${stderr.path}'`);
+      const fixture = await startServingWithoutReadingLog(context, { directory, program, extraArguments });
       await stderr.block();
-      await assertApiHandoff(fixture, 1);
-      await assertHandlesSignals(fixture, 2);
+      await restartViaApiAndAssertEpoch(fixture, 1);
+      await assertSighupRestartsAndSigtermStops(fixture, 2);
       return "no effect";
     },
   },
@@ -121,8 +126,8 @@ export const scenarios: readonly Scenario[] = [
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
       const extraArguments = ["--retry-limit", "0"];
-      const program = withShellScript(`exec "$@" 2>'${stderr.path}'`);
-      const fixture = await startServingWithoutLog(context, { directory, program, extraArguments });
+      const program = wrapEpochdInShellScript(`exec "$@" 2>'${stderr.path}'`);
+      const fixture = await startServingWithoutReadingLog(context, { directory, program, extraArguments });
       await fixture.patchSettings({ live_timeout: "2s" });
       await stderr.block();
       // Both Envoys block on stderr: the new one logs before it serves, and the old one logs when a successor attaches.
@@ -136,7 +141,7 @@ export const scenarios: readonly Scenario[] = [
         return phase === "serving" && ready && epochs.length === 1;
       });
       const { epochs } = await fixture.fetchStatus();
-      await assertApiHandoff(fixture, epochs[0]!.epoch + 1);
+      await restartViaApiAndAssertEpoch(fixture, epochs[0]!.epoch + 1);
       await assertExitsOnSigterm(fixture);
       return "timed out (live_timeout); handed off once stderr was read again";
     },
@@ -146,9 +151,9 @@ export const scenarios: readonly Scenario[] = [
     async run(context) {
       const directory = context.use(tempDir());
       const stderr = await createOutputPipe(context, directory);
-      const fixture = await startServingWithoutLog(context, {
+      const fixture = await startServingWithoutReadingLog(context, {
         directory,
-        program: withShellScript(`exec "$@" 2>'${stderr.path}'`),
+        program: wrapEpochdInShellScript(`exec "$@" 2>'${stderr.path}'`),
       });
       await stderr.block();
       await assertExitsOnSigterm(fixture);
@@ -162,11 +167,11 @@ export const scenarios: readonly Scenario[] = [
       const stdout = await createOutputPipe(context, directory);
       const fixture = await context.startServing({
         directory,
-        program: withShellScript(`exec "$@" >'${stdout.path}'`),
+        program: wrapEpochdInShellScript(`exec "$@" >'${stdout.path}'`),
       });
       await stdout.block();
-      await assertApiHandoff(fixture, 1);
-      await assertHandlesSignals(fixture, 2);
+      await restartViaApiAndAssertEpoch(fixture, 1);
+      await assertSighupRestartsAndSigtermStops(fixture, 2);
       return "no effect";
     },
   },

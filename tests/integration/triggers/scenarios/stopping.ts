@@ -28,7 +28,7 @@ const EXIT_TIMEOUT_MS = 25_000;
 /** A drain long enough for the test to stop its traffic, which ends the drain. */
 const DRAIN = { drainTimeMs: 10_000, parentShutdownTimeMs: 12_000 };
 
-async function assertCleanShutdown(fixture: ScenarioFixture, sigtermCount = 1): Promise<void> {
+async function sendSigtermAndAssertCleanExit(fixture: ScenarioFixture, sigtermCount = 1): Promise<void> {
   const since = fixture.getLogPosition();
   for (let sent = 1; sent <= sigtermCount; sent++) {
     fixture.epochd.signal("SIGTERM");
@@ -58,7 +58,7 @@ async function assertCleanShutdownUnderTraffic(
   fixture.epochd.log.onEvent((event) => {
     if (event.event === "drain_began") { for (const traffic of [fixture.traffic, ...more]) traffic.stop(); }
   });
-  await assertCleanShutdown(fixture);
+  await sendSigtermAndAssertCleanExit(fixture);
   assert.ok(fixture.countEvents("drain_began", since) > 0);
   assert.equal(segmentFlags(fixture.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
 }
@@ -96,7 +96,7 @@ export const scenarios: readonly Scenario[] = [
       const xds = { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 0 } as const;
       const fixture = context.startEpochd({ bootstrap: { xds } });
       await fixture.waitForEvent("epoch_progress", undefined, 0);
-      await assertCleanShutdown(fixture);
+      await sendSigtermAndAssertCleanExit(fixture);
       return "exit 0";
     },
   },
@@ -172,7 +172,7 @@ export const scenarios: readonly Scenario[] = [
         if (crash < 4) await fixture.waitForEvent("epoch_live", undefined, since);
       }
       await fixture.traffic.stop();
-      await assertCleanShutdown(fixture);
+      await sendSigtermAndAssertCleanExit(fixture);
       return "exit 0";
     },
   },
@@ -212,7 +212,7 @@ export const scenarios: readonly Scenario[] = [
       await fixture.traffic.stop();
       const held = context.startTraffic(fixture.listenPort, { newConnectionClients: 0, keepAliveClients: 0 });
       await held.hold({ chunks: 10_000, everyMs: 50 }).opened;
-      await assertCleanShutdown(fixture, 2);
+      await sendSigtermAndAssertCleanExit(fixture, 2);
       const again = await context.startServing({ drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 });
       await again.traffic.stop();
       await held.stop();

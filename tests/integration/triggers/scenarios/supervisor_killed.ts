@@ -62,7 +62,7 @@ export const scenarios: readonly Scenario[] = [
 
       const third = await context.startServing({ directory, baseId });
       await third.assertHealthy(0);
-      assert.equal(await third.applyValidChange(), 1);
+      assert.equal(await third.editBootstrapAndAwaitHandoff(), 1);
       return "never ready from stale state; the next epochd served";
     },
   },
@@ -80,7 +80,7 @@ export const scenarios: readonly Scenario[] = [
       const next = await context.startServing({ baseId, bootstrap: { xds: { kind: "ads", port: xds.port } } });
       assert.deepEqual(envoys.map(isAlive), [false, false]);
       await next.assertHealthy(0);
-      assert.equal(await next.applyValidChange(), 1);
+      assert.equal(await next.editBootstrapAndAwaitHandoff(), 1);
       return "served as epoch 0 despite the dead child's INITIALIZING flag";
     },
   },
@@ -129,7 +129,7 @@ export const scenarios: readonly Scenario[] = [
       Deno.writeTextFileSync(`${bootstraps}/${"0".repeat(64)}.yaml`, "of long ago");
       const next = await context.startServing({ directory, baseId: first.epochd.baseId });
       await next.assertHealthy(0);
-      assert.equal(await next.applyValidChange(), 1);
+      assert.equal(await next.editBootstrapAndAwaitHandoff(), 1);
       return "served despite the leftover files";
     },
   },

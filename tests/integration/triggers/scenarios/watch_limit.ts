@@ -8,12 +8,12 @@ import assert from "node:assert/strict";
 import { busyThreadCount, openFileCount } from "../../../support/system/procfs.ts";
 import { until } from "../../../support/until.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
-import { canRun, mustRun, withShellScript } from "../support/program.ts";
+import { commandSucceeds, mustRun, wrapEpochdInShellScript } from "../support/program.ts";
 
 /**
  * A user namespace has its own inotify limits. Some machines disable user namespaces, and then these scenarios skip.
  */
-const canLimit = await canRun("unshare", "--user", "--map-root-user", "true");
+const canLimit = await commandSucceeds("unshare", "--user", "--map-root-user", "true");
 
 const limits = ["max_inotify_instances", "max_inotify_watches"] as const;
 
@@ -33,7 +33,7 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
   async run(context) {
     const file = `/proc/sys/user/${limit}`;
     const limited = `exec unshare --user --map-root-user sh -c 'echo 0 > ${file}; exec "$@"' sh "$@"`;
-    const program = withShellScript(limited);
+    const program = wrapEpochdInShellScript(limited);
     const fixture = await context.startServing({ program });
     const { pid } = fixture.epochd;
     const fallback = await fixture.waitForEvent("watch_changed", (event) => event.mode === "polling", 0);
@@ -41,8 +41,8 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
     assert.match((await fixture.epochd.command("status", "--json")).stdout, /"mode": ?"polling"/);
     const countThreadsAndFiles = () => [busyThreadCount(pid), openFileCount(pid)];
     const before = countThreadsAndFiles();
-    assert.equal(await fixture.applyValidChange(), 1);
-    assert.equal(await fixture.applyValidChange(), 2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     await until(
       `the thread and descriptor counts are near ${before}`,
       () => countThreadsAndFiles().every((count, at) => count <= before[at]! + 5),
@@ -51,7 +51,7 @@ export const scenarios: readonly Scenario[] = limits.map((limit): Scenario => ({
     const since = fixture.getLogPosition();
     await mustRun("nsenter", "--target", String(pid), "--user", "sh", "-c", `echo 1000 > ${file}`);
     await fixture.waitForEvent("watch_changed", (event) => event.mode === "events", since);
-    assert.equal(await fixture.applyValidChange(), 3);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 3);
     assert.equal(fixture.countEvents("watch_changed"), 2, "each mode change must be logged once");
     return "fell back to polling, then returned to inotify";
   },

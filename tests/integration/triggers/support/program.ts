@@ -12,19 +12,19 @@ export const isRoot = Deno.uid() === 0;
  * Returns a program that starts `epochd run` through a shell `script`, in which `"$@"` is epochd's command line. Other
  * epochd commands bypass the script.
  */
-export function withShellScript(script: string): Program {
+export function wrapEpochdInShellScript(script: string): Program {
   const choose = `case "$*" in *--base-id*) ${script};; *) exec "$@";; esac`;
   return ["sh", "-c", choose, "sh", ...epochdCommand()];
 }
 
 /** Returns a program that runs epochd without root's ability to ignore file permissions. */
-export function withoutDacOverride(): Program {
+export function epochdCommandWithoutDacOverride(): Program {
   const program = epochdCommand();
   return isRoot ? ["setpriv", "--bounding-set", "-dac_override,-dac_read_search", "--", ...program] : program;
 }
 
 /** Returns true if the command exists and succeeds. Used to detect features such as user namespaces. */
-export async function canRun(command: string, ...args: string[]): Promise<boolean> {
+export async function commandSucceeds(command: string, ...args: string[]): Promise<boolean> {
   try {
     return (await new Deno.Command(command, { args, stdin: "null", stdout: "null", stderr: "null" }).output()).success;
   } catch {

@@ -6,7 +6,7 @@ import type { ScrapeRequest } from "../../../../lib/observe/telemetry_source.ts"
  * Simulates scrapes of an Envoy that takes `queryMs` per query, on a virtual clock. Each result carries the number of
  * its query.
  */
-function simulateEnvoy(queryMs: number) {
+function createScrapeSimulation(queryMs: number) {
   let nowMs = 0;
   const timers: { atMs: number; fire: () => void }[] = [];
   const clock = {
@@ -49,7 +49,7 @@ function simulateEnvoy(queryMs: number) {
 }
 
 Deno.test("concurrent scrapes share one query", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   const first = envoy.scrape();
   await envoy.advance(500);
   const second = envoy.scrape();
@@ -59,7 +59,7 @@ Deno.test("concurrent scrapes share one query", async () => {
 });
 
 Deno.test("unauthenticated scrapes use at most a quarter of Envoy's time, however many arrive", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   for (let count = 0; count < 400; count++) {
     envoy.scrape();
     await envoy.advance(100);
@@ -68,7 +68,7 @@ Deno.test("unauthenticated scrapes use at most a quarter of Envoy's time, howeve
 });
 
 Deno.test("a throttled scrape waits up to a second for a new query, and otherwise gets the last result", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   envoy.scrape();
   await envoy.advance(2_000);
   const early = envoy.scrape();
@@ -79,7 +79,7 @@ Deno.test("a throttled scrape waits up to a second for a new query, and otherwis
 });
 
 Deno.test("a queue of filtered scrapes delays neither unfiltered nor authenticated scrapes", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   for (let count = 0; count < 20; count++) envoy.scrape({ filter: `a${count}` });
   await envoy.advance(1_500);
   const others = [
@@ -92,7 +92,7 @@ Deno.test("a queue of filtered scrapes delays neither unfiltered nor authenticat
 });
 
 Deno.test("a query is not sent if all its clients have disconnected", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   const client = new AbortController();
   for (const filter of ["a", "b"]) envoy.scrape({ filter, clientDisconnected: client.signal });
   envoy.scrape({ filter: "c" });
@@ -102,7 +102,7 @@ Deno.test("a query is not sent if all its clients have disconnected", async () =
 });
 
 Deno.test("a new epoch is queried immediately, regardless of the previous epoch's throttling", async () => {
-  const envoy = simulateEnvoy(1_000);
+  const envoy = createScrapeSimulation(1_000);
   envoy.scrape();
   await envoy.advance(1_500);
   envoy.scrapes.onEpochLive();
