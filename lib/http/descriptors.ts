@@ -11,9 +11,9 @@
  */
 const RESERVED_DESCRIPTORS = 128;
 /**
- * The worst-case number of descriptors per unit of the connection limit, rounded up: 4 for the unix socket and the
- * metrics port (each holds up to twice the limit), 6.75 for TLS relays (three descriptors each), and 1.5 for closing
- * connections on two TCP ports. See `computePortLimits`.
+ * How many file descriptors to budget for each allowed API connection, in the worst case and rounded up: 4 for the unix
+ * socket and the metrics port (each holds up to twice the limit), 6.75 for TLS relays (three descriptors each), and 1.5
+ * for closing connections on two TCP ports. See `computePortLimits`.
  */
 const DESCRIPTORS_PER_CONNECTION = 13;
 const MIN_CONNECTIONS = 4;

@@ -2,7 +2,7 @@ import type { Plan } from "../../core/model/epoch.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { EpochFlags } from "./argv.ts";
 
-/** The pre-start checks and the Envoy flags for one version of the configuration. */
+/** The validator that runs before each Envoy start, and the Envoy flags, for one version of epochd's configuration. */
 export interface PreflightWithFlags {
   readonly preflight: Preflight;
   readonly flags: () => EpochFlags;

@@ -29,7 +29,10 @@ export interface EnvoyPreflightOptions {
   readonly executable?: () => Promise<Executable>;
   readonly bootstrapPath: string;
   readonly flags: () => EpochFlags;
-  /** The `--admin-address` setting, which takes precedence over the address in the bootstrap. */
+  /**
+   * epochd's `--admin-address` setting. If set, epochd connects to it; its port or path must match the bootstrap's
+   * admin address.
+   */
   readonly adminAddress?: AdminAddress;
   readonly binaries: BinaryDigests;
   readonly snapshots: Snapshots;

@@ -213,7 +213,8 @@ export class SharedMemory implements SharedMemorySegment {
       );
     if (segment.kind === "unreadable") return refuseSegment(`cannot be used: ${segment.why}`);
     if (!segment.ours) {
-      // Epoch 0 unlinks the old segment first, and root may do that to any user's file (CAP_FOWNER).
+      // Root can start despite another user's shared memory segment: epoch 0 unlinks the old segment first, which root
+      // may do to any file (CAP_FOWNER).
       return Deno.uid() === 0
         ? undefined
         : refuseSegment(`belongs to uid ${segment.uid}, epochd and Envoy run as uid ${Deno.uid()}`);

@@ -11,8 +11,8 @@ export type SnapshotResult =
   | { readonly kind: "failed"; readonly problem: string };
 
 /**
- * Pruning spares files newer than this if another process may use them. Envoy reads its bootstrap well within this
- * time.
+ * Minimum age at which a bootstrap snapshot that another process may be using can be deleted. Envoy reads its bootstrap
+ * well within this time.
  */
 const PRUNE_MIN_AGE_MS = 60_000;
 

@@ -68,7 +68,8 @@ export class NamedFilesWatch {
       }
       if (digest === undefined || digest === previous.digest) return;
       if (hasResources) this.#updateWatches();
-      // Envoy reloads a file when it is moved into place, and misses any write that follows the move.
+      // Report the change only if Envoy will not reload the file by itself. Envoy reloads on a rename, but not on a
+      // later write in place.
       if (last === "written" || !isReloadedByEnvoy(readAgain, previous.inodes, inodes)) this.options.onFileChange(path);
     }, () => {});
     return close;

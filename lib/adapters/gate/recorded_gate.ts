@@ -94,7 +94,8 @@ export class RecordedGate implements FleetGate {
       }
       this.#hasRequestedLock = true;
       const response = await backend.requestApproval(servingBootstrapDigest, refused);
-      // A denial does not release a lock from an earlier request, so clear the record only for a first request.
+      // If the server denies the fleet lock, remove it from gate.json, unless an earlier request may already have been
+      // granted.
       if (response.kind === "closed" && isFirstRequest) await this.#persistLockState(undefined);
       return response;
     });

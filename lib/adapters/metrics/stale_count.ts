@@ -25,7 +25,7 @@ interface TrackedEpoch {
 
 /** Reads how many connections of an exited grandparent a predecessor still reports. */
 export class StaleConnectionCounter {
-  /** The serving epoch and its predecessor. */
+  /** Admin connections to the serving Envoy and to its predecessor. */
   #tracked: readonly TrackedEpoch[] = [];
 
   constructor(private readonly holder: AdminSocketVerifier) {}

@@ -32,7 +32,10 @@ const TAKEOVER_PROBE_TIMEOUT_MS = 1_000;
  */
 const PUBLISH_TIMEOUT_MS = 10_000;
 
-/** Number of earlier pods listed in owner.json. This covers one or two rollouts; older pods are never restarted. */
+/**
+ * Maximum number of replaced pods that owner.json remembers, so that a restarted old pod does not take over again. This
+ * covers one or two rollouts.
+ */
 const PREDECESSORS_KEPT = 8;
 
 export interface SharedPodStateOptions {

@@ -1,6 +1,6 @@
 /**
- * Runs epochd-stand-in and interprets its exit status. Use it only from the main isolate: the stand-in exits with the
- * thread that spawned it.
+ * Runs epochd-stand-in, the helper process that responds to hot restart RPCs in place of a dead parent Envoy. Use this
+ * module only from the main isolate: the helper exits with the thread that spawned it.
  *
  * @module
  */
@@ -10,16 +10,20 @@ import type { StandIn, StandIns } from "../../runtime/service/ports.ts";
 import { exitCodes, readyLine, upLine } from "../../native/stand_in/exit_codes.ts";
 import { describeError } from "../../base/errors.ts";
 
-/** The program takes no more, and no predecessor has longer. */
+/** The longest timeout that the epochd-stand-in helper accepts: 24 hours. */
 const LONGEST_BOUND_MS = 86_400_000;
 
+/** Starts helper processes (stand-ins) that respond to hot restart RPCs in place of a dead parent Envoy. */
 export class NativeStandIns implements StandIns {
   constructor(
     private readonly baseId: number,
     private readonly program: () => string,
-    /** `--socket-path` of the successor of this epoch; undefined: abstract names. */
+    /** Returns the `--socket-path` of this epoch's successor, or undefined if it uses abstract sockets. */
     private readonly socketPathOf: (epoch: number) => string | undefined,
-    /** The Envoys live on when this supervisor dies, so that what keeps one of them alive has to. */
+    /**
+     * Whether Envoy processes survive this supervisor's death. If so, the helper process that responds in place of a
+     * dead parent Envoy must survive it too.
+     */
     private readonly outlives: () => boolean = () => false,
   ) {}
 
@@ -34,7 +38,7 @@ export class NativeStandIns implements StandIns {
       const child = new Deno.Command(path, {
         args: [this.baseId, epoch, Math.min(LONGEST_BOUND_MS, Math.ceil(timeoutMs)), ...more].map(String),
         cwd: "/",
-        // Its own session: Ctrl-C is not for it.
+        // Start the helper process in its own session, so that Ctrl-C in the terminal does not reach it.
         detached: true,
         stdin: "null",
         stdout: "piped",
@@ -47,7 +51,7 @@ export class NativeStandIns implements StandIns {
           try {
             child.kill("SIGKILL");
           } catch {
-            // It has ended by itself.
+            // The helper process has already exited.
           }
         },
       };
@@ -60,7 +64,10 @@ export class NativeStandIns implements StandIns {
   }
 }
 
-/** Its pid once it has the name; undefined where it never had. */
+/**
+ * Returns the helper process's pid once it has bound the dead Envoy's hot restart socket, or undefined if it exits
+ * before that.
+ */
 async function began({ stdout, pid }: Deno.ChildProcess, ready?: () => void): Promise<number | undefined> {
   let [text, isReady] = ["", false];
   try {
@@ -73,7 +80,7 @@ async function began({ stdout, pid }: Deno.ChildProcess, ready?: () => void): Pr
       if (text.includes(upLine)) return pid;
     }
   } catch {
-    // It never said so.
+    // Reading the helper process's stdout failed before it reported that it had bound the socket.
   }
   return undefined;
 }

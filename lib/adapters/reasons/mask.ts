@@ -112,7 +112,8 @@ function* collectSecretValues(tree: unknown, field = "", seen = new Set<unknown>
   if (typeof tree === "string") {
     if (!isSafeToShow(field, tree)) yield tree;
   } else if (typeof tree === "number") {
-    // A number with seven or more digits may be a token or a PIN. Smaller ones, such as ports, are not masked.
+    // Treat a number with seven or more digits as a secret, since it may be a token or a PIN. Smaller ones, such as
+    // ports, are not masked.
     if (Math.abs(tree) > 999_999) yield String(tree);
   } else if (typeof tree === "object" && tree !== null && !seen.has(tree)) {
     seen.add(tree);
