@@ -18,7 +18,7 @@ import { Quota } from "./auth/quota.ts";
 import type { Connection, Handler } from "../http/connection.ts";
 import type { ClientCredentials } from "../adapters/system/client_credentials.ts";
 import { ConnectionLimiter, type ListenerLimits } from "../http/connection_limit.ts";
-import { computePortLimits, fitConnectionLimit } from "../http/descriptors.ts";
+import { capConnectionsToOpenFileLimit, computePerPortDescriptorLimits } from "../http/descriptors.ts";
 import { hasStreamedBody } from "./operations/operations.ts";
 import { type RouteLimits, routeLimits } from "./operations/route_limits.ts";
 import type { RequestBindings } from "./routes/context.ts";
@@ -71,7 +71,7 @@ export async function startApi(
   { path, control, configuration, telemetry, binaries, log: logger, limits: overrides, takeover, upgrade }: ApiOptions,
 ): Promise<RunningApi> {
   const limits = { ...defaultLimits, ...overrides };
-  const connections = fitConnectionLimit(limits.connections);
+  const connections = capConnectionsToOpenFileLimit(limits.connections);
   const log: Log["supervisor"] = (fact) => logger.supervisor(fact);
   const denials = new DenialLog(log);
   const context = { control, configuration, telemetry, binaries, limits, log, denials, upgrade };
@@ -171,7 +171,7 @@ async function startTcp(
   const onConnection = (connection: Connection, remoteAddress: string) =>
     serve(connection, credentials.createIdentifier(remoteAddress), remoteAddress);
   const listen = async () => {
-    const options = { limits: computePortLimits(connections), isFull, onConnection };
+    const options = { limits: computePerPortDescriptorLimits(connections), isFull, onConnection };
     if (tls === undefined) return listenOnTcp(address, log, options);
     const { clientCaPath } = tls;
     if (clientCaPath === undefined) return listenWithKeys(address, tls, log, options);

@@ -5,9 +5,9 @@
  */
 
 import { dirname } from "node:path";
-import { checkAddresses } from "../adapters/envoy/address_check.ts";
+import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
-import { countConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
+import { queryActiveAndDrainingConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
 import { ApprovalFile } from "../adapters/gate/approval_file.ts";
 import { FleetLock } from "../adapters/gate/fleet_lock.ts";
@@ -21,7 +21,7 @@ import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
 import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.ts";
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
-import { Launcher, withChildFallback } from "../adapters/processes/launched_process.ts";
+import { Launcher, withDirectSpawnFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
@@ -158,16 +158,20 @@ export function createServiceAdapters(
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
         const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
         if (ended.length > 0) emit({ kind: "orphans_terminated", pids: ended.map(String), baseId: config.baseId });
-        const obstacle = await segment.checkFirstStart(layout);
+        const obstacle = await segment.checkBaseIdFreeForEpochZero(layout);
         // If the running Envoy belongs to another user, a new pod cannot see its socket files and tries to start epoch
         // 0 instead of hot restarting. Report the user mismatch, not just that the base ID is in use.
         const isJoinMissed = config.crossPod && obstacle?.name === "base_id_held";
-        return (isJoinMissed ? await segment.checkJoin() : undefined) ?? obstacle;
+        return (isJoinMissed ? await segment.checkSegmentOwnedByThisUser() : undefined) ?? obstacle;
       },
-      checkJoin: () => segment.checkJoin(),
-      checkHandoff: () => segment.checkHandoff(),
+      checkJoin: () => segment.checkSegmentOwnedByThisUser(),
+      checkHandoff: () => segment.checkSegmentNotDeleted(),
       checkBindable: (addresses, executable) =>
-        checkAddresses(addresses, { sockets: () => segment.listSockets(), executable, pids: () => processes.living }),
+        checkAddressesBindable(addresses, {
+          sockets: () => segment.listSockets(),
+          executable,
+          pids: () => processes.living,
+        }),
       fingerprint: settings.crossPod ? fingerprintExecutable : undefined,
     });
     return { preflight, flags };
@@ -201,20 +205,20 @@ export function createServiceAdapters(
   });
   const idle = new IdlePredecessorDetector(holder);
   const staleCount = new StaleConnectionCounter(holder);
-  const starter = launches && withChildFallback(
+  const starter = launches && withDirectSpawnFallback(
     new Launcher(launcherPath(), launches),
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
   );
   const processes = new EnvoyProcesses({
     getFlags: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
-    restoreBootstrap: (path) => snapshots.restore(path),
+    restoreBootstrap: (path) => snapshots.rewriteIfMissingOrModified(path),
     sockets,
     starter,
     environment: (epoch) => ({
       ...(launches === undefined ? orphans.getSupervisorTagEnv() : {}),
       ...preloadEnv(preloadLibrary(), {
-        lastMessage: lastMessages.prepareFile(epoch),
+        lastMessage: lastMessages.removeOldFileAndGetPath(epoch),
         // On a shared base ID, Envoy gets SIGKILL instead of SIGTERM when this supervisor dies, so that its exit does
         // not bring down another supervisor's Envoy.
         followsSupervisor: config.crossPod && launches === undefined,
@@ -287,18 +291,20 @@ export function createServiceAdapters(
     isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
     countConnections: async ({ number, plan, pid }, hasParent) => {
-      const stale = hasParent ? await staleCount.countStaleConnections((parent) => parent.number === number - 1) : 0;
-      return await countConnections(admin, plan.admin, pid, stale);
+      const stale = hasParent
+        ? await staleCount.countExitedGrandparentConnections((parent) => parent.number === number - 1)
+        : 0;
+      return await queryActiveAndDrainingConnections(admin, plan.admin, pid, stale);
     },
     staleCount,
     envoyMetrics,
     onHandoffStart: (epoch) => {
       // Record the old Envoy's connection counts, to end its drain early if it stays idle. If this fails, the new
       // Envoy's next stats flush provides the count.
-      if (config.drain === "until_empty") idle.recordBaseline(epoch).catch(() => {});
+      if (config.drain === "until_empty") idle.recordConnectionBaseline(epoch).catch(() => {});
     },
     closeBinaries: () => binaries.hashPendingBinaries(),
-    shownDigest: (digest) => binaries.resolveSha256(digest),
+    shownDigest: (digest) => binaries.getSha256IfHashed(digest),
     createWatcher: (subject) =>
       new ContentWatch({
         binaries: subject === "binary" ? binaries : undefined,

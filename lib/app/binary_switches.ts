@@ -1,4 +1,4 @@
-import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { envoyVersion } from "../core/model/epoch.ts";
@@ -101,7 +101,10 @@ async function checkExecutable(
 ): Promise<{ readonly version: string } | Refusal> {
   const headerRefusal = checkBinaryHeader(path);
   if (headerRefusal !== undefined) return headerRefusal;
-  const ran = await runWithTimeout(path, ["--version"], { timeoutMs: VERSION_TIMEOUT_MS, signal: clientDisconnected });
+  const ran = await runProgramWithTimeout(path, ["--version"], {
+    timeoutMs: VERSION_TIMEOUT_MS,
+    signal: clientDisconnected,
+  });
   const version = ran.kind === "ended" && ran.code === 0 ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
   if (version === undefined) {
     const why = ran.kind === "timeout"

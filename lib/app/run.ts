@@ -9,8 +9,8 @@ import { checkSocketUsable } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
-import { watchPredecessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
-import { findUntrustedLogPath } from "../adapters/files/trusted_path.ts";
+import { createPredecessorAliveCheck } from "../adapters/peers/successor_supervisor.ts";
+import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/processes/proc_stat.ts";
 import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
@@ -50,7 +50,7 @@ type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
  */
 export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number): Promise<number> {
   const { config } = loaded;
-  const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findUntrustedLogPath);
+  const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findLogPathOwnerProblem);
   const logFileProblem = logFile?.open();
   const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
   const log = makeObservable(
@@ -103,7 +103,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
     log.supervisor({ kind: "bug", problem: `${where}: ${what}` });
   };
-  const predecessorLives = watchPredecessorSupervisor();
+  const predecessorLives = createPredecessorAliveCheck();
   const succeeds = predecessorLives !== undefined;
   const supervisor = new Supervisor({
     version,

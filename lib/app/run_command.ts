@@ -38,6 +38,8 @@ export async function runWithConfig(
   }
   const { runSupervisor } = await import("./run.ts");
   const code = await runSupervisor(loaded, chosenBaseId);
-  if (chosenBaseId !== undefined) await (await import("../adapters/envoy/free_base_id.ts")).releaseBaseId(chosenBaseId);
+  if (chosenBaseId !== undefined) {
+    await (await import("../adapters/envoy/free_base_id.ts")).removeSharedMemoryIfUnused(chosenBaseId);
+  }
   return code;
 }

@@ -65,7 +65,7 @@ export class Services implements RunningServices {
       this.log.supervisor({ kind: "stale_marker_removed", path: stale.path });
     });
     if (problem !== undefined) return problem;
-    const slots = await adapters.binaryStore?.prepare();
+    const slots = await adapters.binaryStore?.createAndRepairDirectory();
     if (slots !== undefined && "problem" in slots) return slots.problem;
     for (const what of slots?.repairs ?? []) {
       this.log.supervisor({ kind: "binary_store_repaired", service: name, what });
@@ -139,13 +139,13 @@ export class Services implements RunningServices {
         staleCount.close();
         return unsubscribe();
       }
-      if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.prepareTakeover();
+      if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.loadPeerOffsetsAndConnect();
       if (fact.kind === "handoff_began" && service.newest !== undefined) onHandoffStart(service.newest);
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.onEpochLive(service.newest);
         this.#entries.get(name)?.scrapes.onEpochLive();
-        staleCount.trackEpoch(service.newest);
+        staleCount.openAdminConnection(service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
         const digest = service.newest?.plan.binaryDigest;
@@ -178,7 +178,7 @@ export class Services implements RunningServices {
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
     await Promise.all([
-      ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.close()]),
+      ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.releaseLockAtShutdown()]),
       this.binaries.close(),
     ]);
   }
@@ -254,7 +254,9 @@ export class Services implements RunningServices {
     this.#entries.delete(name);
     entry.watches.close();
     const { marker, gate } = entry.adapters;
-    void entry.service.ended.then(() => Promise.all([marker?.remove(), gate?.close(), this.binaries.remove(name)]));
+    void entry.service.ended.then(() =>
+      Promise.all([marker?.remove(), gate?.releaseLockAtShutdown(), this.binaries.remove(name)])
+    );
     this.supervisor.remove(name);
   }
 

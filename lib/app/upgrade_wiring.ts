@@ -1,5 +1,5 @@
 import { SystemClock } from "../adapters/system/clock.ts";
-import { checkEpochdExecutable } from "../adapters/peers/epochd_check.ts";
+import { checkExecutableAndReadVersion } from "../adapters/peers/epochd_check.ts";
 import { verifyEpochdSignature } from "../adapters/peers/epochd_signature.ts";
 import { inspectUpgradeEnvironment, startSuccessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
 import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.ts";
@@ -35,7 +35,8 @@ export function wireUpgrade(
       await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     checkExecutable: async (executable) =>
-      await verifyEpochdSignature(executable, running().upgradePublicKeys) ?? await checkEpochdExecutable(executable),
+      await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
+        await checkExecutableAndReadVersion(executable),
     runningExecutable,
     start: (executable) => startSuccessorSupervisor(executable),
     fetchSuccessorStatus: async (pid) => {

@@ -5,7 +5,7 @@
  */
 
 import { dirname } from "node:path";
-import { AdminSocketVerifier, isPrivateDirectory } from "../adapters/sockets/admin_socket_verifier.ts";
+import { AdminSocketVerifier, isDirectorySafeFromOtherWriters } from "../adapters/sockets/admin_socket_verifier.ts";
 import { formatAddress } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
@@ -39,7 +39,7 @@ export async function checkAdmin({ serving, root }: CheckedService): Promise<Che
     return ok(`${summary}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
   }
   const directory = dirname(admin.path);
-  if (isPrivateDirectory(directory)) return ok(summary);
+  if (isDirectorySafeFromOtherWriters(directory)) return ok(summary);
   return warn(
     `${summary}; other users can modify ${directory}, which contains the admin socket`,
     `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can take its path and block the next epoch`,

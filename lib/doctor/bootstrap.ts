@@ -5,7 +5,7 @@
  */
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { runWithTimeout } from "../adapters/processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";
@@ -42,7 +42,7 @@ async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<str
 }
 
 async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> {
-  const ran = await runWithTimeout(envoyPath, ["--version"], {
+  const ran = await runProgramWithTimeout(envoyPath, ["--version"], {
     timeoutMs: 5_000,
     signal: new AbortController().signal,
   });

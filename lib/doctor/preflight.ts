@@ -1,7 +1,7 @@
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
-import { checkAddresses } from "../adapters/envoy/address_check.ts";
+import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
@@ -31,7 +31,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       snapshots: new Snapshots(directory),
       checks: new EnvoyChecks(),
       checkBindable: (addresses, executable) =>
-        checkAddresses(addresses, {
+        checkAddressesBindable(addresses, {
           sockets: () => readHotRestartSockets(config.baseId, { path: getSocketPathPrefix(config.stateDir) }),
           executable,
         }),

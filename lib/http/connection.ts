@@ -69,7 +69,7 @@ const discarded = new Uint8Array(STREAM_BUFFER_BYTES);
  * @param closing Aborts when the server shuts down, which ends long polls and streams.
  * @param onReceived Called when the request has been read.
  */
-export async function serveConnection(
+export async function serveOneRequestAndClose(
   connection: Connection,
   handler: Handler,
   limits: ConnectionLimits,
@@ -85,7 +85,7 @@ export async function serveConnection(
   };
   closing.addEventListener("abort", onClosing);
   try {
-    const received = await runWithTimeout(limits.requestMs, connection, () => readRequest(connection, limits));
+    const received = await runOrCloseOnTimeout(limits.requestMs, connection, () => readRequest(connection, limits));
     receiving = false;
     onReceived();
     if (received === undefined) return;
@@ -100,7 +100,7 @@ export async function serveConnection(
         await handleStreamedRequest(received, body, handler, disconnected),
         limits.writeMs,
       );
-      if (unread) await runWithTimeout(LINGER_MS, connection, () => discardUntilClosed(connection));
+      if (unread) await runOrCloseOnTimeout(LINGER_MS, connection, () => discardUntilClosed(connection));
       return;
     }
     await writeResponse(
@@ -213,7 +213,7 @@ function createBodyStream(
 ): ReadableStream<Uint8Array> {
   const untilMs = performance.now() + uploadMs;
   const read = () =>
-    runWithTimeout(Math.max(0, Math.min(stallMs, untilMs - performance.now())), connection, () => {
+    runOrCloseOnTimeout(Math.max(0, Math.min(stallMs, untilMs - performance.now())), connection, () => {
       return readChunk(connection, STREAM_BUFFER_BYTES);
     });
   let chunks: AsyncGenerator<Uint8Array, void, void> | undefined;
@@ -268,10 +268,10 @@ async function writeResponse(connection: Connection, response: Response, writeMs
   if (buffer !== undefined && response.status !== notModified) {
     response.headers.set("content-length", String(buffer.length));
   }
-  let head = `HTTP/1.1 ${response.status} ${response.statusText || getReasonPhrase(response.status)}\r\n`;
+  let head = `HTTP/1.1 ${response.status} ${response.statusText || getGenericReasonPhrase(response.status)}\r\n`;
   for (const [name, value] of response.headers) head += `${name}: ${value}\r\n`;
   const first = encoder.encode(`${head}\r\n`);
-  await runWithTimeout(
+  await runOrCloseOnTimeout(
     writeMs,
     connection,
     () => writeAll(connection, buffer === undefined ? first : concatBytes(first, buffer)),
@@ -283,11 +283,11 @@ async function writeResponse(connection: Connection, response: Response, writeMs
       // Skip empty chunks, which would terminate a chunked body.
       if (chunk.value.length === 0) continue;
       const bytes = isChunked ? encodeChunk(chunk.value) : chunk.value;
-      await runWithTimeout(writeMs, connection, () => writeAll(connection, bytes));
+      await runOrCloseOnTimeout(writeMs, connection, () => writeAll(connection, bytes));
     }
     // Write the final chunk only on success, so that the client can detect a truncated body.
     if (isChunked) {
-      await runWithTimeout(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
+      await runOrCloseOnTimeout(writeMs, connection, () => writeAll(connection, encodeChunk(new Uint8Array(0))));
     }
   } finally {
     await reader.cancel().catch(() => {});
@@ -295,7 +295,7 @@ async function writeResponse(connection: Connection, response: Response, writeMs
 }
 
 /** Runs `action`. If it does not finish within the timeout, closes the connection and rejects. */
-async function runWithTimeout<T>(timeoutMs: number, connection: Connection, action: () => Promise<T>): Promise<T> {
+async function runOrCloseOnTimeout<T>(timeoutMs: number, connection: Connection, action: () => Promise<T>): Promise<T> {
   let timer: ReturnType<typeof setTimeout> | undefined;
   // Race against the timer, because closing the connection does not fail a pending write on Deno 2.6.10.
   const timedOut = new Promise<never>((_, reject) => {
@@ -329,7 +329,7 @@ function concatBytes(a: Uint8Array, b: Uint8Array): Uint8Array<ArrayBuffer> {
   return buffer;
 }
 
-function getReasonPhrase(status: number): string {
+function getGenericReasonPhrase(status: number): string {
   return status < 300 ? "OK" : status < 500 ? "Refused" : "Failed";
 }
 

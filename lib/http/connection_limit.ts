@@ -1,4 +1,10 @@
-import { closeQuietly, type Connection, type ConnectionLimits, type Handler, serveConnection } from "./connection.ts";
+import {
+  closeQuietly,
+  type Connection,
+  type ConnectionLimits,
+  type Handler,
+  serveOneRequestAndClose,
+} from "./connection.ts";
 import { findLargestClientGroup, getClientNetwork } from "./client_network.ts";
 import { problemResponse } from "./problem_json.ts";
 
@@ -68,7 +74,7 @@ export class ConnectionLimiter {
     };
     const received = () => entry.isReceiving = false;
     this.#open.add(entry);
-    entry.done = serveConnection(
+    entry.done = serveOneRequestAndClose(
       connection,
       isOver ? createTooManyConnectionsResponse : handler,
       limits,

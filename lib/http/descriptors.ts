@@ -13,7 +13,7 @@ const RESERVED_DESCRIPTORS = 128;
 /**
  * How many file descriptors to budget for each allowed API connection, in the worst case and rounded up: 4 for the unix
  * socket and the metrics port (each holds up to twice the limit), 6.75 for TLS relays (three descriptors each), and 1.5
- * for closing connections on two TCP ports. See `computePortLimits`.
+ * for closing connections on two TCP ports. See `computePerPortDescriptorLimits`.
  */
 const DESCRIPTORS_PER_CONNECTION = 13;
 const MIN_CONNECTIONS = 4;
@@ -23,7 +23,7 @@ const MIN_CONNECTIONS = 4;
  *
  * @param limits The text of /proc/self/limits.
  */
-export function fitConnectionLimit(requested: number, limits: string = readOwnResourceLimits()): number {
+export function capConnectionsToOpenFileLimit(requested: number, limits: string = readOwnResourceLimits()): number {
   const soft = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
   return Math.min(
     requested,
@@ -47,8 +47,8 @@ export interface PortLimits {
   readonly relays: number;
 }
 
-/** Derives a TCP port's descriptor limits from the connection limit that `fitConnectionLimit` returned. */
-export function computePortLimits(connections: number): PortLimits {
+/** Derives a TCP port's descriptor limits from the connection limit that `capConnectionsToOpenFileLimit` returned. */
+export function computePerPortDescriptorLimits(connections: number): PortLimits {
   const part = (divisor: number) => Math.max(1, Math.floor(connections / divisor));
   return { lingering: part(4), stuck: part(2), stuckOfAddress: part(8), relays: 2 * connections + part(4) };
 }

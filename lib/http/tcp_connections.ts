@@ -26,7 +26,7 @@ export class TcpConnections {
   /**
    * Whether to accept a connection from this address. False while clients that do not read hold too many descriptors.
    */
-  hasRoomFor(address: string): boolean {
+  isUnderStuckSocketLimit(address: string): boolean {
     const own = [...this.#stuck.values()].filter((from) => from === getClientNetwork(address));
     return this.#stuck.size < this.limits.stuck && own.length < this.limits.stuckOfAddress;
   }
@@ -35,7 +35,7 @@ export class TcpConnections {
    * Wraps an accepted socket in a `Connection` that closes gracefully. It supports one pending read and one pending
    * write.
    */
-  wrapSocket(socket: Deno.TcpConn): Connection {
+  wrapWithGracefulClose(socket: Deno.TcpConn): Connection {
     let lastWrite: "none" | "pending" | "done" = "none";
     let closed = false;
     let endRead = (_: null) => {};

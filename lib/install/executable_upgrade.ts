@@ -43,7 +43,7 @@ export function runningExecutable(): string {
 }
 
 /** Returns the path at which an upgrade keeps the replaced executable. */
-export function previousPath(installed: string): string {
+export function previousExecutablePath(installed: string): string {
   return `${installed}.previous`;
 }
 
@@ -68,7 +68,7 @@ export async function stageExecutable(file: string, installed: string): Promise<
   const path = join(directory, basename(installed));
   try {
     await removeAbandonedStaging(installed);
-    makePublicDirectory(directory);
+    makeWorldReadableDirectory(directory);
     for (const name of COMPANION_FILES) {
       if (await exists(join(dirname(installed), name))) await Deno.symlink(`../${name}`, join(directory, name));
     }
@@ -83,7 +83,7 @@ export async function stageExecutable(file: string, installed: string): Promise<
 }
 
 /** Creates a directory with mode 0755 whatever the umask is, without a chmod that could follow a link. */
-function makePublicDirectory(path: string): void {
+function makeWorldReadableDirectory(path: string): void {
   const umask = Deno.umask(0);
   try {
     Deno.mkdirSync(path, { mode: 0o755 });
@@ -107,7 +107,7 @@ export async function installStagedExecutable(staged: string, installed: string)
   const kept = `${installed}.kept-${Deno.pid}`;
   try {
     await saveAsPrevious(installed, kept);
-    await moveSignature(installed, previousPath(installed));
+    await moveSignature(installed, previousExecutablePath(installed));
     await Deno.rename(staged, installed);
     await moveSignature(staged, installed);
     await syncDirectory(dirname(installed));
@@ -137,7 +137,7 @@ async function saveAsPrevious(installed: string, backupPath: string): Promise<vo
     // The file system does not support hard links, so copy the file.
     await copyToNewFile(installed, backupPath, 0o755);
   }
-  await Deno.rename(backupPath, previousPath(installed));
+  await Deno.rename(backupPath, previousExecutablePath(installed));
 }
 
 /**

@@ -31,7 +31,7 @@ const MODE = 0o700;
  * Creates a directory if needed and gives it to `owner` with mode 0700, because kubelet creates hostPath directories as
  * root. The directory's contents are not changed.
  */
-export async function prepareHostDir(path: string, owner: DirectoryOwner): Promise<HostDirResult> {
+export async function createAndChownHostDir(path: string, owner: DirectoryOwner): Promise<HostDirResult> {
   const failed = (detail: string): HostDirResult => ({ kind: "failed", problem: `cannot prepare ${path}: ${detail}` });
   try {
     await Deno.mkdir(path, { recursive: true, mode: MODE });

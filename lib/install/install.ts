@@ -47,7 +47,7 @@ const STAGED_SUFFIX = ".epochd-install.tmp";
  */
 export async function install(sourceDir: string, targetDir: string): Promise<Installation> {
   try {
-    const wanted = await checkSource(sourceDir);
+    const wanted = await verifySourceChecksums(sourceDir);
     await makeDirectory(targetDir);
     using lock = await withErrorContext(`open ${targetDir}`, () => Deno.open(targetDir));
     await withErrorContext(`lock ${targetDir}`, () => lock.lock(true));
@@ -75,7 +75,7 @@ interface SourceFile {
  * Verifies the source files against SHA256SUMS, so that a truncated copy is not installed. Returns the files to
  * install.
  */
-async function checkSource(sourceDir: string): Promise<readonly SourceFile[]> {
+async function verifySourceChecksums(sourceDir: string): Promise<readonly SourceFile[]> {
   const path = join(sourceDir, manifestName);
   const text = await withErrorContext(`read ${path}`, () => readText(path));
   const manifest: Manifest | string = parseManifest(text);
@@ -107,9 +107,9 @@ async function installAll(
   try {
     for (const { name, sha256 } of wanted) {
       const target = join(dir, name);
-      const action = await chooseAction(target, name, sha256);
+      const action = await chooseInstallAction(target, name, sha256);
       const source = join(sourceDir, name);
-      if (action !== "current") await stageFile(source, target + STAGED_SUFFIX, name, sha256);
+      if (action !== "current") await copyAndVerifyStagedFile(source, target + STAGED_SUFFIX, name, sha256);
       files.push({ name, action, bytes: (await Deno.stat(source)).size, sha256 });
     }
     for (const { name, action } of files) {
@@ -126,7 +126,7 @@ async function installAll(
   }
 }
 
-async function chooseAction(target: string, name: Name, sha256: string): Promise<InstalledFile["action"]> {
+async function chooseInstallAction(target: string, name: Name, sha256: string): Promise<InstalledFile["action"]> {
   const info = await Deno.lstat(target).catch((error) => {
     if (error instanceof Deno.errors.NotFound) return undefined;
     throw new InstallError(`cannot stat ${target}: ${describeError(error)}`);
@@ -138,7 +138,7 @@ async function chooseAction(target: string, name: Name, sha256: string): Promise
   return isRight ? "current" : "replaced";
 }
 
-async function stageFile(source: string, staged: string, name: Name, sha256: string): Promise<void> {
+async function copyAndVerifyStagedFile(source: string, staged: string, name: Name, sha256: string): Promise<void> {
   const { size } = await Deno.stat(source);
   await withErrorContext(
     `write ${staged} (${size} bytes)`,

@@ -26,7 +26,7 @@ import {
   INCOMING_PREFIX,
   MAX_SIGNATURE_BYTES,
   receiveUpload,
-  removeDirectory,
+  removeDirectoryIgnoringErrors,
   writeErrorToRefusal,
   writeNewTextFile,
 } from "./upload.ts";
@@ -95,7 +95,7 @@ export class FileBinaryStore implements BinaryStore {
    * Creates the store's directory if needed and cleans up after a killed supervisor. Returns a log line for each
    * repair.
    */
-  async prepare(): Promise<{ readonly problem: string } | { readonly repairs: readonly string[] }> {
+  async createAndRepairDirectory(): Promise<{ readonly problem: string } | { readonly repairs: readonly string[] }> {
     const { root } = this.#files;
     try {
       await Deno.mkdir(root, { recursive: true, mode: 0o755 });
@@ -104,7 +104,7 @@ export class FileBinaryStore implements BinaryStore {
         return { problem: `cannot create ${root}: ${describeError(error)}` };
       }
     }
-    const unsafe = await this.#files.checkRoot();
+    const unsafe = await this.#files.checkRootPermissions();
     if (unsafe !== undefined) return { problem: unsafe.detail };
     try {
       // Skip crash recovery if the binary store cannot be locked. Either another supervisor is switching binaries and
@@ -154,11 +154,11 @@ export class FileBinaryStore implements BinaryStore {
    * file's stat or the public keys have changed.
    */
   async verify(digest: string): Promise<Refusal | undefined> {
-    const unsafe = await this.#files.checkRoot();
+    const unsafe = await this.#files.checkRootPermissions();
     if (unsafe !== undefined) return unsafe;
     const keys = await readPublicKeys(this.settings().publicKeys);
     if (keys.kind === "unusable") return refusal("signature_invalid", keys.problem);
-    const entry = await this.#files.checkFile(digest);
+    const entry = await this.#files.checkStoredFilePermissions(digest);
     if (entry.kind === "refused") return entry.refusal;
     const cacheKey = `${buildStatKey(entry.info)} ${keys.keys.map(({ id }) => id).join()}`;
     if (this.#verified.get(digest) === cacheKey) return undefined;
@@ -171,7 +171,7 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   async receive(upload: Upload): Promise<ReceivedBinary> {
-    const unsafe = await this.#files.checkRoot();
+    const unsafe = await this.#files.checkRootPermissions();
     if (unsafe !== undefined) return { kind: "refused", refusal: unsafe };
     const { maxBytes, publicKeys } = this.settings();
     const keys = await readPublicKeys(publicKeys);
@@ -179,7 +179,12 @@ export class FileBinaryStore implements BinaryStore {
     const received = await receiveUpload(this.#files.root, upload, { maxBytes, keys: keys.keys });
     if (received.kind === "refused") return received;
     const { directory, digest } = received;
-    return { kind: "received", digest, path: join(directory, "envoy"), discard: () => removeDirectory(directory) };
+    return {
+      kind: "received",
+      digest,
+      path: join(directory, "envoy"),
+      discard: () => removeDirectoryIgnoringErrors(directory),
+    };
   }
 
   async add(received: Extract<ReceivedBinary, { kind: "received" }>, version: string): Promise<Refusal | undefined> {
@@ -195,7 +200,7 @@ export class FileBinaryStore implements BinaryStore {
       await syncDirectory(incoming);
       await Deno.rename(incoming, target);
       await syncDirectory(this.#files.root);
-      await removeDirectory(trashPath);
+      await removeDirectoryIgnoringErrors(trashPath);
       return await this.verify(digest);
     } catch (error) {
       await received.discard();
@@ -246,10 +251,11 @@ export class FileBinaryStore implements BinaryStore {
     const { current, previous } = await this.#links.readTargets();
     const binaries: StoredBinary[] = [];
     for (const digest of await this.#listDigests()) {
-      const entry = await this.#files.checkFile(digest);
+      const entry = await this.#files.checkStoredFilePermissions(digest);
       if (entry.kind === "refused") continue;
       const version = await readText(this.#files.versionPath(digest)).catch(() => "");
-      const signed = (await this.#files.checkFile(digest, this.#files.signaturePath(digest))).kind === "there";
+      const signed =
+        (await this.#files.checkStoredFilePermissions(digest, this.#files.signaturePath(digest))).kind === "there";
       const binary = this.#files.binaryPath(digest);
       binaries.push({
         digest,
@@ -282,7 +288,7 @@ export class FileBinaryStore implements BinaryStore {
       // Rename before deleting, so that a partly deleted binary never appears under its digest.
       const trashPath = join(this.#files.root, `${TRASH_PREFIX}${crypto.randomUUID()}`);
       await Deno.rename(this.#files.directoryPath(digest), trashPath).catch(() => {});
-      await removeDirectory(trashPath);
+      await removeDirectoryIgnoringErrors(trashPath);
       this.#verified.delete(digest);
     }
   }
@@ -293,7 +299,7 @@ export class FileBinaryStore implements BinaryStore {
     for await (const { name } of Deno.readDir(root)) {
       const isLeftover = name.startsWith(INCOMING_PREFIX) || name.startsWith(TRASH_PREFIX) || temporaryName.test(name);
       if (!isLeftover) continue;
-      await removeDirectory(join(root, name));
+      await removeDirectoryIgnoringErrors(join(root, name));
       repairs.push(`removed ${name}, left over from an interrupted push`);
     }
     const pendingSwitch = await this.#links.readPendingSwitch();
@@ -313,7 +319,7 @@ export class FileBinaryStore implements BinaryStore {
       repairs.push(`current is now ${next ?? this.settings().installed} instead of ${current}: ${problem.detail}`);
       return repairs;
     }
-    const entry = previous === undefined ? undefined : await this.#files.checkFile(previous);
+    const entry = previous === undefined ? undefined : await this.#files.checkStoredFilePermissions(previous);
     if (entry?.kind === "refused" && entry.refusal.name === "stored_binary_unknown") {
       await this.#links.setTargets({ current });
       repairs.push(`removed the "previous" symlink: ${entry.refusal.detail}`);
@@ -355,7 +361,7 @@ export class FileBinaryStore implements BinaryStore {
     }
     if (blake2b === undefined) return undefined;
     const signature = this.#files.signaturePath(digest);
-    const entry = await this.#files.checkFile(digest, signature);
+    const entry = await this.#files.checkStoredFilePermissions(digest, signature);
     if (entry.kind === "refused" && entry.refusal.name !== "stored_binary_unknown") return entry.refusal;
     if (entry.kind === "there" && entry.info.size > MAX_SIGNATURE_BYTES) {
       return refusal("signature_invalid", `${signature} has ${entry.info.size} bytes: expected a minisign signature`);

@@ -66,7 +66,7 @@ export class StoreSymlinks {
       if (before.current !== digest) await this.#setTarget("previous", before.current);
       await this.#setTarget("current", digest);
     } catch (error) {
-      await this.undoSwitch(pendingSwitch, earlierSwitch).catch(() => {});
+      await this.rollBackAndRestoreEarlierSwitch(pendingSwitch, earlierSwitch).catch(() => {});
       throw error;
     }
     return pendingSwitch;
@@ -99,7 +99,10 @@ export class StoreSymlinks {
   }
 
   /** Undoes a failed binary switch: restores the symlinks, and the record of any earlier uncommitted switch. */
-  async undoSwitch(pendingSwitch: PendingSwitch, earlierSwitch: PendingSwitch | undefined): Promise<boolean> {
+  async rollBackAndRestoreEarlierSwitch(
+    pendingSwitch: PendingSwitch,
+    earlierSwitch: PendingSwitch | undefined,
+  ): Promise<boolean> {
     const isOurs = await this.rollBack(pendingSwitch);
     if (earlierSwitch !== undefined) await this.#writePendingSwitch(earlierSwitch);
     return isOurs;

@@ -1,5 +1,5 @@
 import { type MinisignKey, parsePublicKey } from "../../base/minisign.ts";
-import { readOwnerWritableText } from "../files/owner_writable_file.ts";
+import { readTextIfOnlyOwnerCanWrite } from "../files/owner_writable_file.ts";
 import { describeError } from "../../base/errors.ts";
 
 export type PublicKeysResult = { readonly kind: "read"; readonly keys: readonly MinisignKey[] } | {
@@ -20,7 +20,7 @@ export async function readPublicKeys(values: readonly string[]): Promise<PublicK
       keys.push(inline);
       continue;
     }
-    const key = await readOwnerWritableText(value).then(
+    const key = await readTextIfOnlyOwnerCanWrite(value).then(
       (text) => parsePublicKey(text) ?? "the file contains no minisign public key",
       (error) => describeError(error),
     );

@@ -8,7 +8,7 @@ import { join, resolve } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
 import {
-  checkFileOwner,
+  checkOwnedByRootOrTrustedUser,
   currentTrustContext,
   describeUnsafeMode,
   findUntrustedComponent,
@@ -62,7 +62,7 @@ export class StoreLayout {
    * Returns a refusal if the store's root is missing, or if another user can write to it or to a parent directory and
    * could therefore choose which binary runs.
    */
-  async checkRoot(): Promise<Refusal | undefined> {
+  async checkRootPermissions(): Promise<Refusal | undefined> {
     const refuse = (detail: string) =>
       refusal("binary_dir_unsafe", `cannot use the binary store ${this.root}: ${detail}`);
     const problem = findUntrustedComponent(this.root, this, "refused");
@@ -76,7 +76,7 @@ export class StoreLayout {
   }
 
   /** Checks the type, owner and mode of a stored binary's directory and of one file in it. Symlinks are refused. */
-  async checkFile(digest: string, path = this.binaryPath(digest)): Promise<StoredFileCheck> {
+  async checkStoredFilePermissions(digest: string, path = this.binaryPath(digest)): Promise<StoredFileCheck> {
     const refuse = (detail: string): StoredFileCheck => ({
       kind: "refused",
       refusal: refusal("stored_binary_unsafe", detail),
@@ -85,7 +85,7 @@ export class StoreLayout {
     try {
       const info = await Deno.lstat(directory);
       if (!info.isDirectory) return refuse(`cannot use stored binary ${directory}: is not a directory`);
-      const problem = checkFileOwner(info, this) ??
+      const problem = checkOwnedByRootOrTrustedUser(info, this) ??
         (((info.mode ?? 0) & WRITABLE_BY_OTHERS) !== 0 ? describeUnsafeMode(info.mode ?? 0) : undefined);
       if (problem !== undefined) return refuse(`cannot use stored binary ${directory}: ${problem}`);
     } catch (error) {
@@ -99,7 +99,7 @@ export class StoreLayout {
       const info = await Deno.lstat(path);
       const mode = info.mode ?? 0;
       if (!info.isFile) return refuse(`cannot use ${path}: is not a regular file`);
-      const problem = checkFileOwner(info, this) ??
+      const problem = checkOwnedByRootOrTrustedUser(info, this) ??
         ((mode & WRITABLE_BY_OTHERS) !== 0 ? describeUnsafeMode(mode) : undefined) ??
         ((mode & SET_ID) !== 0 ? `has mode ${formatMode(mode)}: expected one without setuid and setgid` : undefined);
       return problem === undefined ? { kind: "there", info } : refuse(`cannot use ${path}: ${problem}`);

@@ -43,16 +43,16 @@ export async function receiveUpload(root: string, upload: Upload, rules: UploadP
     if (early !== undefined) return refusedResult(early);
     await Deno.mkdir(directory, { mode: 0o700 });
     const taken = await writeAndVerify(directory, upload, rules);
-    if (taken.kind === "refused") await removeDirectory(directory);
+    if (taken.kind === "refused") await removeDirectoryIgnoringErrors(directory);
     return taken;
   } catch (error) {
-    await removeDirectory(directory);
+    await removeDirectoryIgnoringErrors(directory);
     return refusedResult(writeErrorToRefusal(directory, error));
   }
 }
 
 /** Removes a directory recursively and ignores errors. */
-export async function removeDirectory(directory: string): Promise<undefined> {
+export async function removeDirectoryIgnoringErrors(directory: string): Promise<undefined> {
   await Deno.remove(directory, { recursive: true }).catch(() => {});
 }
 

@@ -55,7 +55,7 @@ function inlineIntoBootstrap(bootstrap: JsonObject): InlineResult {
   const load = (source: unknown): ResourceFile | undefined => {
     const path = getConfigSourcePath(source);
     if (path === undefined) return undefined;
-    const resources = readResources(path);
+    const resources = readXdsResourceFile(path);
     if (resources !== undefined) files.add(path);
     return resources && { path, resources };
   };
@@ -63,12 +63,15 @@ function inlineIntoBootstrap(bootstrap: JsonObject): InlineResult {
   const [lds, cds] = [load(getProtoField(dynamic, "lds_config")), load(getProtoField(dynamic, "cds_config"))];
   const existing = asJsonObject(getProtoField(bootstrap, "static_resources")) ?? {};
   const secrets = [...asObjectList(getProtoField(existing, "secrets"))];
-  const listeners = mergeResourcesByName(asObjectList(getProtoField(existing, "listeners")), lds?.resources ?? []);
-  const clusters = mergeResourcesByName(asObjectList(getProtoField(existing, "clusters")), cds?.resources ?? []);
+  const listeners = appendResourcesWithNewNames(
+    asObjectList(getProtoField(existing, "listeners")),
+    lds?.resources ?? [],
+  );
+  const clusters = appendResourcesWithNewNames(asObjectList(getProtoField(existing, "clusters")), cds?.resources ?? []);
   // If clusters come from a control plane, a route to a cluster that is unknown here is not an error.
   const hasRemoteClusters = getProtoField(dynamic, "cds_config") !== undefined && cds === undefined;
   for (const tree of [...listeners, ...clusters]) inlineRoutesAndSecrets(tree, load, secrets);
-  if (hasRemoteClusters) { for (const listener of listeners) disableClusterValidation(listener); }
+  if (hasRemoteClusters) { for (const listener of listeners) disableRouteClusterValidation(listener); }
   if (files.size === 0) return { kind: "none" };
   const { staticResources: _, ...rest } = bootstrap;
   return {
@@ -79,7 +82,7 @@ function inlineIntoBootstrap(bootstrap: JsonObject): InlineResult {
 }
 
 /** Appends resources from a file to the static ones. If both have the same name, the static resource wins. */
-function mergeResourcesByName(
+function appendResourcesWithNewNames(
   staticResources: readonly JsonObject[],
   fileResources: readonly JsonObject[],
 ): readonly JsonObject[] {
@@ -108,7 +111,7 @@ function inlineRoutesAndSecrets(tree: JsonObject, load: LoadResourceFile, secret
     delete tree.sdsConfig;
     tree.name = unique;
     if (secret !== undefined && !secrets.some(({ name }) => name === unique)) {
-      secrets.push({ ...removeWatchedDirectories(secret), name: unique });
+      secrets.push({ ...omitWatchedDirectoryFields(secret), name: unique });
     }
   }
   for (const value of Object.values(tree)) {
@@ -119,24 +122,24 @@ function inlineRoutesAndSecrets(tree: JsonObject, load: LoadResourceFile, secret
   }
 }
 
-function removeWatchedDirectories(secret: JsonObject): JsonObject {
+function omitWatchedDirectoryFields(secret: JsonObject): JsonObject {
   return Object.fromEntries(
     Object.entries(secret).filter(([key]) => key !== "watched_directory" && key !== "watchedDirectory").map((
       [key, value],
     ) => {
       const inner = asJsonObject(value);
-      return [key, inner === undefined ? value : removeWatchedDirectories(inner)];
+      return [key, inner === undefined ? value : omitWatchedDirectoryFields(inner)];
     }),
   );
 }
 
-function disableClusterValidation(tree: JsonObject): void {
+function disableRouteClusterValidation(tree: JsonObject): void {
   const routes = asJsonObject(getProtoField(tree, "route_config"));
   if (routes !== undefined) routes.validate_clusters = false;
   for (const value of Object.values(tree)) {
     for (const inner of Array.isArray(value) ? value : [value]) {
       const child = asJsonObject(inner);
-      if (child !== undefined) disableClusterValidation(child);
+      if (child !== undefined) disableRouteClusterValidation(child);
     }
   }
 }
@@ -151,7 +154,7 @@ function getConfigSourcePath(source: unknown): string | undefined {
  * Reads the resources of an xDS file. Returns undefined if it is not YAML or JSON, or if it is missing, which Envoy's
  * own validation reports.
  */
-function readResources(path: string): readonly JsonObject[] | undefined {
+function readXdsResourceFile(path: string): readonly JsonObject[] | undefined {
   if (!/\.(ya?ml|json)$/i.test(path)) return undefined;
   let text;
   try {

@@ -51,9 +51,11 @@ export function findReferencedFiles(bootstrapPath: string, configYaml = ""): rea
       if (file.hasResources) resources.push(path);
     }
   };
-  for (const text of [readTextOrEmpty(bootstrapPath), configYaml]) addFiles(parseIfReferencesFiles(text), false);
+  for (const text of [readTextOrEmpty(bootstrapPath), configYaml]) addFiles(parseYamlIfItMentionsFiles(text), false);
   for (const path of resources) {
-    for (const resource of asObjectList(getProtoField(parseIfReferencesFiles(readTextOrEmpty(path)), "resources"))) {
+    for (
+      const resource of asObjectList(getProtoField(parseYamlIfItMentionsFiles(readTextOrEmpty(path)), "resources"))
+    ) {
       const of = asJsonObject(getProtoField(resource, "resource")) ?? resource;
       addFiles(of, String(of["@type"]).endsWith(".Secret"));
     }
@@ -86,7 +88,7 @@ function* collectReferencedFiles(value: unknown, isSdsSecret: boolean, seen: Set
   }
 }
 
-function parseIfReferencesFiles(text: string): JsonObject | undefined {
+function parseYamlIfItMentionsFiles(text: string): JsonObject | undefined {
   // Avoid parsing if possible: it blocks the event loop for about 1 ms per kilobyte.
   if (!/file_?name|_?path|resources/i.test(text)) return undefined;
   const parsed = parseBootstrapYaml(text);

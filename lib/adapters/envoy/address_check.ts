@@ -9,14 +9,14 @@ import { dirname } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { isNotFoundError } from "../../base/errors.ts";
 import { formatHostPort } from "../../base/address.ts";
-import { grantsPrivileges } from "../system/file_privileges.ts";
+import { hasSetuidOrFileCapabilities } from "../system/file_privileges.ts";
 import { attemptBind } from "../system/bind_attempt.ts";
 import { EACCES, EADDRINUSE, EADDRNOTAVAIL } from "../system/libc.ts";
 import { type BoundSocket, BoundSockets } from "../sockets/bound_sockets.ts";
 import { findSocketOwnerPids, type HotRestartSocket } from "./hot_restart_sockets.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 
-/** What `checkAddresses` needs to know about the Envoy binary and the running Envoys. */
+/** What `checkAddressesBindable` needs to know about the Envoy binary and the running Envoys. */
 export interface AddressCheckOptions {
   /** The Envoy binary. It may have privileges that epochd lacks, such as binding ports below 1024. */
   readonly executable?: string;
@@ -40,7 +40,7 @@ interface RunningEnvoys {
 }
 
 /** Returns a refusal for the first address that a new Envoy could not bind, or undefined if none is found. */
-export async function checkAddresses(
+export async function checkAddressesBindable(
   addresses: readonly StaticAddress[],
   { sockets, executable, procDir = "/proc", pids = () => [] }: AddressCheckOptions,
 ): Promise<Refusal | undefined> {
@@ -51,8 +51,8 @@ export async function checkAddresses(
   let state: ReturnType<typeof readSocketState> | undefined;
   for (const address of addresses) {
     const obstacle = address.socket.kind === "unix"
-      ? probeUnixPath(address.socket.path)
-      : probeInetAddress(address.socket, executable);
+      ? findUnixBindObstacle(address.socket.path)
+      : findInetBindObstacle(address.socket, executable);
     if (obstacle === undefined) continue;
     state ??= readSocketState();
     if (await confirmBindConflict(address, obstacle, await state.family, state.bound, procDir) === undefined) continue;
@@ -74,11 +74,11 @@ type BindObstacle =
   | { readonly kind: "impossible"; readonly cause: string }
   | { readonly kind: "forbidden"; readonly cause: string };
 
-function probeInetAddress(socket: InetSocket, executable: string | undefined): BindObstacle | undefined {
+function findInetBindObstacle(socket: InetSocket, executable: string | undefined): BindObstacle | undefined {
   const result = attemptBind(socket);
   if (result.kind !== "refused") return undefined;
   if (result.errno === EADDRINUSE) return { kind: "in_use" };
-  if (result.errno === EACCES && executable !== undefined && grantsPrivileges(executable) === false) {
+  if (result.errno === EACCES && executable !== undefined && hasSetuidOrFileCapabilities(executable) === false) {
     return { kind: "forbidden", cause: `uid ${Deno.uid()} cannot bind it without CAP_NET_BIND_SERVICE` };
   }
   if (result.errno !== EADDRNOTAVAIL || socket.isAnywhere) return undefined;
@@ -89,7 +89,7 @@ function probeInetAddress(socket: InetSocket, executable: string | undefined): B
  * Checks the path of a unix socket. An existing socket counts as in use, because Envoy would unlink it and bind its own
  * (1.38 to 1.40), which cuts off the process that listens there.
  */
-function probeUnixPath(path: string): BindObstacle | undefined {
+function findUnixBindObstacle(path: string): BindObstacle | undefined {
   if (path.startsWith("@")) return { kind: "in_use" };
   try {
     const { isDirectory, isSocket } = Deno.lstatSync(path);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { watchMainThread } from "../processes/proc_stat.ts";
+import { createMainThreadBusyCheck } from "../processes/proc_stat.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
 import type { Admin } from "../../runtime/service/ports.ts";
@@ -12,7 +12,7 @@ import { formatAddress } from "../../base/address.ts";
 import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
-import { addFetchDeadlines, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";
+import { addInitialFetchTimeRemaining, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";
 import { findListenerError, LISTENER_ERROR_DETAILS_URL, LISTENER_ERRORS_URL } from "../xds/listener_errors.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
@@ -68,7 +68,7 @@ export class EnvoyAdmin implements Admin {
   async queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult> {
     const result = await this.request(admin, pid, "GET", "/server_info");
     if (result.kind === "none") {
-      const stalled = this.#findBlockedOutput(pid);
+      const stalled = this.#describeBlockedStdioWrite(pid);
       return { kind: "silent", why: result.why, detail: result.detail, stalled };
     }
     const identity = result.status === 200 ? parseServerInfo(result.body) : undefined;
@@ -85,7 +85,7 @@ export class EnvoyAdmin implements Admin {
     pid?: number,
     envoyAgeMs?: number,
   ): Promise<Inventory | undefined> {
-    const stats = await this.#getStats(
+    const stats = await this.#fetchStats(
       admin,
       pid,
       buildGaugesUrl(buildResourceStatsFilter(controlPlaneClusters ?? [])),
@@ -96,17 +96,17 @@ export class EnvoyAdmin implements Admin {
     const connected = stats.get("control_plane.connected_state");
     const controlPlane = connected === undefined
       ? {}
-      : { controlPlaneConnected: connected > 0 && !isConnectingToControlPlane(stats) };
+      : { controlPlaneConnected: connected > 0 && !isControlPlaneConnectionPending(stats) };
     if (!hasSubscriptions(stats)) return { listeners, clusters, ...controlPlane };
     // `usedonly` omits counters that were never incremented, which cuts the query to a third of the time with 1,000
     // listeners.
-    const counters = await this.#getStats(
+    const counters = await this.#fetchStats(
       admin,
       pid,
       `${buildStatsUrl(UPDATE_COUNTERS_FILTER)}&type=Counters&usedonly`,
     );
     if (counters === undefined) return undefined;
-    const subscriptions = await this.#addListenerError(admin, pid, parseSubscriptions(stats, counters));
+    const subscriptions = await this.#attachLdsRejectionReason(admin, pid, parseSubscriptions(stats, counters));
     const found = { listeners, clusters, ...controlPlane, subscriptions };
     if (envoyAgeMs === undefined || subscriptions.every(({ hasAcceptedUpdate }) => hasAcceptedUpdate)) return found;
     const now = Date.now();
@@ -115,17 +115,17 @@ export class EnvoyAdmin implements Admin {
       updatedAt: (name: string) => stats.get(`${name}.update_time`) ?? 0,
       startedAt: now - envoyAgeMs,
       now,
-      sources: await this.#getBody(admin, pid, CONFIG_SOURCES_URL),
-      listeners: await this.#getBody(admin, pid, DYNAMIC_LISTENERS_URL),
+      sources: await this.#fetchAdminBody(admin, pid, CONFIG_SOURCES_URL),
+      listeners: await this.#fetchAdminBody(admin, pid, DYNAMIC_LISTENERS_URL),
     };
-    return { ...found, subscriptions: addFetchDeadlines(waiting) };
+    return { ...found, subscriptions: addInitialFetchTimeRemaining(waiting) };
   }
 
   /**
    * Adds Envoy's error message to the LDS subscription if it has rejected an update. The message is fetched once per
    * update, because /config_dump is slow with many listeners.
    */
-  async #addListenerError(
+  async #attachLdsRejectionReason(
     admin: AdminAddress,
     pid: number | undefined,
     subscriptions: readonly Subscription[],
@@ -134,21 +134,21 @@ export class EnvoyAdmin implements Admin {
     if (lds === undefined) return subscriptions;
     const key = `${pid} ${lds.accepted} ${lds.rejected}`;
     if (this.#listenerError?.key !== key) {
-      const why = findListenerError(await this.#getBody(admin, pid, LISTENER_ERRORS_URL) ?? "") ??
-        findListenerError(await this.#getBody(admin, pid, LISTENER_ERROR_DETAILS_URL) ?? "");
+      const why = findListenerError(await this.#fetchAdminBody(admin, pid, LISTENER_ERRORS_URL) ?? "") ??
+        findListenerError(await this.#fetchAdminBody(admin, pid, LISTENER_ERROR_DETAILS_URL) ?? "");
       this.#listenerError = { key, why };
     }
     const { why } = this.#listenerError;
     return why === undefined ? subscriptions : subscriptions.map((one) => one === lds ? { ...one, why } : one);
   }
 
-  async #getBody(admin: AdminAddress, pid: number | undefined, urlPath: string): Promise<string | undefined> {
+  async #fetchAdminBody(admin: AdminAddress, pid: number | undefined, urlPath: string): Promise<string | undefined> {
     const result = await this.request(admin, pid, "GET", urlPath);
     return result.kind === "reply" && result.status === 200 ? result.body : undefined;
   }
 
   async queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
-    const stats = await this.#getStats(admin, pid, CONNECTION_STATS_URL);
+    const stats = await this.#fetchStats(admin, pid, CONNECTION_STATS_URL);
     return stats === undefined ? undefined : sumConnections(stats);
   }
 
@@ -157,7 +157,7 @@ export class EnvoyAdmin implements Admin {
     pid?: number,
     query: TrafficQuery = {},
   ): Promise<TrafficCounters | undefined> {
-    const rows = parseStatRows(await this.#getBody(admin, pid, buildTrafficStatsUrl(query)) ?? "");
+    const rows = parseStatRows(await this.#fetchAdminBody(admin, pid, buildTrafficStatsUrl(query)) ?? "");
     if (rows === undefined) return undefined;
     const { slowRequestMs: thresholdMs } = query;
     return {
@@ -184,7 +184,7 @@ export class EnvoyAdmin implements Admin {
    * Describes an Envoy that is blocked writing to stdout or stderr, if any. The result is cached for a second, because
    * a starting Envoy is polled every 10 ms.
    */
-  #findBlockedOutput(pid: number | undefined): string | undefined {
+  #describeBlockedStdioWrite(pid: number | undefined): string | undefined {
     const now = performance.now();
     if (this.#stall === undefined || now - this.#stall.atMs >= BLOCKED_OUTPUT_CACHE_MS) {
       const pids = [...(pid === undefined ? [] : [pid]), ...this.#pids()];
@@ -193,7 +193,7 @@ export class EnvoyAdmin implements Admin {
     return this.#stall.found;
   }
 
-  async #getStats(
+  async #fetchStats(
     admin: AdminAddress,
     pid: number | undefined,
     urlPath: string,
@@ -224,7 +224,7 @@ export class EnvoyAdmin implements Admin {
     };
     const before = await checkSocketOwner();
     if (before !== undefined) return before;
-    const isBusy = pid === undefined ? () => false : watchMainThread(pid);
+    const isBusy = pid === undefined ? () => false : createMainThreadBusyCheck(pid);
     const deadlineMs = performance.now() + this.#busyTimeoutMs;
     const result = await sendAdminRequest(admin, {
       method,
@@ -269,7 +269,7 @@ function buildResourceStatsFilter(controlPlaneClusters: readonly string[]): stri
  * Whether the xDS stream is still waiting for a connection to the control plane. `connected_state` cannot tell: Envoy
  * sets it when it opens the stream, so for an unreachable host it is 1 during every connect timeout (1.38 to 1.40).
  */
-function isConnectingToControlPlane(stats: ReadonlyMap<string, number>): boolean {
+function isControlPlaneConnectionPending(stats: ReadonlyMap<string, number>): boolean {
   let [pending, active] = [0, 0];
   for (const [name, value] of stats) {
     if (name.endsWith(".upstream_rq_pending_active")) pending += value;

@@ -7,7 +7,7 @@
 import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import { type RunOptions, type RunResult, runWithTimeout } from "../processes/run_with_timeout.ts";
+import { type RunOptions, runProgramWithTimeout, type RunResult } from "../processes/run_with_timeout.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/envoy_error.ts";
 import { execErrorToRefusal } from "../processes/child_process.ts";
@@ -54,7 +54,7 @@ export class EnvoyChecks {
     plan: Pick<Plan, "binaryPath" | "binaryDigest">,
     signal: AbortSignal,
   ): Promise<HotRestartVersionResult> {
-    return (await this.#versions.get(
+    return (await this.#versions.getOrCompute(
       plan.binaryDigest,
       signal,
       (abortSignal) => this.#runVersionCommand(plan.binaryPath, abortSignal),
@@ -74,7 +74,7 @@ export class EnvoyChecks {
     signal: AbortSignal,
   ): Promise<{ readonly refusal: Refusal | undefined; readonly cached: boolean }> {
     const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), filesFingerprint].join("\n");
-    const { value, cached } = await this.#validations.get(
+    const { value, cached } = await this.#validations.getOrCompute(
       key,
       signal,
       (abortSignal) => this.#runValidateCommand(plan, flags, abortSignal),
@@ -85,7 +85,7 @@ export class EnvoyChecks {
   async #runVersionCommand(path: string, signal: AbortSignal): Promise<CacheableResult<HotRestartVersionResult>> {
     const timeoutMs = this.options.versionTimeoutMs ?? 5000;
     const result = await this.#runs.run(() =>
-      runRetryingWhileBusy(path, ["--hot-restart-version"], { timeoutMs, signal })
+      runRetryingOnTextFileBusy(path, ["--hot-restart-version"], { timeoutMs, signal })
     );
     const refuse = (name: Refusal, final: boolean): CacheableResult<HotRestartVersionResult> => ({
       value: { kind: "refused", refusal: name },
@@ -125,7 +125,7 @@ export class EnvoyChecks {
   ): Promise<CacheableResult<Refusal | undefined>> {
     const timeoutMs = this.options.validateTimeoutMs ?? 30_000;
     const args = buildValidateArgs(flags, plan.bootstrapPath);
-    const result = await this.#runs.run(() => runWithTimeout(plan.binaryPath, args, { timeoutMs, signal }));
+    const result = await this.#runs.run(() => runProgramWithTimeout(plan.binaryPath, args, { timeoutMs, signal }));
     switch (result.kind) {
       case "failed":
         return { value: execErrorToRefusal(plan.binaryPath, result.error), final: false };
@@ -168,9 +168,9 @@ export class EnvoyChecks {
 /**
  * Runs a program, retrying until the timeout while exec fails with ETXTBSY (another process is still writing the file).
  */
-async function runRetryingWhileBusy(path: string, args: readonly string[], run: RunOptions): Promise<RunResult> {
+async function runRetryingOnTextFileBusy(path: string, args: readonly string[], run: RunOptions): Promise<RunResult> {
   for (const started = performance.now();;) {
-    const result = await runWithTimeout(path, args, run);
+    const result = await runProgramWithTimeout(path, args, run);
     const isBusy = result.kind === "failed" && /os error 26\b/.test(String(result.error));
     if (!isBusy || performance.now() - started >= run.timeoutMs) return result;
     await new Promise((resolve) => setTimeout(resolve, 50));
@@ -196,7 +196,7 @@ class AsyncCache<T> {
 
   constructor(private readonly limit: number) {}
 
-  async get(
+  async getOrCompute(
     key: string,
     signal: AbortSignal,
     compute: (abortSignal: AbortSignal) => Promise<CacheableResult<T>>,

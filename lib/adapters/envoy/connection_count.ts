@@ -26,7 +26,7 @@ const CONNECTION_GAUGES = "^(server\\.parent_connections|listener\\..*\\.downstr
  *
  * @param staleCount Connections of an exited epoch that Envoy still counts as the predecessor's; see `StaleConnectionCounter`.
  */
-export async function countConnections(
+export async function queryActiveAndDrainingConnections(
   envoy: EnvoyAdmin,
   admin: AdminAddress,
   pid: number | undefined,
@@ -64,7 +64,7 @@ export async function readPredecessorConnections(
   const last = await readParentConnectionsGauge(
     envoy,
     successor,
-    await staleCounter.countStaleConnections((epoch) => epoch.pid === pid),
+    await staleCounter.countExitedGrandparentConnections((epoch) => epoch.pid === pid),
   );
   const sockets = last?.connections === 0 ? await countAcceptedConnections(pid, admin) : last?.connections;
   if (listening === undefined || last === undefined || sockets === undefined) return undefined;

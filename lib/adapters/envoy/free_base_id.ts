@@ -42,7 +42,7 @@ export async function findFreeBaseId(
  * Removes the shared memory segment of an automatic base id, unless an Envoy still runs on it. Envoy never removes the
  * segment, and no later run will reuse a random id.
  */
-export async function releaseBaseId(baseId: number, paths: BaseIdOptions = {}): Promise<void> {
+export async function removeSharedMemoryIfUnused(baseId: number, paths: BaseIdOptions = {}): Promise<void> {
   if ((await readHotRestartSockets(baseId, paths).catch(() => [undefined])).length > 0) return;
   await Deno.remove(new SharedMemory(baseId, paths).path).catch(() => {});
 }

@@ -42,7 +42,7 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
     const fields = line.trim().split(/\s+/);
     const match = ABSTRACT_SOCKET_NAME.exec(fields[7] ?? "");
     if (match === null) continue;
-    const socketIndex = SOCKET_INDEXES.find((one) => computeSocketNumber(baseId, one) === match[3]);
+    const socketIndex = SOCKET_INDEXES.find((one) => computeSocketNameSuffix(baseId, one) === match[3]);
     if (socketIndex === undefined) continue;
     found.push({
       role: match[2] === "parent" ? "parent" : "child",
@@ -58,13 +58,13 @@ export function parseHotRestartSockets(procNetUnix: string, baseId: number): Hot
  * Computes the number at the end of a socket name. Envoy stores it as a signed 32-bit integer but prints it as unsigned
  * 64-bit, so from 2^31 on it differs from the number in the shared memory segment's name.
  */
-function computeSocketNumber(baseId: number, epoch: number): string {
+function computeSocketNameSuffix(baseId: number, epoch: number): string {
   return String(BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId) * 10n + BigInt(epoch % 3))));
 }
 
 /** Returns the name of an epoch's abstract hot restart socket, without the leading `@`. */
 export function getAbstractSocketName(baseId: number, role: Role, epoch: number): string {
-  return `envoy_domain_socket_${role}_${computeSocketNumber(baseId, epoch)}`;
+  return `envoy_domain_socket_${role}_${computeSocketNameSuffix(baseId, epoch)}`;
 }
 
 /** Returns the `--socket-path` that puts Envoy's hot restart sockets in the state directory. */
@@ -74,7 +74,7 @@ export function getSocketPathPrefix(stateDir: string): string {
 
 /** Returns the path of an epoch's hot restart socket file, given Envoy's `--socket-path`. */
 export function getSocketFilePath(path: string, baseId: number, role: Role, epoch: number): string {
-  return `${path}_${role}_${computeSocketNumber(baseId, epoch)}`;
+  return `${path}_${role}_${computeSocketNameSuffix(baseId, epoch)}`;
 }
 
 /**
@@ -90,13 +90,13 @@ export async function readHotRestartSockets(
   const text = await Deno.readTextFile(`${procDir}/net/unix`);
   const abstract = parseHotRestartSockets(text, baseId);
   if (path === undefined) return abstract;
-  const files = findSocketFiles(text, baseId, path);
+  const files = findBoundHotRestartSocketFiles(text, baseId, path);
   const hasFiles = (socketIndex: number) =>
     files.some((file) => file.socketIndex === socketIndex && file.role === "child");
   return [...files, ...abstract.filter(({ socketIndex }) => !hasFiles(socketIndex))];
 }
 
-function findSocketFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
+function findBoundHotRestartSocketFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
   const all = SOCKET_INDEXES.flatMap((socketIndex) =>
     (["child", "parent"] as const).map((role) => ({
       role,

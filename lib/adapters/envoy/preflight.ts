@@ -37,19 +37,23 @@ export interface EnvoyPreflightOptions {
   readonly binaries: BinaryDigests;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
-  /** Returns a refusal if this user cannot hot restart from another supervisor's Envoy (`SharedMemory.checkJoin`). */
+  /**
+   * Returns a refusal if this user cannot hot restart from another supervisor's Envoy
+   * (`SharedMemory.checkSegmentOwnedByThisUser`).
+   */
   readonly checkJoin?: () => Promise<Refusal | undefined>;
   /** Returns a fingerprint of a binary that other supervisors can compare. Only set if the base id is shared. */
   readonly fingerprint?: (path: string) => Promise<string | undefined>;
-  /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkHandoff`). */
+  /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkSegmentNotDeleted`). */
   readonly checkHandoff?: () => Promise<Refusal | undefined>;
   /**
-   * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkFirstStart`). Called only for a first start.
+   * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkBaseIdFreeForEpochZero`). Called only for a
+   * first start.
    */
   readonly checkFirstStart?: (readBinaryLayout: () => Promise<string | undefined>) => Promise<Refusal | undefined>;
   /**
-   * Returns a refusal if an address cannot be bound (`checkAddresses`). Called last, because its result goes stale
-   * fastest.
+   * Returns a refusal if an address cannot be bound (`checkAddressesBindable`). Called last, because its result goes
+   * stale fastest.
    */
   readonly checkBindable?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
 }
@@ -80,7 +84,10 @@ export class EnvoyPreflight implements Preflight {
     const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
     if (executable.kind === "refused") return toRefusedOutcome(executable.refusal);
     const envoyPath = executable.path;
-    const [bootstrap, binary] = await Promise.all([kept ?? readContent(bootstrapPath), binaries.inspect(envoyPath)]);
+    const [bootstrap, binary] = await Promise.all([
+      kept ?? readContent(bootstrapPath),
+      binaries.checkExecutableAndGetDigest(envoyPath),
+    ]);
     if (bootstrap.kind === "unusable") {
       const names = {
         missing: "bootstrap_missing",
@@ -101,7 +108,7 @@ export class EnvoyPreflight implements Preflight {
     const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, checkedDigests });
     const problem = checkBinaryHeader(envoyPath);
     if (problem !== undefined) return refuse(problem);
-    const read = this.#readBootstrap(bootstrap);
+    const read = this.#parseBootstrapAndCheckAdmin(bootstrap);
     if (read.kind === "no") return refuse(read.refusal);
     // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
@@ -132,7 +139,7 @@ export class EnvoyPreflight implements Preflight {
         : { controlPlaneClusters: read.value.controlPlaneClusters }),
       ...(read.value.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
-    const files = await fingerprintFiles(read.value.namedFiles);
+    const files = await fingerprintFileStats(read.value.namedFiles);
     if (request.joining || request.hotRestartVersion !== undefined) {
       const missing = await this.options.checkHandoff?.();
       if (missing !== undefined) return toRefusedOutcome(missing);
@@ -148,11 +155,14 @@ export class EnvoyPreflight implements Preflight {
     const isProven = request.provenKeys.includes(plan.key) && (this.#fileStatsAtLastPass.get(plan.key) ?? "") === files;
     const outcome = isProven
       ? this.#recordSuccessfulValidation(plan, files, "live_before")
-      : await this.#checkVersionAndValidate(plan, files, request, signal);
+      : await this.#checkHotRestartVersionAndValidate(plan, files, request, signal);
     if (outcome.kind === "refused") return outcome;
     const obstacle =
-      (request.force === true ? undefined : await this.#validateFileResources(plan, bootstrap.bytes, signal)) ??
-        await this.options.checkBindable?.(selectAddressesToCheck(read.value.addresses, plan, request), envoyPath);
+      (request.force === true ? undefined : await this.#validateFileBasedXds(plan, bootstrap.bytes, signal)) ??
+        await this.options.checkBindable?.(
+          omitAdminAddressIfHandedOver(read.value.addresses, plan, request),
+          envoyPath,
+        );
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
     if (obstacle === undefined) return outcome;
     return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
@@ -163,7 +173,7 @@ export class EnvoyPreflight implements Preflight {
    * Envoy would start without it. `--mode validate` ignores such files (1.38 to 1.40), so they are inlined into a
    * temporary bootstrap, which is validated instead.
    */
-  async #validateFileResources(
+  async #validateFileBasedXds(
     plan: Plan,
     bytes: Uint8Array,
     signal: AbortSignal,
@@ -174,7 +184,7 @@ export class EnvoyPreflight implements Preflight {
       return refusal("resource_invalid", `read ${inlined.path}: ${inlined.problem}`);
     }
     const text = JSON.stringify(inlined.bootstrap);
-    const files = await fingerprintFiles([...new Set(collectInputFiles(inlined.bootstrap))]);
+    const files = await fingerprintFileStats([...new Set(collectInputFiles(inlined.bootstrap))]);
     const bootstrapPath = join(dirname(plan.bootstrapPath), `resources-${crypto.randomUUID()}.tmp`);
     try {
       try {
@@ -216,7 +226,7 @@ export class EnvoyPreflight implements Preflight {
       : sha256([bootstrapDigest, binary, serializeEnvoyFlags(flags())].join("\n"));
   }
 
-  async #checkVersionAndValidate(
+  async #checkHotRestartVersionAndValidate(
     plan: Plan,
     filesFingerprint: string,
     request: PreflightRequest,
@@ -254,7 +264,7 @@ export class EnvoyPreflight implements Preflight {
     return { kind: "passed", plan, cached: known !== undefined, known };
   }
 
-  #readBootstrap(
+  #parseBootstrapAndCheckAdmin(
     bootstrap: { readonly digest: string; readonly bytes: Uint8Array },
   ): StepResult<Omit<Parsed, "kind" | "admin" | "missingAdminPaths"> & { readonly admin: AdminAddress }> {
     const { bootstrapPath, adminAddress, flags } = this.options;
@@ -311,7 +321,7 @@ export class EnvoyPreflight implements Preflight {
  * Drops the admin address from the bind check if the serving epoch holds it. Checking it would read the kernel's socket
  * tables, which is the slowest step of a preflight.
  */
-function selectAddressesToCheck(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
+function omitAdminAddressIfHandedOver(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
   const isHandedOver = admin !== undefined && formatAddress(admin) === formatAddress(plan.admin);
   return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
 }
@@ -335,7 +345,7 @@ function toRefusedOutcome(reason: Refusal): PreflightOutcome {
 }
 
 /** Returns a string that changes whenever one of the files is modified, created or removed. */
-async function fingerprintFiles(paths: readonly string[]): Promise<string> {
+async function fingerprintFileStats(paths: readonly string[]): Promise<string> {
   const stats = await Promise.all(paths.map(async (path) => {
     try {
       const info = await Deno.stat(path);

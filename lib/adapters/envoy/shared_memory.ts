@@ -201,8 +201,10 @@ export class SharedMemory implements SharedMemorySegment {
    * @param readBinaryLayout Returns the binary's `--hot-restart-version`. Called only if the segment's layout is unknown
    *   to epochd.
    */
-  async checkFirstStart(readBinaryLayout?: () => Promise<string | undefined>): Promise<Refusal | undefined> {
-    const held = await this.#waitForSocketsToClose();
+  async checkBaseIdFreeForEpochZero(
+    readBinaryLayout?: () => Promise<string | undefined>,
+  ): Promise<Refusal | undefined> {
+    const held = await this.#waitForHotRestartSocketsToClose();
     if (held.length > 0) return refusal("base_id_held", await this.#describeBaseIdInUse(held));
     const segment = await this.inspect();
     if (segment.kind === "absent" || isUninitializedSegment(segment)) return await this.#checkShmWritable();
@@ -264,7 +266,7 @@ export class SharedMemory implements SharedMemorySegment {
    * Returns a refusal if the segment belongs to another user. A successor would exit with "Permission denied" (Envoy
    * 1.38 to 1.40), and epochd could not repair the segment either.
    */
-  async checkJoin(): Promise<Refusal | undefined> {
+  async checkSegmentOwnedByThisUser(): Promise<Refusal | undefined> {
     const segment = await this.inspect();
     if (segment.kind !== "present" || segment.ours || Deno.uid() === 0) return undefined;
     return refusal(
@@ -279,7 +281,7 @@ export class SharedMemory implements SharedMemorySegment {
    * open shared memory region" (1.38 to 1.40). systemd's RemoveIPC= removes the segment when a non-system user logs
    * out.
    */
-  async checkHandoff(): Promise<Refusal | undefined> {
+  async checkSegmentNotDeleted(): Promise<Refusal | undefined> {
     if (await exists(this.path)) return undefined;
     const pids = await findSocketOwnerPids(await this.listSockets(), this.#procDir);
     // The running Envoy may see a different /dev/shm than epochd does, so look through its root directory too.
@@ -294,7 +296,7 @@ export class SharedMemory implements SharedMemorySegment {
     );
   }
 
-  async #waitForSocketsToClose(): Promise<HotRestartSocket[]> {
+  async #waitForHotRestartSocketsToClose(): Promise<HotRestartSocket[]> {
     const deadline = performance.now() + this.#exitWaitMs;
     for (;;) {
       const sockets = await this.listSockets();

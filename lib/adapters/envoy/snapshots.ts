@@ -79,11 +79,11 @@ export class Snapshots {
    * Rewrites a snapshot that has been removed or modified. It is synchronous and bypasses the queue, because it runs
    * immediately before Envoy is spawned.
    */
-  restore(path: string): void {
+  rewriteIfMissingOrModified(path: string): void {
     const bytes = this.#contentByDigest.get(basename(path, extname(path)));
     if (bytes === undefined) return;
     this.#touch(path);
-    if (hasContentSync(path, bytes)) return;
+    if (fileContentEqualsSync(path, bytes)) return;
     const temporary = getTemporaryPath(path);
     try {
       Deno.mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
@@ -108,7 +108,7 @@ export class Snapshots {
     const temporary = getTemporaryPath(path);
     this.#touch(path);
     try {
-      if (await hasContent(path, bytes)) return { kind: "taken", path };
+      if (await fileContentEquals(path, bytes)) return { kind: "taken", path };
       await Deno.mkdir(this.#directory, { recursive: true, mode: 0o700 });
       await Deno.remove(temporary).catch(() => {});
       {
@@ -139,7 +139,7 @@ export class Snapshots {
   }
 }
 
-async function hasContent(path: string, bytes: Uint8Array): Promise<boolean> {
+async function fileContentEquals(path: string, bytes: Uint8Array): Promise<boolean> {
   try {
     const info = await Deno.lstat(path);
     if (!info.isFile || info.size !== bytes.length) return false;
@@ -150,7 +150,7 @@ async function hasContent(path: string, bytes: Uint8Array): Promise<boolean> {
   }
 }
 
-function hasContentSync(path: string, bytes: Uint8Array): boolean {
+function fileContentEqualsSync(path: string, bytes: Uint8Array): boolean {
   try {
     const info = Deno.lstatSync(path);
     return info.isFile && info.size === bytes.length &&

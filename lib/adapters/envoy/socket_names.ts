@@ -100,7 +100,7 @@ export class SocketNames {
    * Explains an epoch's unexpected exit if its hot restart sockets were the cause: the predecessor's socket file was
    * removed, or another process holds the abstract name. Otherwise returns undefined.
    */
-  async explainExit(epoch: number, path: string | undefined): Promise<string | undefined> {
+  async diagnoseSocketFailure(epoch: number, path: string | undefined): Promise<string | undefined> {
     const { baseId, procDir = "/proc" } = this.options;
     if (path !== undefined) {
       const file = getSocketFilePath(path, baseId, "parent", epoch - 1);

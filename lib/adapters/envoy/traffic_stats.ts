@@ -63,7 +63,9 @@ export function buildTrafficStatsUrl({ withFlush, slowRequestMs }: TrafficQuery)
  */
 export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCounters {
   const flush = stats.get(FLUSH);
-  const own = [...stats].filter(([name]) => !/^(http|listener)\.admin\./.test(name) && !isBreakdownStat(name, stats));
+  const own = [...stats].filter(([name]) =>
+    !/^(http|listener)\.admin\./.test(name) && !isAlreadyCountedInAggregateStat(name, stats)
+  );
   const sum = (scope: string, ...names: readonly string[]) =>
     own.reduce(
       (total, [name, value]) =>
@@ -90,7 +92,7 @@ function toFailureCounts(all: number, bad: number): FailureCount {
 }
 
 /** Whether a stat is a breakdown of another one by request origin, such as `cluster.NAME.external.upstream_rq_5xx`. */
-function isBreakdownStat(name: string, stats: ReadonlyMap<string, number>): boolean {
+function isAlreadyCountedInAggregateStat(name: string, stats: ReadonlyMap<string, number>): boolean {
   const aggregateName = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
   return aggregateName !== name && stats.has(aggregateName);
 }

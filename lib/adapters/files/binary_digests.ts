@@ -56,8 +56,8 @@ export class BinaryDigests {
    * Checks that `path` is a complete executable and returns its digest. Calls are serialized, so no content is hashed
    * twice.
    */
-  inspect(path: string): Promise<BinaryInspection> {
-    return this.#queue.run(() => this.#inspectNow(path));
+  checkExecutableAndGetDigest(path: string): Promise<BinaryInspection> {
+    return this.#queue.run(() => this.#checkExecutableAndGetDigestNow(path));
   }
 
   /** Returns whether the file still has a stat that is known to belong to `digest`. Does not read the file. */
@@ -80,7 +80,7 @@ export class BinaryDigests {
   }
 
   /** Returns the SHA-256 of the binary with this digest, or the digest itself if the binary has not been hashed yet. */
-  resolveSha256(digest: string): string {
+  getSha256IfHashed(digest: string): string {
     return this.#known.find((content) => content.digest === digest)?.sha256 ?? digest;
   }
 
@@ -88,7 +88,7 @@ export class BinaryDigests {
     for (const content of this.#known) closeHeldFile(content);
   }
 
-  async #inspectNow(path: string): Promise<BinaryInspection> {
+  async #checkExecutableAndGetDigestNow(path: string): Promise<BinaryInspection> {
     const unusable = (why: "missing" | "not_executable" | "unreadable", text: string): BinaryInspection => {
       return { kind: "unusable", why, problem: `cannot use ${path} as Envoy's binary: ${text}` };
     };
@@ -111,7 +111,7 @@ export class BinaryDigests {
       if (opened.size < minimumSize) {
         return unusable("not_executable", `is truncated: ${opened.size} of at least ${minimumSize} bytes`);
       }
-      const content = await this.#identifyContent(file, opened);
+      const content = await this.#findOrAddKnownBinary(file, opened);
       if (content.held === file) file = undefined;
       return { kind: "usable", digest: content.digest };
     } catch (error) {
@@ -121,7 +121,7 @@ export class BinaryDigests {
     }
   }
 
-  async #identifyContent(file: Deno.FsFile, info: Deno.FileInfo): Promise<KnownBinary> {
+  async #findOrAddKnownBinary(file: Deno.FsFile, info: Deno.FileInfo): Promise<KnownBinary> {
     const stat = buildStatKey(info);
     const isRacy = this.#isRecentlyModified(info);
     const stats = new Set(isRacy ? [] : [stat]);
@@ -136,7 +136,7 @@ export class BinaryDigests {
     const digest = await this.#hashCached(file);
     for (const other of this.#known) {
       if (other.size !== info.size) continue;
-      other.sha256 ??= await this.#hashOpenBinary(other);
+      other.sha256 ??= await this.#hashAndCloseBinary(other);
       if (other.sha256 !== digest) continue;
       for (const known of stats) other.stats.add(known);
       return other;
@@ -161,7 +161,7 @@ export class BinaryDigests {
 
   async #hashAllOpenBinaries(): Promise<void> {
     for (const content of this.#known) {
-      if (content.held !== undefined) content.sha256 = await this.#hashOpenBinary(content);
+      if (content.held !== undefined) content.sha256 = await this.#hashAndCloseBinary(content);
     }
   }
 
@@ -169,7 +169,7 @@ export class BinaryDigests {
    * Hashes and closes a binary that is held open. If it cannot be read, returns its stat-based digest, which matches no
    * other binary.
    */
-  async #hashOpenBinary(content: KnownBinary): Promise<string> {
+  async #hashAndCloseBinary(content: KnownBinary): Promise<string> {
     if (content.held === undefined) return content.digest;
     try {
       return await this.#hashCached(content.held);

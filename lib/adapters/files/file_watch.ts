@@ -34,12 +34,12 @@ const smallFileStrategy: ReadStrategy = {
   },
 };
 
-function createBinaryStrategy(binaries: BinaryDigests): ReadStrategy {
+function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
   return {
     readAtEvents: false,
     waitsForStableStat: true,
     async read(path) {
-      const inspection = await binaries.inspect(path);
+      const inspection = await binaries.checkExecutableAndGetDigest(path);
       return inspection.kind === "usable" ? inspection : { kind: "unusable", problem: inspection.problem };
     },
     onIdle: () => binaries.hashPendingBinaries(),
@@ -78,7 +78,9 @@ export class ContentWatch implements WatchedContent {
 
   constructor(private readonly given: ContentWatchOptions = {}) {
     const options = given;
-    this.#strategy = options.binaries === undefined ? smallFileStrategy : createBinaryStrategy(options.binaries);
+    this.#strategy = options.binaries === undefined
+      ? smallFileStrategy
+      : createExecutableReadStrategy(options.binaries);
     this.#settings = {
       pollMs: options.pollMs ?? FILE_POLL_MS,
       settleMs: options.settleMs ?? 200,
@@ -119,7 +121,7 @@ class PathWatch {
     private readonly report: ContentListener,
     private readonly onModeChange: (mode: WatchMode, reason: string) => void,
   ) {
-    this.#requestCheck("event");
+    this.#runOrQueueChangeCheck("event");
     this.#schedulePoll();
   }
 
@@ -133,7 +135,7 @@ class PathWatch {
   /**
    * Returns the first watched path that exists. If none does, returns the last one, which is then reported as missing.
    */
-  #resolvePath(): string {
+  #pickFirstExistingPath(): string {
     return this.paths.find((path) => exists(path)) ?? this.paths.at(-1)!;
   }
 
@@ -143,7 +145,7 @@ class PathWatch {
 
   #schedulePoll(): void {
     this.#timer = setTimeout(() => {
-      this.#requestCheck("poll");
+      this.#runOrQueueChangeCheck("poll");
       this.#schedulePoll();
     }, this.options.pollMs);
   }
@@ -152,7 +154,7 @@ class PathWatch {
    * Checks the file, one check at a time. Requests that arrive during a check are merged into one more check, so they
    * do not pile up on a hung file system.
    */
-  async #requestCheck(reason: "event" | "poll"): Promise<void> {
+  async #runOrQueueChangeCheck(reason: "event" | "poll"): Promise<void> {
     if (this.#running) {
       if (this.#queuedCheck !== "event") this.#queuedCheck = reason;
       return;
@@ -166,7 +168,7 @@ class PathWatch {
       ) {
         this.#queuedCheck = undefined;
         await this.#updateWatches();
-        await this.#checkForChange(next);
+        await this.#reportIfContentChanged(next);
       }
     } finally {
       this.#running = false;
@@ -186,9 +188,9 @@ class PathWatch {
         if (this.#closed || (path !== undefined && !this.#isWatchedPath(path))) return;
         this.#lastChange = change ?? this.#lastChange;
         if (change === "moved") this.#moves++;
-        this.#requestCheck("event");
+        this.#runOrQueueChangeCheck("event");
       });
-      const mounted = findMountedFile(points.paths);
+      const mounted = findBindMountedFile(points.paths);
       if (mounted === undefined) this.#setWatchMode("events", [...points.directories.keys()].join(", "));
       else this.#setWatchMode("mount", `${mounted} is mounted as a single file; mount its directory instead`);
       // A symlink may have changed between resolving the path and adding the watch, so check again.
@@ -213,7 +215,7 @@ class PathWatch {
     return this.#points.paths.has(path) || this.#points.directories.has(path);
   }
 
-  async #checkForChange(reason: "event" | "poll"): Promise<void> {
+  async #reportIfContentChanged(reason: "event" | "poll"): Promise<void> {
     const stat = await this.#readStatKey();
     if (stat === this.#lastStat && !(reason === "event" && this.strategy.readAtEvents)) {
       if (reason === "poll") await this.strategy.onIdle?.();
@@ -227,11 +229,11 @@ class PathWatch {
       return;
     }
     const moves = this.#moves;
-    let content = await this.strategy.read(this.#resolvePath());
+    let content = await this.strategy.read(this.#pickFirstExistingPath());
     if (content.kind === "unusable" && this.#reported?.kind === "usable") {
       // Editors truncate or unlink a file before they write it. Report an unusable file only if it stays unusable.
       await this.#waitSettleDelay();
-      content = await this.strategy.read(this.#resolvePath());
+      content = await this.strategy.read(this.#pickFirstExistingPath());
     }
     if (this.#closed) return;
     // Process pending inotify events, because the file may have been replaced during the read. If so, discard this
@@ -249,7 +251,7 @@ class PathWatch {
 
   async #readStatKey(): Promise<string> {
     try {
-      return buildStatKey(await Deno.stat(this.#resolvePath()));
+      return buildStatKey(await Deno.stat(this.#pickFirstExistingPath()));
     } catch (error) {
       return describeError(error);
     }
@@ -291,7 +293,7 @@ function mergeWatchPoints(all: readonly WatchPoints[]): WatchPoints {
  * Returns the first path that is itself a mount point. A bind-mounted file (subPath, `docker -v FILE:FILE`) keeps its
  * old content when the file is replaced outside the container.
  */
-function findMountedFile(paths: ReadonlySet<string>): string | undefined {
+function findBindMountedFile(paths: ReadonlySet<string>): string | undefined {
   return [...paths].find((path) => isMountPoint(path));
 }
 

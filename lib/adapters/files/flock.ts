@@ -106,7 +106,7 @@ export class FileLock {
       timer = setTimeout(() => resolve(undefined), Math.max(0, deadline - performance.now()));
     });
     // Even a free lock is granted on another thread, so allow a short grace period after the timeout.
-    const granted = await Promise.race([pending.granted, timeout.then(() => awaitBriefly(pending.granted))]);
+    const granted = await Promise.race([pending.granted, timeout.then(() => awaitWithShortTimeout(pending.granted))]);
     clearTimeout(timer);
     if (granted === true) return pending.file;
     if (granted === false) {
@@ -129,7 +129,7 @@ export class FileLock {
 }
 
 /** Returns the promise's value, or undefined if it does not resolve within `RETRY_MS`. */
-function awaitBriefly<T>(promise: Promise<T>): Promise<T | undefined> {
+function awaitWithShortTimeout<T>(promise: Promise<T>): Promise<T | undefined> {
   let timer: ReturnType<typeof setTimeout>;
   const moment = new Promise<undefined>((resolve) => timer = setTimeout(() => resolve(undefined), RETRY_MS));
   return Promise.race([promise, moment]).finally(() => clearTimeout(timer));

@@ -12,7 +12,7 @@ import { explainWhyUnreadable } from "../../base/content.ts";
  *
  * @throws {Error} If the file cannot be read, or is writable by its group or by others.
  */
-export async function readOwnerWritableText(path: string): Promise<string> {
+export async function readTextIfOnlyOwnerCanWrite(path: string): Promise<string> {
   const typeError = explainWhyUnreadable(await Deno.stat(path));
   if (typeError !== undefined) throw new Error(`read ${path}: ${typeError}`);
   using file = await Deno.open(path);

@@ -45,7 +45,7 @@ export class FileReadyMarker implements ReadyMarker {
   }
 
   write(epoch: number): Promise<string | undefined> {
-    return this.#runSerialized(async () => {
+    return this.#runQueuedAndReturnError(async () => {
       this.#assertFileOrMissing();
       // Create the temporary file exclusively, so that a planted symlink is not followed. The marker need not survive a
       // reboot, so it is not synced.
@@ -68,7 +68,7 @@ export class FileReadyMarker implements ReadyMarker {
    * a pod share the file and pids repeat across PID namespaces.
    */
   remove(): Promise<string | undefined> {
-    return this.#runSerialized(async () => {
+    return this.#runQueuedAndReturnError(async () => {
       this.#assertFileOrMissing();
       if (await readText(this.path) === this.#written) await Deno.remove(this.path);
     }, "remove");
@@ -79,7 +79,7 @@ export class FileReadyMarker implements ReadyMarker {
    * an error message if the marker cannot be removed or another running supervisor is refreshing it.
    */
   removeStale(onRemoved: () => void = () => {}): Promise<string | undefined> {
-    return this.#runSerialized(async () => {
+    return this.#runQueuedAndReturnError(async () => {
       this.#assertFileOrMissing();
       const holder = this.#isPodLocal ? undefined : await this.#findRunningWriter();
       if (holder !== undefined) {
@@ -95,7 +95,7 @@ export class FileReadyMarker implements ReadyMarker {
   /**
    * Runs marker operations one at a time, in the order of the calls. Returns an error message if the operation fails.
    */
-  #runSerialized(operation: () => Promise<void>, verbForError: string): Promise<string | undefined> {
+  #runQueuedAndReturnError(operation: () => Promise<void>, verbForError: string): Promise<string | undefined> {
     return this.#queue.run(async () => {
       try {
         await operation();

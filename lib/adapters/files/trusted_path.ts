@@ -37,7 +37,7 @@ export function findUntrustedComponent(
   trust: TrustContext,
   finalSymlink: "followed" | "refused" = "followed",
 ): string | undefined {
-  return checkPathComponents(path, trust, { finalSymlink, checksTarget: true });
+  return findPathPermissionProblem(path, trust, { finalSymlink, checksTarget: true });
 }
 
 /**
@@ -45,14 +45,14 @@ export function findUntrustedComponent(
  * Every symlink is checked, including one in the last position, because its owner can retarget it later.
  */
 export function findUntrustedParent(path: string, trust: TrustContext): string | undefined {
-  return checkPathComponents(path, trust, { finalSymlink: "followed", checksTarget: false });
+  return findPathPermissionProblem(path, trust, { finalSymlink: "followed", checksTarget: false });
 }
 
 /**
  * Returns a message if another user owns a symlink in a log file's path, or the file's directory. Such a symlink could
  * make root append to any file on the machine. Modes are not checked, because /var/log is group-writable on Ubuntu.
  */
-export function findUntrustedLogPath(
+export function findLogPathOwnerProblem(
   path: string,
   trust = currentTrustContext(),
   linksLeft = MAX_LINKS,
@@ -63,11 +63,11 @@ export function findUntrustedLogPath(
     try {
       const info = Deno.lstatSync(part);
       const needsOwnerCheck = info.isSymlink || (!info.isFile && at >= names.length - 2);
-      const problem = needsOwnerCheck ? checkFileOwner(info, trust) : undefined;
+      const problem = needsOwnerCheck ? checkOwnedByRootOrTrustedUser(info, trust) : undefined;
       if (problem !== undefined) return `${part} ${problem}`;
       if (!info.isSymlink) continue;
       if (linksLeft === 0) return `${part}: too many levels of symbolic links`;
-      return findUntrustedLogPath(
+      return findLogPathOwnerProblem(
         resolve(dirname(part), Deno.readLinkSync(part), ...names.slice(at + 1)),
         trust,
         linksLeft - 1,
@@ -83,7 +83,7 @@ export function findUntrustedLogPath(
  * Resolves `path` one component at a time and returns the first ownership or mode problem. With `checksTarget`, the
  * last component must be a directory that only its owner can write to.
  */
-function checkPathComponents(
+function findPathPermissionProblem(
   path: string,
   trust: TrustContext,
   { finalSymlink, checksTarget }: {
@@ -102,7 +102,7 @@ function checkPathComponents(
     try {
       const info = Deno.lstatSync(here);
       if (isLast && !checksTarget && !info.isSymlink) return undefined;
-      const ownerError = checkFileOwner(info, trust);
+      const ownerError = checkOwnedByRootOrTrustedUser(info, trust);
       if (ownerError !== undefined) return `${here} ${ownerError}`;
       if (info.isSymlink) {
         if ((isLast && finalSymlink === "refused") || ++links > MAX_LINKS) {
@@ -132,8 +132,11 @@ function checkPathComponents(
 }
 
 /** Returns an error message unless the file belongs to root or to the trusted user. */
-export function checkFileOwner({ uid }: Deno.FileInfo, trust: Pick<TrustContext, "uid">): string | undefined {
-  if (uid === null || uid === 0 || uid === trust.uid || uid === rootUid()) return undefined;
+export function checkOwnedByRootOrTrustedUser(
+  { uid }: Deno.FileInfo,
+  trust: Pick<TrustContext, "uid">,
+): string | undefined {
+  if (uid === null || uid === 0 || uid === trust.uid || uid === readRootDirectoryUid()) return undefined;
   return `belongs to uid ${uid}: expected root or epochd's uid ${trust.uid}`;
 }
 
@@ -148,7 +151,7 @@ export function formatMode(mode: number): string {
 }
 
 /** Returns the owner of `/`. Inside a user namespace, the host's root user has a uid other than 0. */
-function rootUid(): number | null {
+function readRootDirectoryUid(): number | null {
   return Deno.statSync("/").uid;
 }
 

@@ -72,7 +72,7 @@ export class RecordedGate implements FleetGate {
     const taken = await this.snapshotFleetBootstrap?.();
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = chooseFirstBootstrap({ own, fleet, starts });
-    if (isCounted && (own !== undefined || fleet !== undefined)) await this.#updateFile({ starts: starts + 1 });
+    if (isCounted && (own !== undefined || fleet !== undefined)) await this.#mergeIntoGateFile({ starts: starts + 1 });
     return {
       record: { lock, ...isByDigest, ...(first.snapshot === undefined ? {} : { approved: first.snapshot }) },
       first,
@@ -117,7 +117,7 @@ export class RecordedGate implements FleetGate {
 
   recordApproved(bootstrapSnapshot: string): Promise<void> {
     return this.#queue.run(async () => {
-      await this.#updateFile({ approved: bootstrapSnapshot, starts: 0 });
+      await this.#mergeIntoGateFile({ approved: bootstrapSnapshot, starts: 0 });
     });
   }
 
@@ -125,7 +125,7 @@ export class RecordedGate implements FleetGate {
    * Releases the fleet lock at a clean shutdown, even if it was granted too late to be used. A lock that is kept after
    * a failure stays held.
    */
-  async close(): Promise<void> {
+  async releaseLockAtShutdown(): Promise<void> {
     await this.#queue.flush();
     if (this.#hasRequestedLock && this.#lock !== undefined && this.#lock.keptFor === undefined) {
       await this.releaseLock();
@@ -133,13 +133,13 @@ export class RecordedGate implements FleetGate {
   }
 
   async #persistLockState(lock: GateRecord["lock"]): Promise<string | undefined> {
-    const problem = await this.#updateFile({ lock });
+    const problem = await this.#mergeIntoGateFile({ lock });
     if (problem === undefined || lock === undefined) this.#lock = lock;
     return problem;
   }
 
   /** Merges `patch` into gate.json atomically. Returns an error message, or undefined on success. */
-  async #updateFile(patch: GateFileContent): Promise<string | undefined> {
+  async #mergeIntoGateFile(patch: GateFileContent): Promise<string | undefined> {
     try {
       await replaceFile(this.#path, `${JSON.stringify({ ...await readGateFile(this.#path), ...patch })}\n`);
       return undefined;

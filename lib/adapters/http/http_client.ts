@@ -138,7 +138,10 @@ export class HttpConnection {
       const end = received.indexOf("\r\n\r\n");
       if (end >= 0) {
         const { status, headers } = parseResponseHead(received.subarray(0, end));
-        return { status, body: this.#readBody(headers, this.#buffer.subarray(end + 4, length), idleTimeoutMs) };
+        return {
+          status,
+          body: this.#streamResponseBody(headers, this.#buffer.subarray(end + 4, length), idleTimeoutMs),
+        };
       }
       if (length === 0) throw new Error("the connection was closed without a response");
       if (chunk === undefined) throw invalidResponseError(received);
@@ -168,7 +171,7 @@ export class HttpConnection {
     else if (sizeBytes === undefined) await tryWrite(encodeChunk(new Uint8Array(0)));
   }
 
-  async *#readBody(
+  async *#streamResponseBody(
     headers: ReadonlyMap<string, string>,
     alreadyRead: Uint8Array,
     idleTimeoutMs: number | undefined,

@@ -54,7 +54,7 @@ export async function connectToAdmin(
  * @param idleTimeoutMs How long to wait for each chunk.
  * @throws {HttpStatusError} From the stream, if the status is not 200. Any other error closes the connection.
  */
-export function getStream(
+export function httpGetStream(
   connection: HttpConnection,
   target: string,
   idleTimeoutMs: number,
@@ -72,7 +72,7 @@ export function getStream(
   })();
 }
 
-/** Sends a GET request and returns the response body as text of at most 8 MiB. Throws like {@link getStream}. */
-export function getText(connection: HttpConnection, target: string, idleTimeoutMs: number): Promise<string> {
-  return readLimited(getStream(connection, target, idleTimeoutMs), MAX_BODY_BYTES);
+/** Sends a GET request and returns the response body as text of at most 8 MiB. Throws like {@link httpGetStream}. */
+export function httpGetText(connection: HttpConnection, target: string, idleTimeoutMs: number): Promise<string> {
+  return readLimited(httpGetStream(connection, target, idleTimeoutMs), MAX_BODY_BYTES);
 }

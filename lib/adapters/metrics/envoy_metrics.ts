@@ -21,7 +21,7 @@ import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import { connectToAdmin, getStream, getText, HttpStatusError } from "./admin_connection.ts";
+import { connectToAdmin, httpGetStream, httpGetText, HttpStatusError } from "./admin_connection.ts";
 import type { CounterOffsetsFile, SavedCounterOffsets } from "./counter_offsets_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -70,7 +70,7 @@ export class EnvoyMetrics {
   async scrape(serving: Epoch, query: ScrapeQuery): Promise<EnvoyScrape> {
     try {
       const gzipChunks = await this.#queue.run(async () => {
-        const scraped = this.#scraped ??= await this.#startTracking(serving);
+        const scraped = this.#scraped ??= await this.#connectWithZeroOffsets(serving);
         if (!scraped.connection.isOpen) await this.#reconnect(scraped, serving);
         return await gzipWithLimit(streamMetricsWithOffsets(scraped, query));
       });
@@ -107,12 +107,12 @@ export class EnvoyMetrics {
    * Prepares to take over from another supervisor's Envoy: loads its counter offsets, and connects to it while it still
    * holds the admin address.
    */
-  prepareTakeover(): void {
+  loadPeerOffsetsAndConnect(): void {
     void this.#queue.run(async () => {
       const kept = this.#scraped === undefined ? await this.options.file.read() : undefined;
       if (kept === undefined) return;
       const connection = await connectToAdmin(this.options.holder, kept.admin, undefined);
-      if (parseServerInfo(await getText(connection, "/server_info", IDLE_TIMEOUT_MS))?.epoch === kept.epoch) {
+      if (parseServerInfo(await httpGetText(connection, "/server_info", IDLE_TIMEOUT_MS))?.epoch === kept.epoch) {
         this.#scraped = { ...kept, connection, finalScrapeConnection: connection };
       } else connection.close();
     }).catch(() => {
@@ -124,15 +124,15 @@ export class EnvoyMetrics {
     if (this.#scraped !== undefined) closeConnections(this.#scraped);
   }
 
-  async #startTracking(epoch: Epoch): Promise<ScrapedEpoch> {
+  async #connectWithZeroOffsets(epoch: Epoch): Promise<ScrapedEpoch> {
     const connection = await connectToAdmin(this.options.holder, epoch.plan.admin, epoch.pid);
-    const scraped = await this.#trackEpoch(epoch, new CounterOffsets(), connection);
+    const scraped = await this.#openFinalScrapeConnection(epoch, new CounterOffsets(), connection);
     await this.#saveOffsets(scraped);
     return scraped;
   }
 
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
-  async #trackEpoch(
+  async #openFinalScrapeConnection(
     { number, attempt, plan: { admin }, pid }: Epoch,
     counterOffsets: CounterOffsets,
     connection: HttpConnection,
@@ -163,17 +163,17 @@ export class EnvoyMetrics {
       // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
       // when the request arrives, however late it is read.
       const [first, last] = [
-        getStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
-        getStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
+        httpGetStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
+        httpGetStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
-      await parsePrometheusStream(last, createFinalScrapeParser(offsets));
+      await feedStreamToParser(last, createFinalScrapeParser(offsets));
       offsets.startNextEpoch();
-      await parsePrometheusStream(first, createFirstScrapeParser(offsets));
+      await feedStreamToParser(first, createFirstScrapeParser(offsets));
     } catch (error) {
       connection.close();
       throw error;
     }
-    return await this.#trackEpoch(successor, offsets, connection);
+    return await this.#openFinalScrapeConnection(successor, offsets, connection);
   }
 
   async #saveOffsets(scraped: ScrapedEpoch): Promise<void> {
@@ -191,7 +191,7 @@ async function* streamMetricsWithOffsets(
   const isPartial = parameters.length > 0;
   const scrape = new ContinuedScrape(offsets, { isPartial });
   const target = isPartial ? `${PROMETHEUS_PATH}?${parameters.join("&")}` : PROMETHEUS_PATH;
-  for await (const piece of getStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.push(piece);
+  for await (const piece of httpGetStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.push(piece);
   if (!scrape.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }
 
@@ -213,7 +213,7 @@ function closeConnections({ connection, finalScrapeConnection }: ScrapedEpoch): 
   finalScrapeConnection.close();
 }
 
-async function parsePrometheusStream(text: AsyncIterable<Uint8Array>, parser: ExpositionParser): Promise<void> {
+async function feedStreamToParser(text: AsyncIterable<Uint8Array>, parser: ExpositionParser): Promise<void> {
   for await (const piece of text) parser.push(piece);
   if (!parser.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }

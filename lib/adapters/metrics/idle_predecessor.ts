@@ -3,7 +3,7 @@ import type { Connections } from "../../core/model/event.ts";
 import { CONNECTION_STATS_URL, parseStats, sumConnections } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
-import { connectToAdmin, getText } from "./admin_connection.ts";
+import { connectToAdmin, httpGetText } from "./admin_connection.ts";
 
 const IDLE_TIMEOUT_MS = 1_000;
 
@@ -19,7 +19,7 @@ export class IdlePredecessorDetector {
   constructor(private readonly holder: AdminSocketVerifier) {}
 
   /** Records the connection counts of an epoch. Call this before its successor starts. */
-  async recordBaseline({ plan, pid }: Epoch): Promise<void> {
+  async recordConnectionBaseline({ plan, pid }: Epoch): Promise<void> {
     this.close();
     if (pid === undefined) return;
     const connection = await connectToAdmin(this.holder, plan.admin, pid);
@@ -29,8 +29,8 @@ export class IdlePredecessorDetector {
   }
 
   /**
-   * Whether the old Envoy has had no connection since `recordBaseline`. Call this only after it has stopped accepting,
-   * because it can be queried only once.
+   * Whether the old Envoy has had no connection since `recordConnectionBaseline`. Call this only after it has stopped
+   * accepting, because it can be queried only once.
    */
   async isIdle(pid: number): Promise<boolean> {
     const watched = this.#watched;
@@ -50,7 +50,7 @@ export class IdlePredecessorDetector {
 }
 
 async function readConnectionCounts(connection: HttpConnection): Promise<Connections> {
-  const stats = parseStats(await getText(connection, CONNECTION_STATS_URL, IDLE_TIMEOUT_MS));
+  const stats = parseStats(await httpGetText(connection, CONNECTION_STATS_URL, IDLE_TIMEOUT_MS));
   if (stats === undefined) throw new Error("invalid /stats response from Envoy");
   return sumConnections(stats);
 }

@@ -10,7 +10,7 @@ import type { Epoch } from "../../core/model/epoch.ts";
 import { buildGaugesUrl, parseStats } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
-import { connectToAdmin, getText } from "./admin_connection.ts";
+import { connectToAdmin, httpGetText } from "./admin_connection.ts";
 
 /**
  * The timeout is generous because there is only one attempt: a draining Envoy closes the connection after one response.
@@ -34,8 +34,8 @@ export class StaleConnectionCounter {
    * Connects to an epoch as soon as it is LIVE. Later may be too late, since a successor in another pod takes the admin
    * address without notice.
    */
-  trackEpoch(epoch: Epoch): void {
-    this.#retainEpochs(({ number }) => number === epoch.number - 1);
+  openAdminConnection(epoch: Epoch): void {
+    this.#closeConnectionsExcept(({ number }) => number === epoch.number - 1);
     if (epoch.number === 0) return;
     const connection = connectToAdmin(this.holder, epoch.plan.admin, epoch.pid).catch(() => undefined);
     this.#tracked = [...this.#tracked, { epoch, connection }];
@@ -45,7 +45,7 @@ export class StaleConnectionCounter {
    * Returns how many connections of an already exited Envoy the draining parent still adds to its child's
    * `server.parent_connections` gauge. Returns 0 if unknown, which can lengthen a drain but never ends it early.
    */
-  async countStaleConnections(isParent: (epoch: Epoch) => boolean): Promise<number> {
+  async countExitedGrandparentConnections(isParent: (epoch: Epoch) => boolean): Promise<number> {
     const parent = this.#tracked.find(({ epoch }) => isParent(epoch));
     return parent === undefined
       ? 0
@@ -53,10 +53,10 @@ export class StaleConnectionCounter {
   }
 
   close(): void {
-    this.#retainEpochs(() => false);
+    this.#closeConnectionsExcept(() => false);
   }
 
-  #retainEpochs(isKept: (epoch: Epoch) => boolean): void {
+  #closeConnectionsExcept(isKept: (epoch: Epoch) => boolean): void {
     for (const { epoch, connection } of this.#tracked) {
       if (!isKept(epoch)) void connection.then((open) => open?.close());
     }
@@ -66,7 +66,7 @@ export class StaleConnectionCounter {
 
 async function readParentConnections(connection: HttpConnection | undefined): Promise<number> {
   if (connection === undefined) return 0;
-  const text = await getText(connection, buildGaugesUrl("^server\\.parent_connections$"), IDLE_TIMEOUT_MS);
+  const text = await httpGetText(connection, buildGaugesUrl("^server\\.parent_connections$"), IDLE_TIMEOUT_MS);
   connection.close();
   return parseStats(text)?.get("server.parent_connections") ?? 0;
 }

@@ -1,5 +1,5 @@
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { runWithTimeout } from "../processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../processes/run_with_timeout.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../binary_store/elf.ts";
 import { describeError } from "../../base/errors.ts";
 
@@ -15,10 +15,10 @@ export type EpochdCheckResult =
  * Checks that `path` is an epochd executable that runs on this machine, and returns the version that its `--version`
  * prints.
  */
-export async function checkEpochdExecutable(path: string): Promise<EpochdCheckResult> {
+export async function checkExecutableAndReadVersion(path: string): Promise<EpochdCheckResult> {
   const refused = await checkExecutableFile(path);
   if (refused !== undefined) return refused;
-  const result = await runWithTimeout(path, ["--version"], {
+  const result = await runProgramWithTimeout(path, ["--version"], {
     timeoutMs: VERSION_TIMEOUT_MS,
     signal: new AbortController().signal,
   });

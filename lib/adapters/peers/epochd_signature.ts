@@ -5,7 +5,7 @@ import { parseSignature, verifySignature } from "../../base/minisign.ts";
 import { signaturePath } from "../../install/executable_upgrade.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { checkOnlyOwnerCanWrite } from "../files/owner_writable_file.ts";
-import { checkFileOwner, currentTrustContext, findUntrustedParent } from "../files/trusted_path.ts";
+import { checkOwnedByRootOrTrustedUser, currentTrustContext, findUntrustedParent } from "../files/trusted_path.ts";
 import { readPublicKeys } from "../binary_store/minisign_keys.ts";
 
 type Refused = { readonly kind: "refused"; readonly refusal: UpgradeRefusal };
@@ -45,7 +45,7 @@ export async function verifyEpochdSignature(path: string, publicKeys: readonly s
 
 async function checkNotWritableByOthers(path: string): Promise<string | undefined> {
   const info = await Deno.stat(path);
-  return explainWhyUnreadable(info, Infinity) ?? checkFileOwner(info, currentTrustContext()) ??
+  return explainWhyUnreadable(info, Infinity) ?? checkOwnedByRootOrTrustedUser(info, currentTrustContext()) ??
     checkOnlyOwnerCanWrite(info);
 }
 

@@ -57,7 +57,7 @@ export class HeartbeatFile {
       if (!await this.#lock.acquire(LOCK_TIMEOUT_MS)) {
         return `cannot write heartbeat ${this.#path}: epoch.lock is held by another process`;
       }
-      if (this.#isFromSuccessor(await this.read(), heartbeat)) return undefined;
+      if (this.#isRecentSuccessorHeartbeat(await this.read(), heartbeat)) return undefined;
       await beforeWrite();
       await Deno.writeTextFile(temporary, `${heartbeat.epoch} ${heartbeat.unixMs}\n`, { mode: 0o644 });
       await Deno.rename(temporary, this.#path);
@@ -75,7 +75,7 @@ export class HeartbeatFile {
    * Returns whether the heartbeat on disk is a recent one from a successor. This happens just after the successor
    * becomes LIVE, before this supervisor has noticed.
    */
-  #isFromSuccessor(onDisk: HeartbeatRecord | undefined, { epoch, unixMs }: HeartbeatRecord): boolean {
+  #isRecentSuccessorHeartbeat(onDisk: HeartbeatRecord | undefined, { epoch, unixMs }: HeartbeatRecord): boolean {
     if (onDisk === undefined || onDisk.epoch <= epoch || onDisk.unixMs === this.#lastWritten?.unixMs) return false;
     return Math.abs(unixMs - onDisk.unixMs) < SUCCESSOR_FRESH_MS;
   }

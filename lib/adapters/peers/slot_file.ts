@@ -16,7 +16,7 @@ export type SlotSelection =
   | { readonly kind: "none" }
   | { readonly kind: "unusable"; readonly problem: string };
 
-async function readSlotFile(path: string): Promise<SlotSelection> {
+async function readServingContainerSelection(path: string): Promise<SlotSelection> {
   const read = await readContent(path);
   if (read.kind === "unusable") {
     return read.why === "empty" ? { kind: "none" } : { kind: "unusable", problem: read.problem };
@@ -39,7 +39,7 @@ export function watchSlotFile(
   const first = new Promise<void>((resolve) => seen = resolve);
   const queue = new TaskQueue();
   const { close } = new ContentWatch().watch(path, () => {
-    void queue.run(() => readSlotFile(path).then(report).then(seen));
+    void queue.run(() => readServingContainerSelection(path).then(report).then(seen));
   }, () => {});
   return { first, close };
 }

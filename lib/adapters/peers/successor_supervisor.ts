@@ -78,7 +78,7 @@ export async function startSuccessorSupervisor(
     signal(name) {
       if (!hasExited) sendSignal(pid, name);
     },
-    killOrphans: () => killProcessesWithVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
+    killOrphans: () => killProcessesWithEnvVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
     async release() {
       sendSignal(wrapper.pid, "SIGKILL");
       await wrapper.status;
@@ -109,7 +109,7 @@ function sendSignal(pid: number, signal: Deno.Signal): void {
  * Kills every process that has `variable` in its environment, except the new supervisor. These are the Envoys that it
  * started.
  */
-function killProcessesWithVariable(variable: string, successor: number): void {
+function killProcessesWithEnvVariable(variable: string, successor: number): void {
   for (const { name } of Deno.readDirSync("/proc")) {
     if (!/^\d+$/.test(name) || Number(name) === Deno.pid || Number(name) === successor) continue;
     try {
@@ -126,7 +126,7 @@ function killProcessesWithVariable(variable: string, successor: number): void {
  * Returns a function that reports whether the supervisor that this process replaces is still running. Returns undefined
  * if this process was not started by an upgrade, or if that supervisor has already exited.
  */
-export function watchPredecessorSupervisor(): (() => boolean) | undefined {
+export function createPredecessorAliveCheck(): (() => boolean) | undefined {
   const [, pid, startTicks] = /^([1-9]\d{0,9}):(\d+)$/.exec(Deno.env.get(PREDECESSOR_VARIABLE) ?? "") ?? [];
   if (pid === undefined || Number(pid) === Deno.pid) return undefined;
   const isRunning = () => isAlive({ pid: Number(pid), startTicks: Number(startTicks) });
@@ -145,6 +145,6 @@ export async function inspectUpgradeEnvironment(inPod: boolean): Promise<Process
     inPod,
     parentInit,
     isSystemdMainWithoutNotify: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
-    isPredecessorRunning: watchPredecessorSupervisor() !== undefined,
+    isPredecessorRunning: createPredecessorAliveCheck() !== undefined,
   };
 }

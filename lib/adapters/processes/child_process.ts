@@ -67,7 +67,8 @@ export class EnvoyProcesses implements Processes {
         // Envoy exits with 1 if it cannot bind a hot restart socket and aborts if it cannot reach one. Its own message
         // does not name the process that holds the socket, so prefer epochd's diagnosis.
         const maybeSocketFailure = exit.code === 1 || exit.signal === "SIGABRT";
-        return (maybeSocketFailure ? await sockets?.explainExit(epoch, socketPath) : undefined) ?? lastMessage;
+        return (maybeSocketFailure ? await sockets?.diagnoseSocketFailure(epoch, socketPath) : undefined) ??
+          lastMessage;
       };
       return {
         kind: "spawned",
@@ -90,7 +91,7 @@ export class EnvoyProcesses implements Processes {
     { digest, path, pid }: { readonly digest: string; readonly path: string; readonly pid: number },
     keepDigests: readonly string[],
   ): string | undefined {
-    this.#openBinaries.prune(keepDigests);
+    this.#openBinaries.closeAllExcept(keepDigests);
     return this.#openBinaries.keepOpen(digest, path, pid);
   }
 

@@ -123,7 +123,7 @@ export class LaunchRecords {
     if (newest === undefined || newest !== running[0]) return { orphans };
     // Check for worker threads before reading the INITIALIZING flag in shared memory. Envoy sets the flag before it
     // starts workers, so a clear flag then means that initialization has finished.
-    const isFinished = hasWorkers(newest.pid, this.#procDir) && !await this.options.isInitializing();
+    const isFinished = hasWorkerThreads(newest.pid, this.#procDir) && !await this.options.isInitializing();
     if (isFinished) return { orphans };
     const { epoch, pid } = newest;
     return { unfinished: { epoch, pid, ageMs: this.#ageMs(newest), isOrphan: isOrphan(newest) }, orphans };
@@ -166,7 +166,7 @@ export function isAlive({ pid, startTicks }: ProcessIdentity, procDir = "/proc")
  * starts its workers and clears the flag, in that order (1.38.3 to 1.40.0). Until it has workers, a clear flag may just
  * not have been set yet.
  */
-function hasWorkers(pid: number, procDir: string): boolean {
+function hasWorkerThreads(pid: number, procDir: string): boolean {
   const tasks = `${procDir}/${pid}/task`;
   try {
     return Array.from(Deno.readDirSync(tasks)).some(({ name }) => isWorker(`${tasks}/${name}/comm`));

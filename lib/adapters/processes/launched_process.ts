@@ -56,7 +56,7 @@ export class Launcher implements ProcessStarter {
  * Starts Envoy as a child of this process when the launcher cannot write its record, so that a crashed Envoy is
  * restarted on a full disk too. Such an Envoy exits with this supervisor: the next one could not find it without a record.
  */
-export function withChildFallback(
+export function withDirectSpawnFallback(
   launcher: ProcessStarter,
   onFallback: (epoch: number, problem: string) => void,
 ): ProcessStarter {
@@ -96,7 +96,7 @@ export class LaunchedProcess implements ChildProcess {
   /** Waits for Envoy to exit. If the watcher process dies without reporting an exit, it is restarted. */
   async #waitForExit(): Promise<Exit> {
     for (;;) {
-      const output = await this.#runWatcher();
+      const output = await this.#runExitWatcherProcess();
       const exit = parseWatcherOutput(output);
       if (exit !== undefined) return exit;
       if (!isAlive(this.process)) return { code: "unknown" };
@@ -104,7 +104,7 @@ export class LaunchedProcess implements ChildProcess {
     }
   }
 
-  async #runWatcher(): Promise<string> {
+  async #runExitWatcherProcess(): Promise<string> {
     try {
       const watcher = new Deno.Command(this.launcher, {
         args: ["watch", String(this.process.pid), String(this.process.startTicks)],

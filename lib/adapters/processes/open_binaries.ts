@@ -36,7 +36,7 @@ export class OpenBinaries {
     const problem = (detail: string) => `cannot keep the executable ${path} open for a rollback: ${detail}`;
     try {
       const fd = openSync(from, "r");
-      const stat = toContentKey(fstatSync(fd));
+      const stat = buildFileIdentityKey(fstatSync(fd));
       const fdPath = this.#findDescriptorPath(fd, stat);
       if (fdPath === undefined) {
         closeSync(fd);
@@ -54,13 +54,13 @@ export class OpenBinaries {
     const kept = this.#kept.get(digest);
     if (kept === undefined) return undefined;
     try {
-      return toContentKey(Deno.statSync(kept.path)) === kept.stat ? kept.path : undefined;
+      return buildFileIdentityKey(Deno.statSync(kept.path)) === kept.stat ? kept.path : undefined;
     } catch {
       return undefined;
     }
   }
 
-  prune(keepDigests: readonly string[]): void {
+  closeAllExcept(keepDigests: readonly string[]): void {
     for (const [digest, { fd }] of this.#kept) {
       if (keepDigests.includes(digest)) continue;
       this.#kept.delete(digest);
@@ -77,7 +77,7 @@ export class OpenBinaries {
     const others = [...Deno.readDirSync(directory)].map(({ name }) => name).reverse();
     for (const name of [String(fd), ...others]) {
       try {
-        if (toContentKey(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
+        if (buildFileIdentityKey(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
       } catch {
         // The descriptor has been closed or does not support stat.
       }
@@ -87,6 +87,6 @@ export class OpenBinaries {
 }
 
 /** Returns a key that changes when the file's content does. It omits ctime, which a rename or unlink also changes. */
-function toContentKey(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
+function buildFileIdentityKey(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
   return [info.dev, info.ino, info.size, info.mtime?.getTime()].join("-");
 }

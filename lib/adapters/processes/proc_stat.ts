@@ -67,7 +67,7 @@ export async function readProcessAgeMs({ startTicks }: ProcState, procDir = "/pr
  * Returns how long the main thread of a process has been runnable but waiting for a CPU, including cgroup throttling.
  * This measures the load on the machine, not the program. Returns 0 if /proc/PID/schedstat is unavailable.
  */
-export function readCpuWaitMs(pid: number, procDir = "/proc"): number {
+export function readRunQueueWaitMs(pid: number, procDir = "/proc"): number {
   try {
     return Number(Deno.readTextFileSync(`${procDir}/${pid}/schedstat`).split(" ")[1]) / 1e6 || 0;
   } catch {
@@ -91,7 +91,7 @@ const MIN_BUSY_TICKS = 10;
  * Returns a function that reports whether the main thread of a process is working: it is runnable right now, or it has
  * used a CPU since the previous call. The function returns false if /proc cannot be read.
  */
-export function watchMainThread(pid: number): () => boolean {
+export function createMainThreadBusyCheck(pid: number): () => boolean {
   const read = () => readProcStatSync(pid, `/proc/${pid}/task`);
   let before = read();
   return () => {

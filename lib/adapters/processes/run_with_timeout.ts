@@ -1,6 +1,6 @@
 import { getChildWorkingDirectory } from "../../base/start_directory.ts";
 import { raiseOomScore } from "./oom_score.ts";
-import { readCpuWaitMs } from "./proc_stat.ts";
+import { readRunQueueWaitMs } from "./proc_stat.ts";
 
 export interface RunOptions {
   /** Time limit for the program. Time that it spends waiting for a CPU does not count. */
@@ -21,7 +21,7 @@ const KEPT_BYTES = 65_536;
  * Runs a short-lived program and captures the end of its output. On timeout or abort, the program is killed with
  * SIGKILL. It is always reaped before the promise resolves.
  */
-export async function runWithTimeout(
+export async function runProgramWithTimeout(
   path: string,
   args: readonly string[],
   { timeoutMs, signal }: RunOptions,
@@ -55,7 +55,7 @@ export async function runWithTimeout(
   signal.addEventListener("abort", onAbort, { once: true });
   const beganAtMs = performance.now();
   const checkTimeout = () => {
-    const leftMs = beganAtMs + timeoutMs + readCpuWaitMs(child.pid) - performance.now();
+    const leftMs = beganAtMs + timeoutMs + readRunQueueWaitMs(child.pid) - performance.now();
     if (leftMs <= 0) return kill("timeout");
     timer = setTimeout(checkTimeout, Math.ceil(leftMs));
   };
@@ -66,7 +66,7 @@ export async function runWithTimeout(
     // The program exited by itself before the kill. epochd only noticed late, so this is not a timeout.
     if (killReason === "timeout" && endedBy !== "SIGKILL") killReason = undefined;
     // Do not wait for EOF: a grandchild may keep the pipes open forever.
-    await Promise.all([stdout.finish(), stderr.finish()]);
+    await Promise.all([stdout.drainBrieflyAndCancel(), stderr.drainBrieflyAndCancel()]);
     return killReason === undefined
       ? { kind: "ended", code, stdout: stdout.text(), stderr: stderr.text() }
       : { kind: killReason };
@@ -87,7 +87,7 @@ class OutputTail {
     this.#done = this.#readToEnd().finally(() => this.#isComplete = true);
   }
 
-  async finish(): Promise<void> {
+  async drainBrieflyAndCancel(): Promise<void> {
     // Wait for up to ten event loop iterations instead of a fixed time, so that output is not lost when epochd is
     // starved of CPU.
     for (let turn = 0; turn < 10 && !this.#isComplete; turn++) {

@@ -31,7 +31,7 @@ export function detectStalledOutput(
   if (beganAtMs < nextScanAtMs) return previousResult;
   try {
     for (const pid of new Set(pids)) {
-      const name = findBlockedStream(pid, procDir);
+      const name = findBlockedStdioStream(pid, procDir);
       if (name !== undefined) return `process ${pid} is blocked writing to its ${name}, which nothing is reading`;
     }
     return undefined;
@@ -41,7 +41,7 @@ export function detectStalledOutput(
   }
 }
 
-function findBlockedStream(pid: number, procDir: string): "stdout" | "stderr" | undefined {
+function findBlockedStdioStream(pid: number, procDir: string): "stdout" | "stderr" | undefined {
   try {
     for (const { name } of Deno.readDirSync(`${procDir}/${pid}/task`)) {
       // For a blocked thread, this file contains the system call number and its arguments. Otherwise it contains

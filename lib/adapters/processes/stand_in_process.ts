@@ -11,7 +11,7 @@ import { exitCodes, readyLine, upLine } from "../../native/stand_in/exit_codes.t
 import { describeError } from "../../base/errors.ts";
 
 /** The longest timeout that the epochd-stand-in helper accepts: 24 hours. */
-const LONGEST_BOUND_MS = 86_400_000;
+const MAX_TIMEOUT_MS = 86_400_000;
 
 /** Starts helper processes (stand-ins) that respond to hot restart RPCs in place of a dead parent Envoy. */
 export class NativeStandIns implements StandIns {
@@ -36,7 +36,7 @@ export class NativeStandIns implements StandIns {
       const how = awaits ? ["await"] : outlives ? ["outlive"] : [];
       const more = [...how, ...(socketPath === undefined ? [] : [socketPath])];
       const child = new Deno.Command(path, {
-        args: [this.baseId, epoch, Math.min(LONGEST_BOUND_MS, Math.ceil(timeoutMs)), ...more].map(String),
+        args: [this.baseId, epoch, Math.min(MAX_TIMEOUT_MS, Math.ceil(timeoutMs)), ...more].map(String),
         cwd: "/",
         // Start the helper process in its own session, so that Ctrl-C in the terminal does not reach it.
         detached: true,
@@ -45,8 +45,8 @@ export class NativeStandIns implements StandIns {
         stderr: "piped",
       }).spawn();
       return {
-        began: began(child, ready),
-        end: ended(child, path),
+        began: waitUntilHelperBindsSocket(child, ready),
+        end: waitForHelperExit(child, path),
         stop: () => {
           try {
             child.kill("SIGKILL");
@@ -68,7 +68,10 @@ export class NativeStandIns implements StandIns {
  * Returns the helper process's pid once it has bound the dead Envoy's hot restart socket, or undefined if it exits
  * before that.
  */
-async function began({ stdout, pid }: Deno.ChildProcess, ready?: () => void): Promise<number | undefined> {
+async function waitUntilHelperBindsSocket(
+  { stdout, pid }: Deno.ChildProcess,
+  ready?: () => void,
+): Promise<number | undefined> {
   let [text, isReady] = ["", false];
   try {
     for await (const part of stdout.pipeThrough(new TextDecoderStream())) {
@@ -85,18 +88,18 @@ async function began({ stdout, pid }: Deno.ChildProcess, ready?: () => void): Pr
   return undefined;
 }
 
-async function ended(child: Deno.ChildProcess, path: string): Promise<StandInEnd> {
-  const said = new Response(child.stderr).text().catch(() => "");
+async function waitForHelperExit(child: Deno.ChildProcess, path: string): Promise<StandInEnd> {
+  const stderrText = new Response(child.stderr).text().catch(() => "");
   const { code, signal } = await child.status;
   switch (signal === null ? code : undefined) {
     case exitCodes.terminated:
-      await said;
+      await stderrText;
       return { kind: "terminated" };
     case exitCodes.boundOver:
-      await said;
+      await stderrText;
       return { kind: "bound_over" };
     default: {
-      const line = (await said).trim().split("\n").at(-1)?.replace(/^error: /, "");
+      const line = (await stderrText).trim().split("\n").at(-1)?.replace(/^error: /, "");
       const how = signal === null ? `exit code ${code}` : `signal ${signal}`;
       const kind = code === exitCodes.nameTaken && signal === null ? "name_taken" : "failed";
       return { kind, problem: `${path} ended with ${how}${line ? `: ${line}` : ""}` };

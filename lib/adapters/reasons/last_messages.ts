@@ -21,7 +21,7 @@ export class LastMessages {
    * Returns the path for a new epoch's last stderr message. Removes any old file, because the preload library does not
    * overwrite.
    */
-  prepareFile(epoch: number): string {
+  removeOldFileAndGetPath(epoch: number): string {
     const path = this.#getPath(epoch);
     removeIfExists(path);
     return path;

@@ -57,7 +57,7 @@ export function maskValues(message: string, values: readonly string[]): string {
     Array.from({ length: Math.max(0, message.length - MIN_MATCH_LENGTH + 1) }, (_, at) => at),
     (at) => message.slice(at, at + MIN_MATCH_LENGTH),
   );
-  for (const value of new Set(values.flatMap(listPrintedForms))) {
+  for (const value of new Set(values.flatMap(listEncodedVariants))) {
     const found = new Uint8Array(message.length);
     if (value.length >= MIN_MATCH_LENGTH) {
       for (let at = 0; at + MIN_MATCH_LENGTH <= value.length; at++) {
@@ -101,7 +101,7 @@ function shouldMaskRange(message: string, from: number, to: number): boolean {
 }
 
 /** Returns the forms in which Envoy may print a value: on one line, JSON-escaped and base64-decoded. */
-function listPrintedForms(value: string): string[] {
+function listEncodedVariants(value: string): string[] {
   const line = value.replace(/\s+/g, " ").trim();
   const all = [line, JSON.stringify(line).slice(1, -1)];
   const decoded = /^[A-Za-z0-9+/]{8,}={0,2}$/.test(line) ? decodeBase64(line) : undefined;

@@ -74,7 +74,9 @@ export class AdminSocketVerifier {
    */
   async checkOwner(admin: AdminAddress, pid?: number): Promise<AdminOwnership> {
     if (pid !== undefined && this.#isStillVerified(admin, pid)) return { kind: "own", by: "descriptor" };
-    if (pid !== undefined && this.#isStartingUp(pid)) return { kind: "other", detail: "connection refused" };
+    if (pid !== undefined && this.#isTooEarlyForAdminSocket(pid)) {
+      return { kind: "other", detail: "connection refused" };
+    }
     try {
       const rows = admin.kind === "tcp"
         ? await this.#findTcpListeners(admin.host, admin.port)
@@ -93,7 +95,7 @@ export class AdminSocketVerifier {
    * thirds of its startup (1.40.0). Skipping the socket tables then saves 2 ms on each poll, and polls come every 10
    * ms.
    */
-  #isStartingUp(pid: number): boolean {
+  #isTooEarlyForAdminSocket(pid: number): boolean {
     if (mayHaveAdminSocket(`${this.#procDir}/${pid}/fd`)) return false;
     const nowMs = performance.now();
     const sinceMs = this.#startingSinceMs.get(pid) ?? nowMs;
@@ -127,12 +129,12 @@ export class AdminSocketVerifier {
       const uidText = users.length === 0 ? "" : ` with uid ${[...new Set(users)].join(" and ")}`;
       return { kind: "other", detail: `a process${uidText} other than Envoy ${pid} is listening on the admin address` };
     }
-    if (admin.kind === "unix" && !isPrivateDirectory(dirname(admin.path))) {
+    if (admin.kind === "unix" && !isDirectorySafeFromOtherWriters(dirname(admin.path))) {
       // The socket table shows the path at bind time. In a shared directory, the path may since have been replaced by
       // another socket or a symlink.
       const problem = others.length > 0
         ? `another process besides Envoy ${pid} is listening on the admin address`
-        : this.#checkSocketFile(admin.path);
+        : this.#checkSocketFileOwner(admin.path);
       if (problem === undefined) return { kind: "own", by: "descriptor" };
       return { kind: "other", detail: `${problem}, and other users can write to the socket's directory` };
     }
@@ -146,7 +148,7 @@ export class AdminSocketVerifier {
     return { kind: "own", by: "descriptor" };
   }
 
-  #checkSocketFile(path: string): string | undefined {
+  #checkSocketFileOwner(path: string): string | undefined {
     try {
       const { isSymlink, uid } = Deno.lstatSync(path);
       if (isSymlink) return `${path} is a symbolic link`;
@@ -159,7 +161,7 @@ export class AdminSocketVerifier {
   #verifyByUid(admin: AdminAddress, rows: readonly (InetRow | UnixRow)[]): AdminOwnership {
     const uids = this.#uids();
     if (admin.kind === "unix") {
-      const detail = this.#checkSocketFile(admin.path);
+      const detail = this.#checkSocketFileOwner(admin.path);
       return detail === undefined ? { kind: "own", by: "user" } : { kind: "other", detail };
     }
     const found = rows.flatMap((row) => "uid" in row ? [row.uid] : []);
@@ -191,7 +193,7 @@ export class AdminSocketVerifier {
 }
 
 /** Returns whether no other user can modify or replace the directory. */
-export function isPrivateDirectory(path: string): boolean {
+export function isDirectorySafeFromOtherWriters(path: string): boolean {
   return findUntrustedComponent(path, currentTrustContext()) === undefined;
 }
 

@@ -64,13 +64,16 @@ export async function findListenerDescriptors(
     const namespace = readDescriptorLink(`${procDir}/${pid}/ns/net`);
     const known = tableCache.get(namespace);
     if (known !== undefined && performance.now() - known.atMs < TABLE_CACHE_MS) {
-      const seen = findHeldListeners(`${procDir}/${pid}/fd`, classifyListeners(await known.tables, admin));
+      const seen = findHeldListeners(
+        `${procDir}/${pid}/fd`,
+        classifyListenersAsAdminOrTraffic(await known.tables, admin),
+      );
       // Trust the cached tables only if both listeners are found: a missing one may have been opened since.
       if (seen.admin && seen.traffic) return seen;
     }
-    const tables = readTables(`${procDir}/${pid}/net`);
+    const tables = readSocketTables(`${procDir}/${pid}/net`);
     if (namespace !== "") tableCache.set(namespace, { atMs: performance.now(), tables });
-    return findHeldListeners(`${procDir}/${pid}/fd`, classifyListeners(await tables, admin));
+    return findHeldListeners(`${procDir}/${pid}/fd`, classifyListenersAsAdminOrTraffic(await tables, admin));
   } catch {
     return undefined;
   }
@@ -79,7 +82,7 @@ export async function findListenerDescriptors(
 /**
  * Reads the socket tables sequentially. Deno starts a thread for each concurrent read, and each thread retains memory.
  */
-async function readTables(net: string): Promise<Tables> {
+async function readSocketTables(net: string): Promise<Tables> {
   return {
     tcp: [...await readTcpListeners(net, "tcp") ?? [], ...await readTcpListeners(net, "tcp6") ?? []],
     udp: [await readProcTable(`${net}/udp`), await readProcTable(`${net}/udp6`)].flatMap(parseUnconnectedUdpRows),
@@ -87,7 +90,7 @@ async function readTables(net: string): Promise<Tables> {
   };
 }
 
-function classifyListeners(
+function classifyListenersAsAdminOrTraffic(
   { tcp, udp, unix }: Tables,
   admin: AdminAddress,
 ): ReadonlyMap<string, keyof ListenerPresence> {
@@ -132,7 +135,7 @@ export async function countAcceptedConnections(
     const [tcp, tcp6, unix] = await Promise.all([read("tcp"), read("tcp6"), read("unix")]);
     // These two tables always have at least a header line, so empty text means that they could not be read.
     if (tcp === "" || unix === "") return undefined;
-    const isEphemeralPort = await readEphemeralPortRange(`${procDir}/sys/net/ipv4/ip_local_port_range`);
+    const isEphemeralPort = await loadEphemeralPortPredicate(`${procDir}/sys/net/ipv4/ip_local_port_range`);
     const rows = [...parseTcpRows(tcp), ...parseTcpRows(tcp6)];
     const listening = new Set(rows.flatMap(({ state, port }) => state === LISTEN ? [port] : []));
     const isAdminPort = (port: number) => admin.kind === "tcp" && port === admin.port;
@@ -192,7 +195,7 @@ function parseAcceptedUnixRows(table: string): readonly { readonly inode: string
  * Returns a predicate for the kernel's ephemeral port range, which is used to recognize upstream connections by their
  * local port. If the range cannot be read, no port matches and every connection counts as downstream.
  */
-async function readEphemeralPortRange(path: string): Promise<(port: number) => boolean> {
+async function loadEphemeralPortPredicate(path: string): Promise<(port: number) => boolean> {
   const [from = Infinity, to = 0] = (await readProcTable(path)).split(/\s+/).filter((word) => word !== "").map(Number);
   return (port) => port >= from && port <= to;
 }

@@ -50,7 +50,7 @@ export class ClientCredentialsReader {
   readLastAccepted(): ClientCredentials | undefined {
     if (this.#libc === undefined) return undefined;
     try {
-      const fresh = this.#scanNewSockets().filter((fd) => this.#isAccepted(fd));
+      const fresh = this.#scanNewSockets().filter((fd) => this.#isConnectionOnThisListener(fd));
       return fresh.length === 1 ? this.#readCredentials(fresh[0]!) : undefined;
     } catch {
       return undefined;
@@ -71,7 +71,7 @@ export class ClientCredentialsReader {
     return fresh;
   }
 
-  #isAccepted(fd: number): boolean {
+  #isConnectionOnThisListener(fd: number): boolean {
     const { getsockname } = this.#libc!;
     const address = new Uint8Array(ADDRESS_BYTES);
     const length = new Uint32Array([ADDRESS_BYTES]);

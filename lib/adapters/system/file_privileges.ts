@@ -4,7 +4,7 @@ const SET_USER_ID = 0o4000;
 const CAPABILITIES = "security.capability";
 
 /** Returns whether an executable is setuid or has file capabilities, or "unknown" if that cannot be determined. */
-export function grantsPrivileges(path: string): boolean | "unknown" {
+export function hasSetuidOrFileCapabilities(path: string): boolean | "unknown" {
   try {
     if (((Deno.statSync(path).mode ?? 0) & SET_USER_ID) !== 0) return true;
     // With a null buffer, getxattr returns only the length of the attribute.

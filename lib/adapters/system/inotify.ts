@@ -70,7 +70,7 @@ export function watchDirectories(directories: readonly string[], onChange: Chang
   const inotify = shared;
   const watches: (readonly [number, Listener])[] = [];
   const close = () => {
-    for (const [watch, listener] of watches.splice(0)) inotify.watchDescriptor(watch, listener);
+    for (const [watch, listener] of watches.splice(0)) inotify.removeListener(watch, listener);
     if (!inotify.isIdle || shared !== inotify) return;
     shared = undefined;
     inotify.close();
@@ -78,7 +78,7 @@ export function watchDirectories(directories: readonly string[], onChange: Chang
   try {
     for (const directory of directories) {
       const listener = { directory, onChange };
-      watches.push([inotify.add(listener), listener]);
+      watches.push([inotify.addListener(listener), listener]);
     }
   } catch (error) {
     close();
@@ -89,7 +89,7 @@ export function watchDirectories(directories: readonly string[], onChange: Chang
 
 /** Synchronously delivers the inotify events that the kernel has already queued. */
 export function flushInotifyEvents(): void {
-  shared?.read();
+  shared?.dispatchPendingEvents();
 }
 
 class Inotify {
@@ -110,7 +110,7 @@ class Inotify {
     return this.#listeners.size === 0;
   }
 
-  add(listener: Listener): number {
+  addListener(listener: Listener): number {
     const path = new TextEncoder().encode(`${listener.directory}\0`);
     const watch = this.#libc.inotify_add_watch(this.#fd, path, WATCHED_EVENTS);
     if (watch < 0) throw createInotifyError();
@@ -120,7 +120,7 @@ class Inotify {
     return watch;
   }
 
-  watchDescriptor(watch: number, listener: Listener): void {
+  removeListener(watch: number, listener: Listener): void {
     const listeners = this.#listeners.get(watch);
     // The kernel has already removed the watch, because its directory was deleted.
     if (listeners === undefined) return;
@@ -145,12 +145,12 @@ class Inotify {
     const wanted = new Int32Array([this.#fd, POLLIN]);
     while (!this.#isClosed) {
       await this.#libc.poll(wanted, 1, POLL_TIMEOUT_MS);
-      if (!this.#isClosed) this.read();
+      if (!this.#isClosed) this.dispatchPendingEvents();
     }
     this.#libc.close(this.#fd);
   }
 
-  read(): void {
+  dispatchPendingEvents(): void {
     const { read } = this.#libc;
     const callbacks: (() => void)[] = [];
     // Limit the number of reads, so that a user who writes to /tmp continuously cannot monopolize the event loop.

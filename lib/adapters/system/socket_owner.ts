@@ -28,7 +28,7 @@ const KEPT_VARIABLES = ["PATH", "TERM", "NO_COLOR", "KUBERNETES_SERVICE_HOST"];
  * Determines which user controls the path `socket`, and therefore the process that listens on it. Call it before
  * connecting.
  */
-export function findSocketOwner(socket: string): SocketOwner {
+export function findUserControllingSocketPath(socket: string): SocketOwner {
   try {
     const realDirectory = dirname(Deno.realPathSync(socket));
     const checkExclusiveControl = (uid: number | null) => {
@@ -54,7 +54,7 @@ export function dropPrivilegesTo(owner: SocketOwner, supervisorPid: number): str
   if (owner.kind === "trusted") return undefined;
   if (owner.kind === "unknown") return `other users could replace the API socket (${owner.why})`;
   const { uid } = owner;
-  const [gid = NOBODY_GID, ...groups] = readGroups(supervisorPid, uid);
+  const [gid = NOBODY_GID, ...groups] = readGroupIdsIfRunningAs(supervisorPid, uid);
   const { setgroups, setgid, setuid } = libc();
   if (setgroups(BigInt(groups.length), new Uint32Array(groups)) !== 0 || setgid(gid) !== 0 || setuid(uid) !== 0) {
     return `the API socket belongs to uid ${uid}, and this process cannot switch to that user (errno ${errno()})`;
@@ -67,7 +67,7 @@ export function dropPrivilegesTo(owner: SocketOwner, supervisorPid: number): str
  * Returns the real and supplementary group ids of a process. Returns an empty list unless all of its user ids are
  * `uid`.
  */
-function readGroups(pid: number, uid: number): readonly number[] {
+function readGroupIdsIfRunningAs(pid: number, uid: number): readonly number[] {
   try {
     const status = Deno.readTextFileSync(`/proc/${Number(pid)}/status`);
     const ids = (field: string) => new RegExp(`^${field}:(.*)`, "m").exec(status)![1]!.match(/\d+/g)?.map(Number) ?? [];

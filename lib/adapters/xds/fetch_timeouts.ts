@@ -31,7 +31,7 @@ export interface InitialFetchState {
 }
 
 /** Adds to each pending xDS subscription the time left until its `initial_fetch_timeout` expires. */
-export function addFetchDeadlines(state: InitialFetchState): readonly Subscription[] {
+export function addInitialFetchTimeRemaining(state: InitialFetchState): readonly Subscription[] {
   const { subscriptions, updatedAt, startedAt, now } = state;
   const resources = parseConfigDump(state.sources).map((one) =>
     getProtoField(asJsonObject(one.bootstrap), "dynamic_resources")

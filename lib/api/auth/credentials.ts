@@ -1,4 +1,4 @@
-import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
+import { readTextIfOnlyOwnerCanWrite } from "../../adapters/files/owner_writable_file.ts";
 import { ContentWatch } from "../../adapters/files/file_watch.ts";
 import { type CertificateNames, type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
@@ -86,7 +86,7 @@ export class Credentials {
   async #loadKeys(): Promise<void> {
     const logFailure = (problem: string) => this.log({ kind: "api_credentials_failed", what: "keys", problem });
     try {
-      const parsed = parseKeys(await readOwnerWritableText(this.keysPath!));
+      const parsed = parseKeys(await readTextIfOnlyOwnerCanWrite(this.keysPath!));
       // Keep the previous keys if the edited file is invalid.
       if (parsed.kind === "refused") return logFailure(`read ${this.keysPath}: ${parsed.problem}`);
       this.#keys = parsed.entries;

@@ -9,7 +9,7 @@
 
 import { readText } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
-import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
+import { readTextIfOnlyOwnerCanWrite } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import { closeQuietly, type Connection, writeAll } from "../../http/connection.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
@@ -50,7 +50,7 @@ export function listenWithKeys(
   const isFull = () => options.isFull() || relays.size + connecting.size >= options.limits.relays;
   const reloadCertificate = async (): Promise<void> => {
     try {
-      const [cert, key] = await Promise.all([readText(files.certPath), readOwnerWritableText(files.keyPath)]);
+      const [cert, key] = await Promise.all([readText(files.certPath), readTextIfOnlyOwnerCanWrite(files.keyPath)]);
       if (closed) return;
       const fresh = Deno.listenTls({ hostname: LOOPBACK, port: 0, cert, key });
       inner?.close();

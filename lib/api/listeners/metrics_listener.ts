@@ -7,7 +7,7 @@
 import { isLoopback, type ListenAddress } from "../../settings/address.ts";
 import type { Connection, Handler } from "../../http/connection.ts";
 import { ConnectionLimiter, type ListenerLimits } from "../../http/connection_limit.ts";
-import { computePortLimits } from "../../http/descriptors.ts";
+import { computePerPortDescriptorLimits } from "../../http/descriptors.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { TelemetrySource } from "../../observe/telemetry_source.ts";
@@ -59,7 +59,7 @@ export function listenForMetrics(
   };
   const listening = listenOnTcp(address, log, {
     events: { listening: "metrics_listening", retrying: "metrics_listen_retrying" },
-    limits: computePortLimits(limits.connections),
+    limits: computePerPortDescriptorLimits(limits.connections),
     isFull: () => gate.isFull || gate.isClosing,
     onConnection: serve,
   });

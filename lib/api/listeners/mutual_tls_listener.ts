@@ -8,7 +8,7 @@ import type net from "node:net";
 import tls from "node:tls";
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readText } from "../../base/content.ts";
-import { readOwnerWritableText } from "../../adapters/files/owner_writable_file.ts";
+import { readTextIfOnlyOwnerCanWrite } from "../../adapters/files/owner_writable_file.ts";
 import type { ListenAddress } from "../../settings/address.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { describeError } from "../../base/errors.ts";
@@ -110,8 +110,8 @@ async function createTlsServer(
 async function readTlsFiles(paths: Required<TlsFiles>) {
   const [cert, key, ca] = await Promise.all([
     readText(paths.certPath),
-    readOwnerWritableText(paths.keyPath),
-    readOwnerWritableText(paths.clientCaPath),
+    readTextIfOnlyOwnerCanWrite(paths.keyPath),
+    readTextIfOnlyOwnerCanWrite(paths.clientCaPath),
   ]);
   // During a rotation, one of the two files may still be the old one.
   if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) {

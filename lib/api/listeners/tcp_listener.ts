@@ -35,8 +35,8 @@ export function listenOnTcp(
   const connections = new TcpConnections(options.limits);
   const take = (client: Deno.TcpConn) => {
     const from = client.remoteAddr.hostname;
-    if (options.isFull() || !connections.hasRoomFor(from)) client.close();
-    else options.onConnection(connections.wrapSocket(client), from);
+    if (options.isFull() || !connections.isUnderStuckSocketLimit(from)) client.close();
+    else options.onConnection(connections.wrapWithGracefulClose(client), from);
   };
   const open = () => acceptAll(Deno.listen({ hostname: address.host, port: address.port }), take);
   return listenWithRetry(address, log, open, options.events);

@@ -1,7 +1,7 @@
 import { describeFact } from "../../observe/log/describe.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
-import { toJson } from "../../http/json.ts";
+import { toJsonWithRoundedMs } from "../../http/json.ts";
 
 export interface EventStreamOptions {
   readonly afterSeq?: number;
@@ -21,7 +21,9 @@ const encoder = new TextEncoder();
  */
 export function formatEvent(record: RecordedFact): string {
   const { level, message } = describeFact(record.fact);
-  return `id: ${record.seq}\nevent: ${record.fact.kind}\ndata: ${toJson({ ...record, level, message })}\n\n`;
+  return `id: ${record.seq}\nevent: ${record.fact.kind}\ndata: ${
+    toJsonWithRoundedMs({ ...record, level, message })
+  }\n\n`;
 }
 
 /**

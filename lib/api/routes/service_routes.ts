@@ -3,7 +3,7 @@ import type { Control, SupervisorStatus } from "../../runtime/control.ts";
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { createEventStream, parseLastEventId } from "./event_stream.ts";
 import { IdempotencyKeys } from "./idempotency.ts";
-import { jsonResponse, toJson } from "../../http/json.ts";
+import { jsonResponse, toJsonWithRoundedMs } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
 import { badRequest, withEtag } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
@@ -27,13 +27,13 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
         upgrade,
         connections,
       };
-      return withEtag(request, digestJson(toJson(status)), jsonResponse(status));
+      return withEtag(request, digestJson(toJsonWithRoundedMs(status)), jsonResponse(status));
     },
     epochs: ({ request, name }) => {
       const { services } = control.status();
       if (!Object.hasOwn(services, name)) return unknownServiceResponse(name, Object.keys(services));
       const body = { service: name, epochs: services[name]!.epochs };
-      return withEtag(request, digestJson(toJson(body)), jsonResponse(body));
+      return withEtag(request, digestJson(toJsonWithRoundedMs(body)), jsonResponse(body));
     },
     restart: (call) => handleRestart(context, keys, call),
     finishDrain: ({ name: service }) => {

@@ -5,7 +5,7 @@
  */
 
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
-import { watchPredecessorSupervisor } from "../../adapters/peers/successor_supervisor.ts";
+import { createPredecessorAliveCheck } from "../../adapters/peers/successor_supervisor.ts";
 import { exec } from "../../adapters/system/libc.ts";
 import { describeError } from "../../base/errors.ts";
 import { absolutePath } from "../../base/start_directory.ts";
@@ -44,7 +44,7 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
       value: formatProblemValue(path),
       expected: `${why}, expected Envoy's own executable`,
     });
-  if (Deno.env.get(RECURSION_GUARD) !== undefined && watchPredecessorSupervisor() === undefined) {
+  if (Deno.env.get(RECURSION_GUARD) !== undefined && createPredecessorAliveCheck() === undefined) {
     return refuseEnvoy("is epochd");
   }
   Deno.env.set(RECURSION_GUARD, "1");

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { dropPrivilegesTo, findSocketOwner } from "../../adapters/system/socket_owner.ts";
+import { dropPrivilegesTo, findUserControllingSocketPath } from "../../adapters/system/socket_owner.ts";
 import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
 import { parseAdminAddress } from "../../settings/address.ts";
@@ -99,7 +99,7 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
     const { loaded } = await loadConfigFromFlags(values, Deno.env.toObject());
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
-  const socketOwner = findSocketOwner(getApiSocket(flags));
+  const socketOwner = findUserControllingSocketPath(getApiSocket(flags));
   const client = createApiClient(getApiSocket(flags));
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {

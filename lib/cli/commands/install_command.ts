@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { parseUidGid, prepareHostDir } from "../../install/host_dir.ts";
+import { createAndChownHostDir, parseUidGid } from "../../install/host_dir.ts";
 import { findExecutableDirectory, install } from "../../install/install.ts";
 import { formatCount, sanitiseLine } from "../../observe/format.ts";
 import { version } from "../../base/version.ts";
@@ -73,7 +73,7 @@ export async function installCommand(options: InstallOptions, terminal: Terminal
   const lines: string[] = [];
   const report: Record<string, unknown> = { version };
   for (const path of hostDir) {
-    const prepared = await prepareHostDir(path, owner!);
+    const prepared = await createAndChownHostDir(path, owner!);
     if (prepared.kind === "failed") return fail(prepared.problem);
     lines.push(`${path} ${prepared.changed ? "now belongs" : "belongs"} to ${options.owner} only`);
     report.host_dirs = [...(report.host_dirs as unknown[] ?? []), { path, changed: prepared.changed }];

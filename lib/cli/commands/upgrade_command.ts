@@ -7,13 +7,13 @@
 
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { checkEpochdExecutable } from "../../adapters/peers/epochd_check.ts";
+import { checkExecutableAndReadVersion } from "../../adapters/peers/epochd_check.ts";
 import {
   discardStagedExecutable,
   installedPath,
   installStagedExecutable,
   isSameFile,
-  previousPath,
+  previousExecutablePath,
   runningExecutable,
   stageExecutable,
 } from "../../install/executable_upgrade.ts";
@@ -66,7 +66,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     const problem = { type: `urn:epochd:problem:${name}`, title: name.replaceAll("_", " "), status: 409, detail };
     return reportFailure({ kind: "problem", problem: { ...problem, refusal: name } }, terminal, json);
   };
-  const checked = await checkEpochdExecutable(file);
+  const checked = await checkExecutableAndReadVersion(file);
   if (checked.kind === "refused") return refuse(checked.refusal.name, checked.refusal.detail);
   const client = connectWithReason(flags);
   const status = await client.status();
@@ -152,14 +152,14 @@ async function installAndReport(
   const problem = staging === undefined ? undefined : await installStagedExecutable(staging.staged, staging.installed);
   if (staging !== undefined && problem === undefined) {
     progress?.step(
-      `installed as ${staging.installed}, previous version saved as ${previousPath(staging.installed)}`,
+      `installed as ${staging.installed}, previous version saved as ${previousExecutablePath(staging.installed)}`,
       undefined,
     );
   }
   progress?.end();
   const files = staging === undefined || problem !== undefined
     ? {}
-    : { installed: staging.installed, previous: previousPath(staging.installed) };
+    : { installed: staging.installed, previous: previousExecutablePath(staging.installed) };
   if (json) {
     const outcome = problem === undefined ? "upgraded" : "not_installed";
     terminal.out(`${JSON.stringify({ outcome, from, to, ...files, detail: problem })}\n`);

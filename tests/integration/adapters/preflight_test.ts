@@ -113,7 +113,7 @@ Deno.test("BinaryDigests: different Envoy versions have different digests, and a
   const digests = new BinaryDigests();
   try {
     const hashBinary = async (path: string) => {
-      const inspection = await digests.inspect(path);
+      const inspection = await digests.checkExecutableAndGetDigest(path);
       return inspection.kind === "usable" ? inspection.digest : inspection.problem;
     };
     const known = new Set<string>();

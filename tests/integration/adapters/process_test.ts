@@ -82,7 +82,7 @@ Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being 
   const path = envoy.dir.at("envoy");
   Deno.writeFileSync(path, bytes, { mode: 0o755 });
   const digests = new BinaryDigests();
-  const inspection = await digests.inspect(path);
+  const inspection = await digests.checkExecutableAndGetDigest(path);
   strictEqual(inspection.kind === "unusable" && inspection.why, "not_executable");
   bytes.set([183, 0], 18);
   Deno.writeFileSync(path, bytes, { mode: 0o755 });

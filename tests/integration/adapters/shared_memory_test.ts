@@ -51,12 +51,12 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`SharedMemory, Envoy ${version}: a running Envoy blocks its base id, but its leftover segment does not`, async () => {
     await using envoy = new RealEnvoy(version);
     const child = await envoy.startLive(0);
-    const obstacle = await envoy.segment.checkFirstStart();
+    const obstacle = await envoy.segment.checkBaseIdFreeForEpochZero();
     strictEqual(obstacle?.name, "base_id_held");
     match(obstacle.detail, new RegExp(`sockets ${envoy.baseId * 10}\\), held by process ${child.pid}; `));
     child.signal("SIGKILL");
     await child.exit;
-    strictEqual(await envoy.segment.checkFirstStart(), undefined);
+    strictEqual(await envoy.segment.checkBaseIdFreeForEpochZero(), undefined);
     await envoy.startLive(0);
   });
 }

@@ -6,13 +6,16 @@
 import assert from "node:assert/strict";
 import { listenWithKeys } from "../../../lib/api/listeners/keys_tls_listener.ts";
 import type { Connection } from "../../../lib/http/connection.ts";
-import { computePortLimits } from "../../../lib/http/descriptors.ts";
+import { computePerPortDescriptorLimits } from "../../../lib/http/descriptors.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
 import { freePort } from "../../support/ports.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { pause, until } from "../../support/until.ts";
 
-async function startTlsServer(onConnection: (connection: Connection) => void, limits = computePortLimits(64)) {
+async function startTlsServer(
+  onConnection: (connection: Connection) => void,
+  limits = computePerPortDescriptorLimits(64),
+) {
   const dir = tempDir();
   const caCerts = [Deno.readTextFileSync(makeAuthority(dir).certPath)];
   const { certPath, keyPath } = makeCertificate(dir, "server", { altNames: "IP:127.0.0.1" });
@@ -65,7 +68,7 @@ Deno.test(
   async () => {
     const holdUntilClosed = (connection: Connection) =>
       connection.read(new Uint8Array(1)).catch(() => {}).then(() => connection.close());
-    await using server = await startTlsServer(holdUntilClosed, { ...computePortLimits(64), relays: 1 });
+    await using server = await startTlsServer(holdUntilClosed, { ...computePerPortDescriptorLimits(64), relays: 1 });
     const completeHandshake = async () => {
       using client = await server.connect();
       await client.handshake();

@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { acceptAll } from "../../../lib/api/listeners/accept_loop.ts";
 import { listenOnTcp } from "../../../lib/api/listeners/tcp_listener.ts";
-import { computePortLimits, fitConnectionLimit } from "../../../lib/http/descriptors.ts";
+import { capConnectionsToOpenFileLimit, computePerPortDescriptorLimits } from "../../../lib/http/descriptors.ts";
 import { TcpConnections } from "../../../lib/http/tcp_connections.ts";
 import { freePort } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
@@ -33,10 +33,10 @@ Deno.test("the accept loop backs off when it runs out of file descriptors, but n
 });
 
 Deno.test("at most 16 TCP connections linger after their response", async () => {
-  const connections = new TcpConnections(computePortLimits(64));
+  const connections = new TcpConnections(computePerPortDescriptorLimits(64));
   const closed: number[] = [];
   for (let at = 0; at < 100; at++) {
-    const connection = connections.wrapSocket(
+    const connection = connections.wrapWithGracefulClose(
       makeFakeSocket("10.0.0.1", Promise.resolve(1), () => void closed.push(at)),
     );
     await connection.write(byte);
@@ -47,27 +47,27 @@ Deno.test("at most 16 TCP connections linger after their response", async () => 
 });
 
 Deno.test("writes that are still pending after close block new connections, first from their address and then from all", async () => {
-  const connections = new TcpConnections(computePortLimits(64));
+  const connections = new TcpConnections(computePerPortDescriptorLimits(64));
   const written = Promise.withResolvers<number>();
   const fillWithStuckWrites = (address: string) => {
     for (let count = 0; count < 8; count++) {
-      assert.ok(connections.hasRoomFor(address));
-      const connection = connections.wrapSocket(makeFakeSocket(address, written.promise));
+      assert.ok(connections.isUnderStuckSocketLimit(address));
+      const connection = connections.wrapWithGracefulClose(makeFakeSocket(address, written.promise));
       void connection.write(byte);
       connection.close();
     }
-    assert.ok(!connections.hasRoomFor(address));
+    assert.ok(!connections.isUnderStuckSocketLimit(address));
   };
   ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"].forEach(fillWithStuckWrites);
-  assert.ok(!connections.hasRoomFor("10.0.0.5"));
+  assert.ok(!connections.isUnderStuckSocketLimit("10.0.0.5"));
   written.resolve(1);
-  await until("the address is accepted again", () => connections.hasRoomFor("10.0.0.1"));
+  await until("the address is accepted again", () => connections.isUnderStuckSocketLimit("10.0.0.1"));
 });
 
 Deno.test("the TCP listener closes a connection whose address is over its limit", async () => {
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const listening = listenOnTcp(address, () => {}, {
-    limits: { ...computePortLimits(64), stuckOfAddress: 0 },
+    limits: { ...computePerPortDescriptorLimits(64), stuckOfAddress: 0 },
     isFull: () => false,
     onConnection: (connection) => void connection.write(byte),
   });
@@ -81,8 +81,8 @@ Deno.test("the TCP listener closes a connection whose address is over its limit"
 
 Deno.test("the connection limits leave 128 file descriptors free for every RLIMIT_NOFILE from 180 up", () => {
   for (let limit = 180; limit <= 1_024; limit++) {
-    const connections = fitConnectionLimit(64, `Max open files ${limit} 4096 files`);
-    const { relays, lingering, stuck } = computePortLimits(connections);
+    const connections = capConnectionsToOpenFileLimit(64, `Max open files ${limit} 4096 files`);
+    const { relays, lingering, stuck } = computePerPortDescriptorLimits(connections);
     const [socket, metrics, tls] = [
       2 * connections,
       2 * connections + lingering + stuck,

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { parseUidGid, prepareHostDir } from "../../../lib/install/host_dir.ts";
+import { createAndChownHostDir, parseUidGid } from "../../../lib/install/host_dir.ts";
 import { tempDir } from "../../support/tempdir.ts";
 
 const self = { uid: Deno.uid()!, gid: Deno.gid()! };
@@ -20,11 +20,11 @@ Deno.test("an owner must be given as numeric UID:GID", () => {
 Deno.test("a host directory is created with mode 0700 and changed only if its mode is wrong", async () => {
   await using directory = tempDir();
   const path = directory.at("run/state");
-  assert.deepEqual(await prepareHostDir(path, self), { kind: "prepared", path, changed: false });
+  assert.deepEqual(await createAndChownHostDir(path, self), { kind: "prepared", path, changed: false });
   Deno.chmodSync(path, 0o755);
-  assert.deepEqual(await prepareHostDir(path, self), { kind: "prepared", path, changed: true });
+  assert.deepEqual(await createAndChownHostDir(path, self), { kind: "prepared", path, changed: true });
   assert.equal(Deno.statSync(path).mode! & 0o7777, 0o700);
-  assert.deepEqual(await prepareHostDir(path, self), { kind: "prepared", path, changed: false });
+  assert.deepEqual(await createAndChownHostDir(path, self), { kind: "prepared", path, changed: false });
 });
 
 Deno.test({
@@ -34,7 +34,11 @@ Deno.test({
     await using directory = tempDir();
     const path = directory.at("state");
     directory.write("state/file", "x");
-    assert.deepEqual(await prepareHostDir(path, { uid: 65532, gid: 101 }), { kind: "prepared", path, changed: true });
+    assert.deepEqual(await createAndChownHostDir(path, { uid: 65532, gid: 101 }), {
+      kind: "prepared",
+      path,
+      changed: true,
+    });
     const { uid, gid } = Deno.statSync(path);
     assert.deepEqual({ uid, gid, file: Deno.statSync(`${path}/file`).uid }, { uid: 65532, gid: 101, file: 0 });
   },
@@ -46,7 +50,7 @@ Deno.test("a symlink or a regular file is rejected as a host directory", async (
   Deno.symlinkSync(directory.at("real"), directory.at("link"));
   const file = directory.write("file", "");
   const getPrepareError = async (path: string) => {
-    const prepared = await prepareHostDir(path, self);
+    const prepared = await createAndChownHostDir(path, self);
     return prepared.kind === "failed" ? prepared.problem : "none";
   };
   const link = directory.at("link");

@@ -27,7 +27,7 @@ async function createBinarySwitchFixture() {
     directory.at("slots"),
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
-  await store.prepare();
+  await store.createAndRepairDirectory();
   const logged: SupervisorFact[] = [];
   const links = new BinarySymlinkManager("envoy", store, (fact) => void logged.push(fact));
   const world = {
@@ -200,7 +200,9 @@ Deno.test("a binary accepted just before shutdown needs no repair at the next st
     fixture.store.directory,
     () => ({ publicKeys: [], maxBytes: 100, installed: "/envoy" }),
   );
-  deepStrictEqual([await later.prepare(), await later.readSymlinkTargets()], [{ repairs: [] }, { current: one }]);
+  deepStrictEqual([await later.createAndRepairDirectory(), await later.readSymlinkTargets()], [{ repairs: [] }, {
+    current: one,
+  }]);
 });
 
 Deno.test("a binary that another handoff has already started is not rolled back", async () => {

@@ -18,7 +18,7 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   Deno.mkdirSync(directory.at("slots/envoy/.incoming-x"));
   Deno.writeTextFileSync(directory.at("slots/envoy/.incoming-x/envoy"), "half");
   Deno.symlinkSync(two, directory.at("slots/envoy/current.0123abcd.tmp"));
-  const result = await openStore(directory).prepare();
+  const result = await openStore(directory).createAndRepairDirectory();
   ok("repairs" in result);
   strictEqual(result.repairs.length, 3, result.repairs.join("\n"));
   deepStrictEqual(listStoreEntries(directory), ["current", one, two].sort());
@@ -26,12 +26,12 @@ Deno.test("at startup the binary store removes temporary files, rolls back an un
   await store.switchTo(two);
   await store.commitSwitch();
   Deno.removeSync(directory.at(`slots/envoy/${two}`), { recursive: true });
-  ok("repairs" in await openStore(directory).prepare());
+  ok("repairs" in await openStore(directory).createAndRepairDirectory());
   deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   Deno.writeTextFileSync(directory.at(`slots/envoy/${one}/envoy`), "rotten");
-  ok("repairs" in await openStore(directory).prepare());
+  ok("repairs" in await openStore(directory).createAndRepairDirectory());
   deepStrictEqual(await store.readSymlinkTargets(), {});
-  deepStrictEqual(await openStore(directory).prepare(), { repairs: [] });
+  deepStrictEqual(await openStore(directory).createAndRepairDirectory(), { repairs: [] });
 });
 
 Deno.test("a binary switch that is killed between any two steps is rolled back completely", async () => {
@@ -60,7 +60,7 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
   ];
   for (let count = 1; count <= steps.length; count++) {
     for (const step of steps.slice(0, count)) step();
-    ok("repairs" in await openStore(directory).prepare());
+    ok("repairs" in await openStore(directory).createAndRepairDirectory());
     deepStrictEqual(await store.readSymlinkTargets(), before, `after ${count} steps`);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
@@ -79,7 +79,7 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
   for (const second of [two, zero, undefined]) {
     await store.switchTo(one);
     await store.switchTo(second);
-    ok("repairs" in await openStore(directory).prepare());
+    ok("repairs" in await openStore(directory).createAndRepairDirectory());
     deepStrictEqual(await store.readSymlinkTargets(), { current: zero }, second);
     deepStrictEqual(listStoreEntries(directory).filter((name) => name.includes(".")), []);
   }
@@ -103,7 +103,7 @@ Deno.test("an invalid trial.json leaves the binary store's links unchanged", asy
   const before = await store.readSymlinkTargets();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
     Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
-    deepStrictEqual(await openStore(directory).prepare(), { repairs: [] }, text);
+    deepStrictEqual(await openStore(directory).createAndRepairDirectory(), { repairs: [] }, text);
     deepStrictEqual(await store.readSymlinkTargets(), before, text);
   }
 });
@@ -136,7 +136,7 @@ Deno.test("while one supervisor holds the binary store's lock, another neither r
   strictEqual(await store.lock(), undefined);
   await store.switchTo(digest);
   const other = openStore(directory);
-  deepStrictEqual(await other.prepare(), { repairs: [] });
+  deepStrictEqual(await other.createAndRepairDirectory(), { repairs: [] });
   strictEqual((await other.readSymlinkTargets()).current, digest);
   ok((await other.lock())?.startsWith("another supervisor holds"));
   store.unlock();

@@ -49,6 +49,6 @@ export async function prepareStore(
   more: Partial<BinaryStoreSettings> = {},
 ): Promise<FileBinaryStore> {
   const store = openStore(directory, more);
-  deepStrictEqual(await store.prepare(), { repairs: [] });
+  deepStrictEqual(await store.createAndRepairDirectory(), { repairs: [] });
   return store;
 }

@@ -98,11 +98,11 @@ Deno.test("the binary store rejects a directory that others can write to, and a 
   await using directory = tempDir();
   Deno.mkdirSync(directory.at("slots"));
   Deno.chmodSync(directory.at("slots"), 0o777);
-  const unsafe = await openStore(directory).prepare();
+  const unsafe = await openStore(directory).createAndRepairDirectory();
   ok("problem" in unsafe && unsafe.problem.includes("others may write to it"), JSON.stringify(unsafe));
   Deno.removeSync(directory.at("slots"), { recursive: true });
   Deno.writeTextFileSync(directory.at("slots"), "");
-  ok("problem" in await openStore(directory).prepare());
+  ok("problem" in await openStore(directory).createAndRepairDirectory());
 });
 
 Deno.test("a world-writable volume is trusted as the parent of the binary store only in a pod", async (t) => {
@@ -117,16 +117,16 @@ Deno.test("a world-writable volume is trusted as the parent of the binary store 
       const path = `${disk!.path}/slots`;
       const [pod, node] = [true, false].map((inPod) => new StoreLayout(path, Deno.uid(), inPod));
       Deno.mkdirSync(`${path}/envoy`, { recursive: true });
-      strictEqual(await pod!.checkRoot(), undefined);
-      strictEqual((await node!.checkRoot())?.name, "binary_dir_unsafe");
+      strictEqual(await pod!.checkRootPermissions(), undefined);
+      strictEqual((await node!.checkRootPermissions())?.name, "binary_dir_unsafe");
       Deno.chmodSync(path, 0o777);
-      strictEqual((await pod!.checkRoot())?.name, "binary_dir_unsafe");
+      strictEqual((await pod!.checkRootPermissions())?.name, "binary_dir_unsafe");
     },
   });
   Deno.mkdirSync(directory.at("open/slots/envoy"), { recursive: true });
   Deno.chmodSync(directory.at("open"), 0o777);
   strictEqual(
-    (await new StoreLayout(directory.at("open/slots"), Deno.uid(), true).checkRoot())?.name,
+    (await new StoreLayout(directory.at("open/slots"), Deno.uid(), true).checkRootPermissions())?.name,
     "binary_dir_unsafe",
   );
 });
@@ -140,7 +140,7 @@ Deno.test("a read-only binary store provides its current binary but is not repai
   Deno.removeSync(directory.at("slots/envoy/.lock"));
   Deno.mkdirSync(directory.at("slots/envoy/.lock"));
   const later = openStore(directory);
-  deepStrictEqual(await later.prepare(), { repairs: [] });
+  deepStrictEqual(await later.createAndRepairDirectory(), { repairs: [] });
   strictEqual((await later.resolveExecutable()).kind, "found");
   ok((await later.lock())?.startsWith("cannot open "));
 });

@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { match, strictEqual } from "node:assert/strict";
-import { checkAddresses } from "../../../../lib/adapters/envoy/address_check.ts";
+import { checkAddressesBindable } from "../../../../lib/adapters/envoy/address_check.ts";
 import type { StaticAddress } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
 import { readHotRestartSockets } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { freeBaseId } from "../../../support/envoy/base_ids.ts";
@@ -15,7 +15,7 @@ const inet = { kind: "inet", protocol: "tcp", reusePort: true, takesIpv4: false,
 async function checkListenerAddress(
   socket: Omit<Inet, keyof typeof inet> & Partial<Inet>,
 ): Promise<string | undefined> {
-  const found = await checkAddresses([{ of: "listener a", socket: { ...inet, ...socket } }], {
+  const found = await checkAddressesBindable([{ of: "listener a", socket: { ...inet, ...socket } }], {
     sockets: () => readHotRestartSockets(baseId),
   });
   return found && `${found.name}: ${found.detail}`;
@@ -79,7 +79,7 @@ Deno.test("a socket that moves between two Envoys of the same base id during the
   };
   const socket = { ...inet, host: "127.0.0.1", port };
   strictEqual(
-    await checkAddresses([{ of: "admin", socket }], {
+    await checkAddressesBindable([{ of: "admin", socket }], {
       sockets: () => readHotRestartSockets(baseId, { procDir: dir.at("proc") }),
       procDir: dir.at("proc"),
       pids,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { countConnections } from "../../../../lib/adapters/envoy/connection_count.ts";
+import { queryActiveAndDrainingConnections } from "../../../../lib/adapters/envoy/connection_count.ts";
 import { EnvoyAdmin, parseServerInfo, parseStats, sumConnections } from "../../../../lib/adapters/envoy/admin.ts";
 
 const info = {
@@ -161,7 +161,7 @@ Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to ev
   });
   try {
     await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port), ["xds"]);
-    await countConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
+    await queryActiveAndDrainingConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
     // This query also reads connection totals, which are counters.
     await new EnvoyAdmin().queryConnections(loopbackAddress(server.addr.port));
   } finally {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { findFreeBaseId, releaseBaseId } from "../../../../lib/adapters/envoy/free_base_id.ts";
+import { findFreeBaseId, removeSharedMemoryIfUnused } from "../../../../lib/adapters/envoy/free_base_id.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 Deno.test("a free base id has neither hot restart sockets nor a shared memory segment", async () => {
@@ -20,10 +20,10 @@ Deno.test("releasing a base id removes its shared memory segment unless an Envoy
   const segment = dir.write("shm/envoy_shared_memory_1000000", "");
   const line = "0000000000000000: 00000002 00000000 00000000 0002 01 4711 @envoy_domain_socket_parent_1000000";
   dir.write("proc/net/unix", `${line}\n`);
-  await releaseBaseId(100_000, places);
+  await removeSharedMemoryIfUnused(100_000, places);
   assert.ok(Deno.statSync(segment).isFile);
   dir.write("proc/net/unix", "");
-  await releaseBaseId(100_000, places);
+  await removeSharedMemoryIfUnused(100_000, places);
   assert.throws(() => Deno.statSync(segment), Deno.errors.NotFound);
-  await releaseBaseId(100_000, places);
+  await removeSharedMemoryIfUnused(100_000, places);
 });

@@ -163,18 +163,18 @@ Deno.test("a healthy epoch's sockets are cached until one of its file descriptor
 
 Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>
   withFakeSharedMemory(async (fake) => {
-    strictEqual(await fake.segment.checkFirstStart(), undefined);
+    strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(), undefined);
     writeSharedMemorySegment(fake);
-    strictEqual(await fake.segment.checkFirstStart(), undefined);
+    strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(), undefined);
     writeSharedMemorySegment(fake, { flags: 1 });
-    strictEqual(await fake.segment.checkFirstStart(), undefined);
+    strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(), undefined);
   }));
 
 Deno.test("an empty segment left by an Envoy that died early does not block epoch 0", () =>
   withFakeSharedMemory(async (fake) => {
     for (const bytes of [new Uint8Array(104), new Uint8Array(0)]) {
       Deno.writeFileSync(fake.segment.path, bytes, { mode: 0o600 });
-      strictEqual(await fake.segment.checkFirstStart(), undefined);
+      strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(), undefined);
     }
     deepStrictEqual([...Deno.readDirSync(fake.dir.path)].map(({ name }) => name).sort(), [
       "envoy_shared_memory_70",
@@ -185,14 +185,14 @@ Deno.test("an empty segment left by an Envoy that died early does not block epoc
 Deno.test("a running Envoy blocks epoch 0 only if it has the same base id", () =>
   withFakeSharedMemory(async (fake) => {
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_80"));
-    strictEqual(await fake.segment.checkFirstStart(), undefined);
+    strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(), undefined);
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_72"));
-    const obstacle = await fake.segment.checkFirstStart();
+    const obstacle = await fake.segment.checkBaseIdFreeForEpochZero();
     strictEqual(obstacle?.name, "base_id_held");
     match(obstacle.detail, /base id 7: .*sockets 72.*a process that is not visible to epochd.*another --base-id$/);
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/9"));
-    match((await fake.segment.checkFirstStart())?.detail ?? "", /held by process 4711;/);
+    match((await fake.segment.checkBaseIdFreeForEpochZero())?.detail ?? "", /held by process 4711;/);
   }));
 
 Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
@@ -203,7 +203,7 @@ Deno.test("epoch 0 waits for the Envoy of a killed supervisor to exit", () =>
       procDir: fake.dir.at("proc"),
       exitWaitMs: 20_000,
     });
-    const pending = service.checkFirstStart();
+    const pending = service.checkBaseIdFreeForEpochZero();
     fake.dir.write("proc/net/unix", "");
     strictEqual(await pending, undefined);
   }));
@@ -212,7 +212,7 @@ Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on wh
   withFakeSharedMemory(async (fake) => {
     for (const options of [{ header: 4096 }, { size: 200, header: 104 }, { size: 8 + 8, header: 15 }]) {
       writeSharedMemorySegment(fake, options);
-      const obstacle = await fake.segment.checkFirstStart();
+      const obstacle = await fake.segment.checkBaseIdFreeForEpochZero();
       strictEqual(obstacle?.name, "segment_foreign", JSON.stringify(options));
       match(obstacle.detail, /was not created by an Envoy .*; remove it if nothing uses it, or use another --base-id$/);
     }
@@ -221,26 +221,29 @@ Deno.test("a segment that Envoy did not create blocks epoch 0, with advice on wh
 Deno.test("a segment with another layout blocks epoch 0 unless the binary uses that layout", () =>
   withFakeSharedMemory(async (fake) => {
     writeSharedMemorySegment(fake, { size: 120, layout: 12 });
-    strictEqual(await fake.segment.checkFirstStart(() => Promise.resolve("12.120")), undefined);
-    const other = await fake.segment.checkFirstStart(() => Promise.resolve("11.104"));
+    strictEqual(await fake.segment.checkBaseIdFreeForEpochZero(() => Promise.resolve("12.120")), undefined);
+    const other = await fake.segment.checkBaseIdFreeForEpochZero(() => Promise.resolve("11.104"));
     strictEqual(other?.name, "segment_foreign");
     match(other.detail, /has layout 12\.120, expected 11\.104/);
-    match((await fake.segment.checkFirstStart(() => Promise.resolve(undefined)))?.detail ?? "", /has layout 12\.120/);
+    match(
+      (await fake.segment.checkBaseIdFreeForEpochZero(() => Promise.resolve(undefined)))?.detail ?? "",
+      /has layout 12\.120/,
+    );
   }));
 
 Deno.test("a handoff is refused if the segment of a running Envoy was removed", () =>
   withFakeSharedMemory(async (fake) => {
-    strictEqual(await fake.segment.checkHandoff(), undefined, "no Envoy is running");
+    strictEqual(await fake.segment.checkSegmentNotDeleted(), undefined, "no Envoy is running");
     fake.dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_70"));
-    strictEqual(await fake.segment.checkHandoff(), undefined, "the socket's owner is not visible");
+    strictEqual(await fake.segment.checkSegmentNotDeleted(), undefined, "the socket's owner is not visible");
     Deno.mkdirSync(fake.dir.at("proc/4711/fd"), { recursive: true });
     Deno.symlinkSync("socket:[4242]", fake.dir.at("proc/4711/fd/3"));
-    const refused = await fake.segment.checkHandoff();
+    const refused = await fake.segment.checkSegmentNotDeleted();
     strictEqual(refused?.name, "segment_missing");
     match(refused.detail, /envoy_shared_memory_70 was removed.*take over from Envoy 4711 without it/);
     fake.dir.write(`proc/4711/root${fake.segment.path}`, "");
-    strictEqual(await fake.segment.checkHandoff(), undefined, "the Envoy uses another /dev/shm");
+    strictEqual(await fake.segment.checkSegmentNotDeleted(), undefined, "the Envoy uses another /dev/shm");
     Deno.removeSync(fake.dir.at("proc/4711/root"), { recursive: true });
     writeSharedMemorySegment(fake);
-    strictEqual(await fake.segment.checkHandoff(), undefined, "the segment exists");
+    strictEqual(await fake.segment.checkSegmentNotDeleted(), undefined, "the segment exists");
   }));

@@ -102,7 +102,7 @@ Deno.test("in a shared directory, pruning keeps snapshots that another superviso
   for (const text of ["old", "again"]) Deno.utimeSync(await saveBootstrapSnapshot(standby, text), 1000, 1000);
   const restored = await saveBootstrapSnapshot(standby, "restored");
   Deno.utimeSync(restored, 1000, 1000);
-  standby.restore(restored);
+  standby.rewriteIfMissingOrModified(restored);
   for (const text of ["new", "again"]) await saveBootstrapSnapshot(standby, text);
   await serving.prune([]);
   deepStrictEqual(listSnapshots(dir), ["new", "again", "restored"].map((text) => `${sha256(text)}.yaml`).sort());

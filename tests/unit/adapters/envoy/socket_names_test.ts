@@ -108,14 +108,14 @@ Deno.test("an Envoy's exit is explained by a removed socket file or a socket nam
   const baseId = freeBaseId();
   const own = makeSocketNames(baseId, dir.path);
   const path = getSocketPathPrefix(dir.path);
-  strictEqual(await own.explainExit(0, path), undefined);
-  match(await own.explainExit(3, path) ?? "", new RegExp(`envoy_parent_${baseId * 10 + 2}, .* was removed$`));
+  strictEqual(await own.diagnoseSocketFailure(0, path), undefined);
+  match(await own.diagnoseSocketFailure(3, path) ?? "", new RegExp(`envoy_parent_${baseId * 10 + 2}, .* was removed$`));
   dir.write(`envoy_parent_${baseId * 10 + 2}`, "");
-  strictEqual(await own.explainExit(3, path), undefined);
-  strictEqual(await own.explainExit(1, undefined), undefined);
+  strictEqual(await own.diagnoseSocketFailure(3, path), undefined);
+  strictEqual(await own.diagnoseSocketFailure(1, undefined), undefined);
   await using _other = await new DatagramSocket(`envoy_domain_socket_parent_${baseId * 10 + 1}`, "x").untilBound();
   match(
-    await own.explainExit(1, undefined) ?? "",
+    await own.diagnoseSocketFailure(1, undefined) ?? "",
     /^process \d+ has bound its hot restart socket envoy_domain_socket_parent_\d+1$/,
   );
 });

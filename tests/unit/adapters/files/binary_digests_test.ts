@@ -17,7 +17,7 @@ function writeBinary(dir: TempDir, name: string, text: string): string {
 }
 
 async function getDigest(digests: BinaryDigests, path: string): Promise<string> {
-  const result = await digests.inspect(path);
+  const result = await digests.checkExecutableAndGetDigest(path);
   if (result.kind === "unusable") throw new Error(result.problem);
   return result.digest;
 }
@@ -48,10 +48,10 @@ Deno.test("the first binary is identified by its stat and not hashed while it is
 Deno.test("the SHA-256 of a binary identified by its stat becomes available later", () =>
   withDigestCache(async (digests, dir) => {
     const first = await getDigest(digests, writeBinary(dir, "envoy", "#!one"));
-    strictEqual(digests.resolveSha256(first), first);
+    strictEqual(digests.getSha256IfHashed(first), first);
     await digests.hashPendingBinaries();
-    strictEqual(digests.resolveSha256(first), createHash("sha256").update("#!one").digest("hex"));
-    strictEqual(digests.resolveSha256("another"), "another");
+    strictEqual(digests.getSha256IfHashed(first), createHash("sha256").update("#!one").digest("hex"));
+    strictEqual(digests.getSha256IfHashed("another"), "another");
   }));
 
 Deno.test("touching or reinstalling a binary with the same bytes keeps its digest", () =>
@@ -124,7 +124,7 @@ Deno.test("concurrent checks hash a binary only once", () =>
 Deno.test("a missing, empty, truncated or non-executable binary is reported with the reason", () =>
   withDigestCache(async (digests, dir) => {
     const describeProblem = async (path: string) => {
-      const result = await digests.inspect(path);
+      const result = await digests.checkExecutableAndGetDigest(path);
       return result.kind === "unusable"
         ? `${result.why}: ${result.problem.slice(result.problem.indexOf("binary: ") + 8)}`
         : "usable";

@@ -265,7 +265,7 @@ Deno.test("a watched binary is reported once writes have stopped, and only if it
     }
     file.close();
     await until("the new binary is reported", () => watched.reports.length === 2);
-    const result = await binaries.inspect(path);
+    const result = await binaries.checkExecutableAndGetDigest(path);
     deepStrictEqual(watched.reports[1], result);
     Deno.utimeSync(path, 1000, 1000);
     Deno.removeSync(path);

@@ -1,8 +1,8 @@
 import { match, strictEqual } from "node:assert/strict";
 import { prepareStateDir } from "../../../../lib/adapters/files/state_dir.ts";
 import {
+  findLogPathOwnerProblem,
   findUntrustedComponent,
-  findUntrustedLogPath,
   findUntrustedParent,
 } from "../../../../lib/adapters/files/trusted_path.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -62,14 +62,14 @@ Deno.test("root does not follow another user's symlink or write into their direc
   const log = dir.write("epochd.log", "");
   // logrotate may create the log file with another owner.
   Deno.chownSync(log, 65_534, 65_534);
-  strictEqual(findUntrustedLogPath(log, trust), undefined);
-  strictEqual(findUntrustedLogPath(dir.at("absent"), trust), undefined);
+  strictEqual(findLogPathOwnerProblem(log, trust), undefined);
+  strictEqual(findLogPathOwnerProblem(dir.at("absent"), trust), undefined);
   Deno.symlinkSync("/etc/crontab", dir.at("own"));
-  strictEqual(findUntrustedLogPath(dir.at("own"), trust), undefined);
+  strictEqual(findLogPathOwnerProblem(dir.at("own"), trust), undefined);
   await new Deno.Command("chown", { args: ["-h", "65534", dir.at("own")] }).output();
-  match(findUntrustedLogPath(dir.at("own"), trust) ?? "", /\/own belongs to uid 65534/);
+  match(findLogPathOwnerProblem(dir.at("own"), trust) ?? "", /\/own belongs to uid 65534/);
   makeDirectory(dir.at("theirs"), 0o755, 65_534);
-  match(findUntrustedLogPath(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
+  match(findLogPathOwnerProblem(dir.at("theirs/epochd.log"), trust) ?? "", /\/theirs belongs to uid 65534/);
 });
 
 Deno.test("root rejects a state directory in or below another user's directory and creates nothing there", {

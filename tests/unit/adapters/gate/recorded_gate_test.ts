@@ -46,7 +46,7 @@ Deno.test("a fleet lock that may be held stays recorded until it is released", a
   await gate.requestApproval(undefined);
   await gate.recordFailure("it died");
   assert.deepEqual(await readRecordedLock(), { keptFor: "it died" });
-  await gate.close();
+  await gate.releaseLockAtShutdown();
   assert.equal(backend.releaseCount, 0);
   await gate.releaseLock();
   assert.equal(await readRecordedLock(), undefined);
@@ -57,9 +57,9 @@ Deno.test("a clean shutdown releases a fleet lock that was just requested", asyn
   const backend = new FakeGateBackend();
   const gate = new RecordedGate(directory.path, backend);
   void gate.requestApproval(undefined);
-  await gate.close();
+  await gate.releaseLockAtShutdown();
   assert.equal(backend.releaseCount, 1);
-  await gate.close();
+  await gate.releaseLockAtShutdown();
   assert.equal(backend.releaseCount, 1);
 });
 

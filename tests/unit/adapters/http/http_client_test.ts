@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { HttpConnection, ResponseTimeout } from "../../../../lib/adapters/http/http_client.ts";
-import { getText, HttpStatusError } from "../../../../lib/adapters/metrics/admin_connection.ts";
+import { httpGetText, HttpStatusError } from "../../../../lib/adapters/metrics/admin_connection.ts";
 import { readLimited } from "../../../../lib/base/limited_read.ts";
 
 /** Connects to a new server. `clientPorts` collects the source port of every request that the server receives. */
@@ -25,17 +25,17 @@ Deno.test("a keep-alive connection is reused, also after an error status", async
   await using fixture = await startServerAndConnect(({ url }) =>
     new Response("text", { status: Number(url.slice(-3)) })
   );
-  assert.equal(await getText(fixture.connection, "/200", 30_000), "text");
-  await assert.rejects(getText(fixture.connection, "/400", 30_000), new HttpStatusError("/400", 400, "text"));
-  assert.equal(await getText(fixture.connection, "/200", 30_000), "text");
+  assert.equal(await httpGetText(fixture.connection, "/200", 30_000), "text");
+  await assert.rejects(httpGetText(fixture.connection, "/400", 30_000), new HttpStatusError("/400", 400, "text"));
+  assert.equal(await httpGetText(fixture.connection, "/200", 30_000), "text");
   assert.equal(fixture.clientPorts.size, 1);
 });
 
 Deno.test("the client does not reconnect after the server has closed the connection", async () => {
   await using fixture = await startServerAndConnect(() => new Response("last", { headers: { connection: "close" } }));
-  assert.equal(await getText(fixture.connection, "/", 30_000), "last");
+  assert.equal(await httpGetText(fixture.connection, "/", 30_000), "last");
   assert.equal(fixture.connection.isOpen, false);
-  await assert.rejects(getText(fixture.connection, "/", 30_000));
+  await assert.rejects(httpGetText(fixture.connection, "/", 30_000));
   assert.equal(fixture.clientPorts.size, 1);
 });
 

@@ -36,7 +36,7 @@ Deno.test("a binary that is held open can be run after its file is replaced or r
   strictEqual(runAndCapture(kept.findExecutablePath("d1")), "old");
   Deno.removeSync(path);
   strictEqual(runAndCapture(kept.findExecutablePath("d1")), "old");
-  kept.prune([]);
+  kept.closeAllExcept([]);
 });
 
 Deno.test("pruning closes the binaries that are no longer needed", async () => {
@@ -45,11 +45,11 @@ Deno.test("pruning closes the binaries that are no longer needed", async () => {
   const before = countOpenFiles(dir);
   for (const digest of ["d1", "d2", "d3"]) kept.keepOpen(digest, writeEchoScript(dir, digest, digest), Deno.pid);
   strictEqual(countOpenFiles(dir), before + 3);
-  kept.prune(["d2"]);
+  kept.closeAllExcept(["d2"]);
   strictEqual(countOpenFiles(dir), before + 1);
   strictEqual(kept.findExecutablePath("d1"), undefined);
   strictEqual(runAndCapture(kept.findExecutablePath("d2")), "d2");
-  kept.prune([]);
+  kept.closeAllExcept([]);
   strictEqual(countOpenFiles(dir), before);
 });
 
@@ -60,7 +60,7 @@ Deno.test("the same binary is held open only once", async () => {
   const before = countOpenFiles(dir);
   for (let round = 0; round < 3; round++) strictEqual(kept.keepOpen("d1", path, Deno.pid), undefined);
   strictEqual(countOpenFiles(dir), before + 1);
-  kept.prune([]);
+  kept.closeAllExcept([]);
 });
 
 Deno.test("the running process's executable is held open if the file has already changed", async () => {
@@ -70,7 +70,7 @@ Deno.test("the running process's executable is held open if the file has already
   strictEqual(kept.keepOpen("d1", path, Deno.pid), undefined);
   const found = kept.findExecutablePath("d1");
   strictEqual(Deno.statSync(found ?? "").ino, Deno.statSync(Deno.execPath()).ino);
-  kept.prune([]);
+  kept.closeAllExcept([]);
 });
 
 Deno.test("a held binary is discarded if it was overwritten in place", async () => {
@@ -80,7 +80,7 @@ Deno.test("a held binary is discarded if it was overwritten in place", async () 
   kept.keepOpen("d1", path, Deno.pid);
   Deno.writeTextFileSync(path, "#!/bin/sh\necho something else\n");
   strictEqual(kept.findExecutablePath("d1"), undefined);
-  kept.prune([]);
+  kept.closeAllExcept([]);
 });
 
 Deno.test("a binary that cannot be opened is reported with the reason", async () => {

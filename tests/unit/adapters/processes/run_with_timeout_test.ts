@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { runWithTimeout } from "../../../../lib/adapters/processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../../../../lib/adapters/processes/run_with_timeout.ts";
 import { readProcStat } from "../../../../lib/adapters/processes/proc_stat.ts";
 import { processesWithArgument } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -7,7 +7,7 @@ import { until, within } from "../../../support/until.ts";
 
 const neverAborted = new AbortController().signal;
 const runShell = (script: string, run = { timeoutMs: 60_000, signal: neverAborted }) =>
-  within("the command to finish", runWithTimeout("/bin/sh", ["-c", script], run));
+  within("the command to finish", runProgramWithTimeout("/bin/sh", ["-c", script], run));
 
 Deno.test("a command's exit code, stdout and stderr are returned", async () => {
   deepStrictEqual(await runShell("echo out; echo err >&2; exit 3"), {
@@ -42,7 +42,7 @@ Deno.test("time spent waiting for a CPU does not count towards a command's timeo
   });
   try {
     const work = "import time\nwhile time.process_time() < 0.7: pass\nprint('done')";
-    const ran = await runWithTimeout("taskset", pinnedToCpu("python3", "-c", work), {
+    const ran = await runProgramWithTimeout("taskset", pinnedToCpu("python3", "-c", work), {
       timeoutMs: 3_000,
       signal: neverAborted,
     });
@@ -85,6 +85,6 @@ Deno.test("a grandchild that keeps the pipes open does not delay the result", as
 });
 
 Deno.test("a command that cannot be started returns the error", async () => {
-  const ran = await runWithTimeout("/nowhere/envoy", [], { timeoutMs: 1000, signal: neverAborted });
+  const ran = await runProgramWithTimeout("/nowhere/envoy", [], { timeoutMs: 1000, signal: neverAborted });
   strictEqual(ran.kind === "failed" && ran.error instanceof Deno.errors.NotFound, true);
 });

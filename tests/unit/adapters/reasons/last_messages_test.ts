@@ -10,7 +10,7 @@ Deno.test("Envoy's last stderr message is used as its exit reason only if it is 
   const plan = { bootstrapPath: dir.write("b.yaml", "node: {id: hunter2hunter2}") } as unknown as Plan;
   const messages = new LastMessages(dir.path, () => FLAGS);
   const extractReason = async (text: string) => {
-    Deno.writeTextFileSync(messages.prepareFile(4), text);
+    Deno.writeTextFileSync(messages.removeOldFileAndGetPath(4), text);
     return await messages.consumeExitReason(4, plan);
   };
   strictEqual(

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { addFetchDeadlines } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
+import { addInitialFetchTimeRemaining } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
 
 const names = ["cluster_manager.cds", "listener_manager.lds", "http.a.rds.b"] as const;
 const adsConfigSource = (timeout?: string) => ({ ads: {}, initial_fetch_timeout: timeout });
@@ -10,7 +10,7 @@ function computeFetchDeadlines(
   lds = adsConfigSource("30s"),
 ) {
   const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: adsConfigSource() };
-  return addFetchDeadlines({
+  return addInitialFetchTimeRemaining({
     subscriptions: names.map((name) => ({
       name,
       hasAcceptedUpdate: name in updateTimeBySubscription,
