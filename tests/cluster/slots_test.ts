@@ -61,7 +61,7 @@ await clusterTest(
 
     await step("only the serving slot applies a bootstrap edit", async () => {
       await slots.releases.a.editBootstrap(buildChartBootstrap("second"));
-      // Annotating the pod makes kubelet refresh its volumes immediately.
+      // Annotating the pod makes kubelet refresh its ConfigMap volumes immediately.
       await slots.kubectl("annotate", "pod", (await slots.pod()).name, "looked-at=now");
       await until(
         "slot a serves the edited bootstrap",

@@ -162,7 +162,7 @@ export class Fleet implements AsyncDisposable {
     );
   }
 
-  /** Returns the tag of the working Envoy image that the nodes are not running. */
+  /** Returns the tag of whichever working Envoy image (1.39.3 or 1.40.0) the DaemonSet does not currently use. */
   async getUnusedImageTag(): Promise<string> {
     const { spec } = await this.#getJson("ds", NAME);
     return spec.template.spec.containers[0].image === envoyImageName("1.39.3") ? "1.40.0" : "1.39.3";

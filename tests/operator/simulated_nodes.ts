@@ -29,7 +29,7 @@ export class SimulatedNodes implements AsyncDisposable {
   requestCount = 0;
   /** The largest number of nodes that had no pod at the same time. */
   maxNodesWithoutPod = 0;
-  /** Replaces the body of the status that the first node serves. */
+  /** If set, the first node's simulated epochd returns this body instead of its real status. */
   forgedStatus: string | undefined;
   #ended = false;
 
@@ -204,7 +204,10 @@ function nodeIndexForAddress(address: string): number {
   return high! * 250 + low! - 1;
 }
 
-/** Converts a simulated slot status into a service entry of epochd's `GET /v1/status` response. */
+/**
+ * Converts the simulated status of one Envoy container (slot) into a service entry of epochd's `GET /v1/status`
+ * response.
+ */
 function toServiceStatus(reading: Exclude<SlotStatus, { kind: "silent" }>): unknown {
   const refused = reading.refusals.map(({ detail, bootstrap, isVerdict, mark }) => ({
     refusal: { name: isVerdict ? "verdict_bad" : "bootstrap_invalid", detail },

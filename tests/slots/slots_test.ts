@@ -1,6 +1,6 @@
 /**
- * Long-running tests of pods with two slots: ten upgrades, faulty images, and `kill -9` of each container at each step
- * of an upgrade. The short tests are in tests/cluster/slots_test.ts.
+ * Long-running tests of pods with two Envoy containers (slots): ten upgrades, faulty images, and `kill -9` of each
+ * container at each step of an upgrade. The short tests are in tests/cluster/slots_test.ts.
  *
  * @module
  */
@@ -84,7 +84,7 @@ await clusterTest(
       );
       await until("slot a serves", () => slots.servingEpoch("a"), POLL_OPTIONS);
       const { name } = await slots.pod();
-      // The handoff history is shared within the pod, so slot a can read why slot b failed.
+      // The pod's two Envoy containers share the handoff history, so container a can read why container b failed.
       const { stdout } = await slots.releases.a.exec(name, "epochd", "history", "--json", "--kind", "handoff");
       // deno-lint-ignore no-explicit-any
       const failed = JSON.parse(stdout).find(({ outcome }: any) => outcome === "failed");

@@ -70,7 +70,7 @@ export class SimulatedFleet {
   nodes: Node[];
   /** The bootstrap that the operator has published for new pods to start with. */
   forNewPods?: string;
-  /** For each bootstrap or image, the nodes that have ever served it. */
+  /** For each bootstrap or image, the nodes that have switched to it or started a replacement pod with it. */
   readonly exposed = new Map<string, Set<string>>();
 
   constructor(count: number, public goal: Required<Omit<Goal, "template">>, readonly flaws: ReadonlyMap<string, Flaw>) {

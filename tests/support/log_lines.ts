@@ -50,7 +50,7 @@ export class LogLines {
     if (rest !== "") this.#add(rest);
   }
 
-  /** Marks the log as finished, so that `waitFor` fails with `reason` instead of timing out. */
+  /** Records that the process has exited, so that `waitFor` fails with `reason` instead of timing out. */
   end(reason: string): void {
     this.#endReason = reason;
   }

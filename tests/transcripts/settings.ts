@@ -14,8 +14,9 @@ const defaultConfig = toServiceConfig(
 export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /**
- * Applies assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]` to the settings.
- * `slot=b:kubelet` disables failover.
+ * Returns `base` with assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]`
+ * applied. `slot=b` makes this epochd the pod's second Envoy container, and `slot=b:kubelet` also disables failover
+ * between the containers.
  */
 export function applySettings(words: readonly string[], base: Settings): Settings {
   const changed = words.map((word) => {

@@ -61,7 +61,7 @@ export class PodHistory implements AsyncDisposable {
     return first < 0 ? this.changes : this.changes.slice(first).filter((change) => !isReady(change));
   }
 
-  /** Exit codes of the pods that were deleted. */
+  /** Exit codes of the first container of each pod that was deleted. */
   get exitCodes(): readonly number[] {
     const codes = new Map<string, number>();
     for (const { uid, exitCode, terminating } of this.changes.flatMap(({ pods }) => pods)) {

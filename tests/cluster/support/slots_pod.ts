@@ -18,7 +18,10 @@ export function otherSlot(slot: Slot): Slot {
 }
 
 export class SlotsPod {
-  /** For each slot, a handle on the Helm release whose `exec` runs commands in that slot's container. */
+  /**
+   * For each of the pod's two Envoy containers (slots), a Helm release handle whose `exec` runs commands in that
+   * container.
+   */
   readonly releases: Readonly<Record<Slot, HelmRelease>>;
 
   constructor(
@@ -31,7 +34,10 @@ export class SlotsPod {
     this.releases = { a: release("a"), b: release("b") };
   }
 
-  /** Installs the chart, and waits until slot a serves and slot b is ready to take over. */
+  /**
+   * Installs the chart, and waits until the pod's first Envoy container (slot a) serves and the second is ready to take
+   * over.
+   */
   async install(envoyVersion: "1.39.3" | "1.40.0", more: Readonly<Record<string, string | number>>): Promise<void> {
     const set = { "hotRestart.slots": true, "settings.drain_time": "2s", ...more };
     const { code, stderr } = await this.releases.a.tryUpgrade({ generation: "first", envoyVersion, set });
@@ -48,14 +54,20 @@ export class SlotsPod {
     return await this.cluster.kubectl("-n", this.namespace, ...args);
   }
 
-  /** Returns the slot's epochd status, or undefined while its container is restarting. */
+  /**
+   * Returns the status of the epochd in one of the pod's two Envoy containers, or undefined while that container is
+   * restarting.
+   */
   // deno-lint-ignore no-explicit-any
   async status(slot: Slot): Promise<any> {
     const { name } = await this.pod();
     return await this.releases[slot].fetchEpochdStatus(name).catch(() => undefined);
   }
 
-  /** Returns the slot's serving epoch, or undefined if the slot is not serving or a handoff is in progress. */
+  /**
+   * Returns the epoch that serves in this Envoy container (slot), or undefined if the container is not serving or a
+   * handoff is in progress.
+   */
   async servingEpoch(slot: Slot): Promise<{ readonly epoch: number; readonly version: string } | undefined> {
     const { phase, step, epochs } = await this.status(slot) ?? {};
     return phase === "serving" && step === undefined ? epochs[0] : undefined;
@@ -76,7 +88,10 @@ export class SlotsPod {
     await until(`slot ${slot} is ready to take over`, () => this.canTakeOver(slot), POLL_OPTIONS);
   }
 
-  /** Waits until one slot serves, the other is ready to take over, and the pod is Ready. Returns the serving slot. */
+  /**
+   * Waits until one of the pod's Envoy containers serves, the other is ready to take over, and the pod is Ready.
+   * Returns the serving container.
+   */
   async waitForServingAndStandby(slot?: Slot): Promise<Slot> {
     const expected: readonly Slot[] = slot === undefined ? ["a", "b"] : [slot];
     const found = await until(`slot ${slot ?? "a or b"} serves, and the other one stands by`, async () => {
@@ -108,14 +123,16 @@ export class SlotsPod {
     return { wanted: imageOf(spec.containers), runs: imageOf(status.containerStatuses) };
   }
 
-  /** Requests that this slot serves, by setting the pod's `epochd.dev/active-slot` annotation. */
+  /**
+   * Asks this Envoy container (slot) to take over serving, by setting the pod's `epochd.dev/active-slot` annotation.
+   */
   async setActiveSlot(slot: Slot): Promise<void> {
     await this.kubectl("annotate", "pod", (await this.pod()).name, "--overwrite", `epochd.dev/active-slot=${slot}`);
   }
 
   /**
-   * Runs `epochd takeover` in the slot. Unlike the annotation, this works even if the annotation already names the
-   * slot.
+   * Runs `epochd takeover` in this Envoy container (slot), so that it takes over from the pod's other one. Unlike
+   * setting the `active-slot` annotation, this works even if the annotation already names this container.
    */
   async takeover(slot: Slot): Promise<void> {
     await this.untilCanTakeOver(slot);

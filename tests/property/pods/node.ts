@@ -124,7 +124,8 @@ export class Node {
       return this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     if (epoch > 0 && this.#initializingEnvoy !== undefined) {
-      // INITIALIZING is set because another child is starting or died while starting, so Envoy exits.
+      // Envoy exits if the INITIALIZING flag in shared memory is set, which means that another child is starting or
+      // died while starting.
       return this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
     }
     const early = others.find(({ state }) => state === "starting" || state === "attached");

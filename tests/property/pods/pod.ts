@@ -153,8 +153,8 @@ export class Pod {
         const envoy = this.#findEnvoy(effect.attempt);
         if (envoy === undefined || (effect.signal !== "SIGTERM" && effect.signal !== "SIGKILL")) return;
         const child = node.childOf(envoy);
-        // SIGTERM to a parent Envoy normally requires a stand-in process that is waiting to take over its hot restart
-        // socket. Also allow it if the child Envoy's supervisor has just been killed, because that kills the stand-in
+        // SIGTERM to a parent Envoy normally requires a stand-in, a helper process that will answer hot restart RPCs in
+        // its place. Also allow it if the child Envoy's supervisor has just been killed, because that kills the helper
         // too.
         const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(effect.attempt);
         const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.epochsToTerminate.has(envoy.number)) &&

@@ -14,7 +14,7 @@ import { Pod } from "./pod.ts";
 import { NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
 export type SlotAction =
-  /** Sets or removes the pod annotation that selects the serving slot. */
+  /** Sets or removes the pod annotation that selects which of the two Envoy containers (slots) serves. */
   | { readonly kind: "name"; readonly slot: PodSlot | undefined }
   | {
     readonly kind: "takeover" | "kill" | "stop" | "kill_envoy" | "hangup" | "drained" | "takeover_drained";
@@ -27,7 +27,7 @@ export interface SlotScenario {
   readonly seed: number;
   readonly failover: boolean;
   readonly drain: Settings["drain"];
-  /** Slots whose Envoys never become LIVE. */
+  /** The pod's containers (slots) whose Envoys never become LIVE. */
   readonly stuck: readonly PodSlot[];
   readonly actions: readonly Timed<SlotAction>[];
 }
@@ -151,7 +151,7 @@ export class SlotSimulation extends NodeSimulation {
     }
   }
 
-  /** The slot whose Envoy accepts connections. */
+  /** The pod's container (slot) whose Envoy accepts connections. */
   get serving(): PodSlot | undefined {
     const envoy = this.node.living.find(({ accepts }) => accepts);
     return envoy && this.pods[envoy.pod]?.settings.slot?.name;
@@ -162,7 +162,10 @@ export function assertNoViolations(simulation: SlotSimulation): void {
   assert.deepEqual(simulation.node.violations, [], simulation.formatTimeline());
 }
 
-/** Asserts the steady state: exactly one Envoy runs and serves, its slot is Ready, and the other slot is on standby. */
+/**
+ * Asserts the steady state: exactly one Envoy runs and serves, its container is Ready, and the pod's other container is
+ * on standby.
+ */
 export function assertSteadyState(simulation: SlotSimulation): void {
   assert.equal(simulation.node.living.length, 1, simulation.formatTimeline());
   const { serving } = simulation;

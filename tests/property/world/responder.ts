@@ -41,7 +41,7 @@ export class Responder {
     private readonly submit: (event: EventData) => void,
   ) {}
 
-  /** Number of responses that have not been delivered yet. */
+  /** Number of simulated responses to the core's queries that have not been delivered yet. */
   get pending(): number {
     return this.#pending;
   }

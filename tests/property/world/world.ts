@@ -139,7 +139,7 @@ export class SupervisorSimulation {
     while (this.scheduler.runNext(untilMs)) { /* run all tasks that are due */ }
   }
 
-  /** Simulates killing the supervisor together with its Envoys. No further events are processed. */
+  /** Simulates killing the supervisor: the simulation ignores all further events. */
   kill(): void {
     this.#isOver = true;
   }
@@ -342,8 +342,8 @@ export class SupervisorSimulation {
     const timeoutMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
     const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= timeoutMs;
     if (signal === "SIGKILL" && isOverdue) return;
-    // epochd may signal a draining Envoy that has no connections left, or whose drain the user ended early. A stand-in
-    // process must be ready to take over that Envoy's hot restart socket.
+    // epochd may signal a draining Envoy that has no connections left, or whose drain the user ended early. A helper
+    // process (stand-in) must be ready to answer hot restart RPCs in that Envoy's place.
     const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
     const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(envoy.attempt);
     if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;

@@ -1,5 +1,6 @@
 /**
- * Simulates a deadlock by stopping only a process's main thread. Other threads keep running, and only SIGKILL works.
+ * Simulates a deadlock by stopping only a process's main thread with ptrace. Its other threads keep running, and only
+ * SIGKILL terminates it.
  *
  * @module
  */
