@@ -42,7 +42,7 @@ try {
     await fixture.editBootstrap("two");
     await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("two"), { timeoutMs: 600_000 });
   });
-  const statusBytes = JSON.stringify(await fixture.status()).length;
+  const statusBytes = JSON.stringify(await fixture.fetchEnvoyFleetStatus()).length;
   const text = JSON.stringify({ nodes: count, idle, roll, residentMb: residentMb(pid), statusBytes });
   Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));
 } finally {

@@ -12,7 +12,7 @@
 import { existsSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { describeError } from "../lib/base/errors.ts";
-import { binariesSkipReason } from "../tests/cluster/support/binaries.ts";
+import { buildKubernetesOrSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
 import { ensureStandInExecutableBuilt } from "./native/stand_in.ts";
@@ -97,7 +97,7 @@ async function runSelectedTests(
   const missingPackages = await printRequirementsAndListMissingPackages(needs, plan.mayInstallPackages);
 
   // On a fresh machine, building Kubernetes is the longest step, so start it first. If it fails, its tests report that.
-  const kubernetesBuilt = onKubernetes.length > 0 ? binariesSkipReason() : undefined;
+  const kubernetesBuilt = onKubernetes.length > 0 ? buildKubernetesOrSkipReason() : undefined;
   if (plan.mayInstallPackages && missingPackages.length > 0) {
     await step("install Debian packages", () => installPackages(missingPackages));
   }

@@ -33,7 +33,7 @@ export async function triggerHandoffAndAwaitOutcome(
 ): Promise<HandoffRecord> {
   const trigger = TRIGGER_SEQUENCE[(number - 1) % TRIGGER_SEQUENCE.length]!;
   const { log } = fixture.epochd;
-  log.truncate(300);
+  log.keepOnlyLast(300);
   const mark = log.nextEventIndex();
   const triggeredMs = performance.now();
   const record = { number, trigger, atMs: Math.round(triggeredMs - startedMs) };

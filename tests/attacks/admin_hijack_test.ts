@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { runAsOtherUser } from "../support/system/other_user.ts";
+import { spawnPythonAsOtherUser } from "../support/system/other_user.ts";
 import { until } from "../support/until.ts";
 import { assertNoFailures, createFixture, findEvents } from "../integration/fixture.ts";
 
@@ -44,7 +44,7 @@ Deno.test("a process that hijacks the admin port during a handoff is not mistake
   // If the new Envoy binds the admin port before the attacker does, try again with the next handoff.
   for (let epoch = 1;; epoch++) {
     assert.ok(epoch < 10, "the attacker never got the port");
-    await using thief = runAsOtherUser(HIJACK_ADMIN_SCRIPT, [String(port), String(epoch)]);
+    await using thief = spawnPythonAsOtherUser(HIJACK_ADMIN_SCRIPT, [String(port), String(epoch)]);
     await until("the attacker is ready", () => thief.output());
     assert.match(thief.output(), /^waits/);
     epochd.signal("SIGHUP");

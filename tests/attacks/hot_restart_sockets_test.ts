@@ -4,12 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { runAsOtherUser } from "../support/system/other_user.ts";
-import { socketNumber } from "../support/envoy/base_ids.ts";
+import { spawnPythonAsOtherUser } from "../support/system/other_user.ts";
+import { hotRestartSocketNumber } from "../support/envoy/base_ids.ts";
 import { until, within } from "../support/until.ts";
 import { assertNoFailures, createFixture, waitForHandoff } from "../integration/fixture.ts";
 
-const listSocketNumbers = (baseId: number) => [0, 1, 2].map((socketIndex) => String(socketNumber(baseId, socketIndex)));
+const listSocketNumbers = (baseId: number) =>
+  [0, 1, 2].map((socketIndex) => String(hotRestartSocketNumber(baseId, socketIndex)));
 
 /** Python script that sends a PassListenSocket and a Terminate request to every hot restart socket of the base id. */
 const SEND_REQUESTS_SCRIPT = `
@@ -62,12 +63,15 @@ Deno.test(
     const epochd = await fixture.start();
     const traffic = fixture.startTraffic();
     const { port } = fixture.listener;
-    await using attacker = runAsOtherUser(SEND_REQUESTS_SCRIPT, [String(port), ...listSocketNumbers(epochd.baseId)]);
+    await using attacker = spawnPythonAsOtherUser(SEND_REQUESTS_SCRIPT, [
+      String(port),
+      ...listSocketNumbers(epochd.baseId),
+    ]);
     await until("the attacker has sent its requests", () => attacker.output().includes("over"));
     const results = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
     assert.equal(results.length, 8, attacker.output());
     for (const line of results) assert.match(line, /Permission denied$/);
-    await using squatter = runAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
+    await using squatter = spawnPythonAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
     await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     assert.match(squatter.output(), /took 11/);
     // Three handoffs use all three socket indexes and return to the first.
@@ -85,7 +89,7 @@ Deno.test("with abstract sockets the attacks succeed, and the failure names the 
   // Disable retries: a retried Envoy could start without a parent and replace the one that the attack terminates.
   const epochd = await fixture.start({ extraArguments: [...abstract, "--retry-limit", "0"] });
   {
-    await using squatter = runAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
+    await using squatter = spawnPythonAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
     await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     epochd.signal("SIGHUP");
     const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
@@ -95,7 +99,7 @@ Deno.test("with abstract sockets the attacks succeed, and the failure names the 
       /exit code 1: process \d+ has bound its hot restart socket envoy_domain_socket_(child|parent)_\d+$/,
     );
   }
-  await using attacker = runAsOtherUser(SEND_REQUESTS_SCRIPT, [
+  await using attacker = spawnPythonAsOtherUser(SEND_REQUESTS_SCRIPT, [
     String(fixture.listener.port),
     ...listSocketNumbers(epochd.baseId),
   ]);

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { lchownSync } from "node:fs";
 import { within } from "../support/until.ts";
-import { startAsEnvoy } from "../support/envoy/as_envoy.ts";
+import { startWithEnvoyCommandLine } from "../support/envoy/as_envoy.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
@@ -91,7 +91,7 @@ Deno.test("the drop-in writes nothing through another user's link", { ignore: De
   const { link, target } = createOtherUsersSymlink(dir);
   const modifiedAt = new Date(0);
   Deno.utimeSync(target, modifiedAt, modifiedAt);
-  await using dropIn = startAsEnvoy({
+  await using dropIn = startWithEnvoyCommandLine({
     program: "epochd",
     args: ["--config-yaml", "{}", "--use-dynamic-base-id", "--base-id-path", `${target}/id`],
     environment: { EPOCHD_STATE_DIR: link },

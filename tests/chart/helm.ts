@@ -6,10 +6,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { projectDir } from "../../tools/toolchain.ts";
-import { binariesSkipReason, helmPath } from "../cluster/support/binaries.ts";
+import { buildKubernetesOrSkipReason, helmPath } from "../cluster/support/binaries.ts";
 
 export const chartDir: string = join(projectDir, "charts/epochd");
-export const helmSkipReason: string | undefined = await binariesSkipReason();
+export const helmSkipReason: string | undefined = await buildKubernetesOrSkipReason();
 
 export interface HelmResult {
   readonly code: number;

@@ -51,12 +51,12 @@ async function renderManifest(valuesName: string, manifest: string, ...helmArgs:
 const WITH_OPERATOR = ["--set", "operator.enabled=true,operator.api.serverName=edge,operator.api.key.secretName=edge"];
 
 // deno-lint-ignore no-explicit-any
-async function renderRules(...helmArgs: string[]): Promise<any> {
+async function renderPrometheusRuleSpec(...helmArgs: string[]): Promise<any> {
   return (await renderManifest("prometheus_rule", "prometheusrule", ...WITH_OPERATOR, ...helmArgs)).spec;
 }
 
 async function renderAlerts(...helmArgs: string[]): Promise<readonly Alert[]> {
-  const { groups } = await renderRules(...helmArgs);
+  const { groups } = await renderPrometheusRuleSpec(...helmArgs);
   return groups.flatMap(({ rules }: { rules: Alert[] }) => rules);
 }
 
@@ -102,7 +102,7 @@ function findUnknownMetrics(expr: string): readonly string[] {
   return unknown;
 }
 
-async function runPromtool(...args: string[]): Promise<string> {
+async function runPromtoolForExitCodeAndOutput(...args: string[]): Promise<string> {
   const { code, stdout, stderr } = await new Deno.Command(promtool.path, { args, stdin: "null" }).output();
   const decoder = new TextDecoder();
   return `${code} ${decoder.decode(stdout)}${decoder.decode(stderr)}`;
@@ -140,14 +140,14 @@ testUnlessSkipped(
   helmSkipReason ?? promtool.skipReason,
   async () => {
     await using directory = tempDir();
-    const alerts = directory.write("alerts.yaml", stringify(await renderRules()));
-    assert.match(await runPromtool("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
+    const alerts = directory.write("alerts.yaml", stringify(await renderPrometheusRuleSpec()));
+    assert.match(await runPromtoolForExitCodeAndOutput("check", "rules", alerts), /^0 .*SUCCESS: \d+ rules found/s);
     const rules = (await readDashboardQueries()).map((expr, index) => ({
       record: `panel:${index}`,
       expr: expr.replaceAll("$__rate_interval", "5m"),
     }));
     const panels = directory.write("panels.yaml", stringify({ groups: [{ name: "panels", rules }] }));
-    assert.match(await runPromtool("check", "rules", panels), /^0 .*SUCCESS/s);
+    assert.match(await runPromtoolForExitCodeAndOutput("check", "rules", panels), /^0 .*SUCCESS/s);
   },
 );
 
@@ -200,7 +200,7 @@ testUnlessSkipped(
   helmSkipReason ?? promtool.skipReason,
   async () => {
     await using directory = tempDir();
-    const { groups } = await renderRules("--set", "metrics.prometheusRule.driftFor=10m");
+    const { groups } = await renderPrometheusRuleSpec("--set", "metrics.prometheusRule.driftFor=10m");
     const rules = directory.write("alerts.yaml", stringify({ groups: groups.map(withoutAnnotations) }));
     const severity = new Map((await renderAlerts()).map(({ alert, labels }) => [alert, labels.severity!]));
     const always = [`epochd_ready{${edge}}`, nodes(`${old},phase="current",verdict="good"`)];
@@ -228,7 +228,7 @@ testUnlessSkipped(
     };
     const all = [...tests, { interval: "1m", input_series, alert_rule_test: alertTests() }, noPod];
     const path = directory.write("tests.yaml", stringify({ rule_files: [rules], tests: all }));
-    assert.match(await runPromtool("test", "rules", path), /^0 .*SUCCESS/s);
+    assert.match(await runPromtoolForExitCodeAndOutput("test", "rules", path), /^0 .*SUCCESS/s);
   },
 );
 

@@ -71,7 +71,7 @@ Deno.test({
   ignore,
   async fn() {
     await using directory = tempDir();
-    const chart = await copyChartWithNotes(directory.at("epochd"));
+    const chart = await copyChartWithNotesAsManifest(directory.at("epochd"));
     for (
       const name of [
         "defaults",
@@ -129,7 +129,7 @@ Deno.test({
  * Copies the chart and turns NOTES.txt into a manifest. `helm template` omits the notes, and `helm install --dry-run`
  * needs a cluster.
  */
-async function copyChartWithNotes(path: string): Promise<string> {
+async function copyChartWithNotesAsManifest(path: string): Promise<string> {
   const { success } = await new Deno.Command("cp", { args: ["-r", chartDir, path] }).output();
   assert.ok(success);
   await Deno.rename(`${path}/templates/NOTES.txt`, `${path}/notes.tpl`);
@@ -248,7 +248,7 @@ async function assertSettingsValid(text: string): Promise<void> {
 
 /** Returns the pod's violations of the `restricted` Pod Security level, among those that this chart can cause. */
 // deno-lint-ignore no-explicit-any
-function listRestrictedViolations(pod: any): readonly string[] {
+function listRestrictedPodSecurityViolations(pod: any): readonly string[] {
   const { hostNetwork, hostPID, hostIPC, securityContext, volumes, initContainers = [], containers } = pod;
   const kinds = [
     "configMap",
@@ -296,7 +296,7 @@ for (
       const { code, stdout, stderr } = await renderChart("--values", join(here, `values/${name}.yaml`));
       assert.equal(code, 0, stderr);
       const daemonSet = parseYamlDocuments(stdout).find(({ kind }) => kind === "DaemonSet");
-      assert.deepEqual(listRestrictedViolations(daemonSet.spec.template.spec), beyond);
+      assert.deepEqual(listRestrictedPodSecurityViolations(daemonSet.spec.template.spec), beyond);
     },
   });
 }

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { processesOfPod } from "./support/node.ts";
-import { USER_CONTAINER, userBootstrapConfigMap, writeUserWorkload } from "./support/user_workload.ts";
+import { USER_CONTAINER, userBootstrapConfigMap, writeUserDaemonSetKustomizations } from "./support/user_workload.ts";
 import { listPods, onlyPod, PodHistory } from "./support/pods.ts";
 import { buildChartBootstrap, chartDir, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
@@ -38,7 +38,7 @@ await clusterTest(
     });
 
     await step("install", async () => {
-      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: binaryStoreValues });
+      await release.installOrUpgradeAndWait({ generation: "first", envoyVersion: "1.40.0", set: binaryStoreValues });
       // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
       await until("the pod is Ready", async () => (await pod()).ready, { timeoutMs: 120_000, everyMs: 250 });
       assert.equal((await pod()).restarts, 0);
@@ -63,7 +63,7 @@ await clusterTest(
         requestsPerSecond: 200,
       });
       const pollOptions = { timeoutMs: 120_000, everyMs: 250 };
-      await release.upgrade({ generation: "second", envoyVersion: "1.40.0", set: binaryStoreValues });
+      await release.installOrUpgradeAndWait({ generation: "second", envoyVersion: "1.40.0", set: binaryStoreValues });
       await traffic.holdStream({ chunks: 60, everyMs: 100 });
       await until("the second epoch serves", async () => (await epochs(before.name)).includes("1 newest"), pollOptions);
 
@@ -101,7 +101,7 @@ await clusterTest(
         const { stdout } = await release.exec(name, "epochd", "status");
         assert.match(stdout, /services\.envoy\.watchdog is 7s, but 3s in the file/);
         const set = { ...binaryStoreValues, "settings.live_timeout": "50s" };
-        await release.upgrade({ generation: "fourth", envoyVersion: "1.40.0", set });
+        await release.installOrUpgradeAndWait({ generation: "fourth", envoyVersion: "1.40.0", set });
         // Annotating the pod makes kubelet refresh its volumes immediately.
         await cluster.kubectl("-n", NAMESPACE, "annotate", "pod", name, "--overwrite", `looked-at=${Date.now()}`);
         const pollOptions = { timeoutMs: 120_000, everyMs: 250 };
@@ -174,7 +174,7 @@ await clusterTest(
       const before = await pod();
       // Use the sysctl that values.yaml recommends for ports below 1024.
       const sysctl = "podSecurityContext.sysctls[0]";
-      await release.upgrade(
+      await release.installOrUpgradeAndWait(
         { generation: "fourth", envoyVersion: "1.39.3", listenPort: 80 },
         ...["--set", `${sysctl}.name=net.ipv4.ip_unprivileged_port_start`, "--set-string", `${sysctl}.value=0`],
       );
@@ -183,12 +183,12 @@ await clusterTest(
         return others.length === 0 && only !== undefined && only.ready && only.uid !== before.uid ? only : undefined;
       }, { timeoutMs: 120_000 });
       assert.equal(after.image, "localhost/envoy:1.39.3");
-      const { stdout } = await cluster.runOnNode("curl", ["--silent", "--fail", `http://${after.ip}:80/direct`]);
+      const { stdout } = await cluster.runInNodeNetwork("curl", ["--silent", "--fail", `http://${after.ip}:80/direct`]);
       assert.notEqual(stdout, "");
     });
 
     await step("with hotRestart disabled, Envoy runs without epochd", async () => {
-      await release.upgrade({
+      await release.installOrUpgradeAndWait({
         generation: "fifth",
         envoyVersion: "1.40.0",
         set: { "hotRestart.enabled": false, "plainReadinessProbe.tcpSocket.port": LISTEN_PORT },
@@ -222,7 +222,7 @@ await clusterTest(
     });
 
     await step("the Kustomize component adds epochd to an existing DaemonSet", async () => {
-      const { plain, withEpochd } = writeUserWorkload(directory);
+      const { plain, withEpochd } = writeUserDaemonSetKustomizations(directory);
       const own = new HelmRelease(cluster, NAMESPACE, "own", USER_CONTAINER);
       const ownPod = () => onlyPod(cluster, NAMESPACE, "own");
       await cluster.kubectl("-n", NAMESPACE, "apply", "-k", plain);

@@ -11,7 +11,7 @@ import { ENVOY_VERSIONS } from "../support/envoy/envoys.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { clusterDir, nodeDir } from "./support/binaries.ts";
 import { Cluster, clusterSkipReason } from "./support/cluster.ts";
-import { writeChartImages } from "./support/release.ts";
+import { writeEnvoyAndEpochdImageArchives } from "./support/release.ts";
 
 const print = (text: string) => void Deno.stdout.writeSync(new TextEncoder().encode(text));
 
@@ -27,8 +27,8 @@ async function startLocalCluster(args: readonly string[]): Promise<number> {
     return 1;
   }
   await using directory = tempDir();
-  const cluster = await Cluster.up(await writeChartImages(ENVOY_VERSIONS, directory.path), nodes);
-  await cluster.keepRunning();
+  const cluster = await Cluster.up(await writeEnvoyAndEpochdImageArchives(ENVOY_VERSIONS, directory.path), nodes);
+  await cluster.keepRunningAfterExit();
   const images = ENVOY_VERSIONS.map((version) => `localhost/envoy:${version}`).join(", ");
   print(`${nodes === 1 ? "A node is" : `${nodes} nodes are`} up, with the images ${images}
 and localhost/epochd:test. In a shell with

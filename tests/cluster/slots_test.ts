@@ -23,7 +23,10 @@ await clusterTest(
   async ({ cluster, step }) => {
     const slots = new SlotsPod(cluster, NAMESPACE, NAME);
 
-    await step("install: slot a serves, slot b stands by", () => slots.install("1.39.3", LONG_PARENT_SHUTDOWN));
+    await step(
+      "install: slot a serves, slot b stands by",
+      () => slots.installChartAndWait("1.39.3", LONG_PARENT_SHUTDOWN),
+    );
 
     await step("kubectl debug runs another image on the pod's node without restarting anything", async () => {
       const before = await slots.pod();
@@ -88,7 +91,7 @@ await clusterTest(
         await slots.waitForServingAndStandby("b");
         assert.equal((await slots.servingEpoch("b"))?.version, "1.40.0");
         const url = `http://${(await slots.pod()).ip}:${LISTEN_PORT}/direct`;
-        assert.match((await cluster.runOnNode("curl", ["--silent", "-i", url])).stdout, /x-generation: second/i);
+        assert.match((await cluster.runInNodeNetwork("curl", ["--silent", "-i", url])).stdout, /x-generation: second/i);
         await Promise.all([slots.killSlotEpochd("a"), slots.killSlotEpochd("b")]);
         await slots.waitForServingAndStandby();
       },

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import type { EnvoyVersion } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { NODE_ADDRESS } from "./support/cluster.ts";
-import { listOnNode, processesOfPod } from "./support/node.ts";
+import { listDirectoryOnNode, processesOfPod } from "./support/node.ts";
 import { listPods, onlyPod, PodHistory, type PodView } from "./support/pods.ts";
 import { ADMIN_PORT, buildChartBootstrap, HelmRelease, LISTEN_PORT, UPSTREAM_PORT } from "./support/release.ts";
 import { RemoteTraffic } from "./support/remote_traffic.ts";
@@ -64,14 +64,18 @@ await clusterTest(
     };
 
     await step("install, with hot restart in place", async () => {
-      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: TIMES });
+      await release.installOrUpgradeAndWait({ generation: "first", envoyVersion: "1.40.0", set: TIMES });
       // Wait explicitly, because a DaemonSet that its controller has not processed yet counts as rolled out.
       await until("the pod is Ready", async () => (await pod()).ready, POLL_OPTIONS);
     });
 
     await step("enabling surge directly is refused, and the error names the pods that cannot hand off", async () => {
       const { name } = await pod();
-      const { code, stderr } = await release.tryUpgrade({ generation: "first", envoyVersion: "1.40.0", set: SURGE });
+      const { code, stderr } = await release.tryInstallOrUpgrade({
+        generation: "first",
+        envoyVersion: "1.40.0",
+        set: SURGE,
+      });
       assert.notEqual(code, 0);
       assert.match(
         stderr,
@@ -82,14 +86,14 @@ await clusterTest(
 
     await step("enabling crossPod deletes the old pod before starting the new one", async () => {
       const before = await pod();
-      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: CROSS_POD });
+      await release.installOrUpgradeAndWait({ generation: "first", envoyVersion: "1.40.0", set: CROSS_POD });
       const after = await waitForReplacement(before);
       assert.equal(await newestEpoch(after.name), 0);
     });
 
     await step("enabling surge afterwards only changes the update strategy and replaces no pod", async () => {
       const before = await pod();
-      await release.upgrade({ generation: "first", envoyVersion: "1.40.0", set: SURGE });
+      await release.installOrUpgradeAndWait({ generation: "first", envoyVersion: "1.40.0", set: SURGE });
       assert.equal((await pod()).uid, before.uid);
     });
 
@@ -98,7 +102,7 @@ await clusterTest(
       await step(`roll ${roll}, to Envoy ${envoyVersion}: the new pod takes over`, async () => {
         const before = await pod();
         const { report, exitCodes } = await assertNoDowntime(async () => {
-          await release.upgrade({ generation: "first", envoyVersion, set: SURGE });
+          await release.installOrUpgradeAndWait({ generation: "first", envoyVersion, set: SURGE });
           await waitForReplacement(before);
         });
         assert.deepEqual(exitCodes, [0]);
@@ -127,7 +131,7 @@ await clusterTest(
     await step("changing the bootstrap and the image in one upgrade drops no requests", async () => {
       const before = await pod();
       const { report } = await assertNoDowntime(async () => {
-        await release.upgrade({ generation: "third", envoyVersion: "1.40.0", set: SURGE });
+        await release.installOrUpgradeAndWait({ generation: "third", envoyVersion: "1.40.0", set: SURGE });
         const after = await waitForReplacement(before);
         // Do not check the epoch number: the old pod may have hot restarted into the new bootstrap before it was
         // replaced.
@@ -145,7 +149,11 @@ await clusterTest(
       await assertNoDowntime(async () => {
         // An unknown Envoy flag makes every start of the new pod fail.
         const set = { ...SURGE, "envoy.args[0]": "--no-such-flag" };
-        const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
+        const { code, stderr } = await release.tryInstallOrUpgrade({
+          generation: "third",
+          envoyVersion: "1.40.0",
+          set,
+        });
         assert.equal(code, 0, stderr);
         const failing = async () => (await listPods(cluster, NAMESPACE, "epochd")).find(({ restarts }) => restarts > 0);
         const bad = await until("the new pod has failed", failing, POLL_OPTIONS);
@@ -180,7 +188,7 @@ await clusterTest(
 
     await step("changing the base id while surge is enabled is refused", async () => {
       const set = { ...SURGE, "settings.base_id": 2 };
-      const { code, stderr } = await release.tryUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
+      const { code, stderr } = await release.tryInstallOrUpgrade({ generation: "third", envoyVersion: "1.40.0", set });
       assert.notEqual(code, 0);
       assert.match(stderr, /1 cannot \(.*\)\. Upgrade with hotRestart\.surge=false first.*base-id=2 user=65532:65532/);
     });
@@ -200,8 +208,8 @@ await clusterTest(
         );
         return items.length === 0 && processesOfPod(uid).length === 0;
       }, POLL_OPTIONS);
-      assert.deepEqual(listOnNode("/run/epochd"), [`${NAMESPACE}-epochd`]);
-      assert.deepEqual(listOnNode("/dev/shm/epochd"), [`${NAMESPACE}-epochd`]);
+      assert.deepEqual(listDirectoryOnNode("/run/epochd"), [`${NAMESPACE}-epochd`]);
+      assert.deepEqual(listDirectoryOnNode("/dev/shm/epochd"), [`${NAMESPACE}-epochd`]);
     });
   },
 );

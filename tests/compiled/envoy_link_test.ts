@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { compile, distDir } from "../../tools/compile.ts";
-import { startAsEnvoy } from "../support/envoy/as_envoy.ts";
+import { startWithEnvoyCommandLine } from "../support/envoy/as_envoy.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
@@ -23,7 +23,7 @@ Deno.test("epochd symlinked as `envoy` runs the real Envoy from later on the PAT
   Deno.symlinkSync(envoyPath(), `${real}/envoy`);
   const environment = { EPOCHD_ENVOY_PATH: "", PATH: `${directory.at("first")}:${real}:${Deno.env.get("PATH")}` };
 
-  await using versionRun = startAsEnvoy({ program: [link], args: ["--version"], environment });
+  await using versionRun = startWithEnvoyCommandLine({ program: [link], args: ["--version"], environment });
   assert.equal((await within("envoy --version to exit", versionRun.exit)).code, 0);
   assert.match(versionRun.stdout(), /^\s*\S+\/last\/envoy\s+version: \w+\/1\.40\.0\//);
 
@@ -31,7 +31,7 @@ Deno.test("epochd symlinked as `envoy` runs the real Envoy from later on the PAT
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { listenPort, adminPort });
   const baseId = freeBaseId();
   const args = ["-c", bootstrapPath, "--base-id", String(baseId), "--parent-shutdown-time-s", "2"];
-  await using launched = startAsEnvoy({ program: [link], args, environment, baseId });
+  await using launched = startWithEnvoyCommandLine({ program: [link], args, environment, baseId });
   await launched.log.waitFor("epoch_live");
   launched.signal("SIGHUP");
   await launched.log.waitFor("handoff_done");
@@ -43,7 +43,7 @@ Deno.test("epochd symlinked as `envoy` runs the real Envoy from later on the PAT
   Deno.mkdirSync(directory.at("copy"));
   Deno.writeTextFileSync(copy, `#!/bin/sh\nexec ${distDir}/epochd envoy "$@"\n`, { mode: 0o755 });
   const circle = { ...environment, EPOCHD_ENVOY_PATH: copy };
-  await using lost = startAsEnvoy({ program: [link], args: ["--version"], environment: circle });
+  await using lost = startWithEnvoyCommandLine({ program: [link], args: ["--version"], environment: circle });
   assert.equal((await within("the recursive invocation to exit", lost.exit)).code, 1);
   assert.match(
     lost.log.lines.join("\n"),

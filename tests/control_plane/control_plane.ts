@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { clusterDir } from "../cluster/support/binaries.ts";
-import { goSkipReason, runGo } from "../support/system/go.ts";
+import { runGo, runGoBuildOrSkipReason } from "../support/system/go.ts";
 import type { Certificate } from "../support/certificates.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -21,8 +21,10 @@ const program = join(clusterDir, "bin/control_plane");
  * Builds the control plane, and returns the reason to skip the tests if that fails. A clean build takes 75 s of CPU and
  * downloads 150 MB of modules.
  */
-export async function controlPlaneSkipReason(): Promise<string | undefined> {
-  return await goSkipReason(() => runGo(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! }));
+export async function buildControlPlaneOrSkipReason(): Promise<string | undefined> {
+  return await runGoBuildOrSkipReason(() =>
+    runGo(["build", "-mod=readonly", "-o", program, "."], { cwd: import.meta.dirname! })
+  );
 }
 
 export interface Stream {

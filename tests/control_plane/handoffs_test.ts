@@ -12,10 +12,10 @@ import { freePort, freePorts } from "../support/ports.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { pause, until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
-import { ControlPlane, controlPlaneSkipReason } from "./control_plane.ts";
-import { buildEdgeProxyResources, listenerAddress, useControlPlane } from "./resources.ts";
+import { buildControlPlaneOrSkipReason, ControlPlane } from "./control_plane.ts";
+import { buildEdgeProxyResources, createAdsBootstrapModifier, listenerAddress } from "./resources.ts";
 
-const skipReason = hasOpenssl ? await controlPlaneSkipReason() : "openssl is missing";
+const skipReason = hasOpenssl ? await buildControlPlaneOrSkipReason() : "openssl is missing";
 const [LISTENERS, CLUSTERS] = [200, 1_000];
 const RUN = {
   drainTimeMs: 1_000,
@@ -38,7 +38,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
       const files = { caPath: "", certPath: "", keyPath: "" };
       const xdsPort = freePort();
       await using here = createFixture({
-        bootstrap: { change: (bootstrap) => useControlPlane(xdsPort, apiType, files)(bootstrap) },
+        bootstrap: { change: (bootstrap) => createAdsBootstrapModifier(xdsPort, apiType, files)(bootstrap) },
       });
       const authority = makeAuthority(here.directory);
       const own = makeCertificate(here.directory, "server", {

@@ -127,7 +127,7 @@ function buildClusterResources(number: number, upstreamPort: number): Json[] {
  * Returns a function that configures a bootstrap to fetch everything over ADS, with a client certificate and an epoch
  * header.
  */
-export function useControlPlane(
+export function createAdsBootstrapModifier(
   port: number,
   apiType: "GRPC" | "DELTA_GRPC",
   files: { readonly certPath: string; readonly keyPath: string; readonly caPath: string },

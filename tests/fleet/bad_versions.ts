@@ -17,7 +17,7 @@ const BAD_RESPONSE = { status: 503, body: { inline_string: BODY } };
 const RUNTIME = { root: "/usr/local/runtime", folder: "envoy", key: "fleet.bad" };
 
 /** Returns a bootstrap that responds with 503 on the bad image or, if `isBad` is set, on every image. */
-export function fleetBootstrap(generation: string, isBad = false): string {
+export function buildBootstrapWithOptional503(generation: string, isBad = false): string {
   const bootstrap = parse(buildChartBootstrap(generation));
   const [{ filter_chains: [{ filters: [{ typed_config }] }] }] = bootstrap.static_resources.listeners;
   const [{ routes }] = typed_config.route_config.virtual_hosts;
@@ -28,7 +28,7 @@ export function fleetBootstrap(generation: string, isBad = false): string {
   return stringify(bootstrap);
 }
 
-export async function badImage(name: string): Promise<ImageSpec> {
+export async function envoyImageThatReturns503(name: string): Promise<ImageSpec> {
   const image = await envoyImage("1.40.0", name);
   const path = `${RUNTIME.root}/${RUNTIME.folder}/${RUNTIME.key.replace(".", "/")}`;
   return { ...image, files: [...image.files, { path, from: new TextEncoder().encode("100"), mode: 0o644 }] };

@@ -10,13 +10,13 @@ import { kubectlPath } from "../cluster/support/binaries.ts";
 import { Cluster } from "../cluster/support/cluster.ts";
 import { processesOfPod } from "../cluster/support/node.ts";
 import { listPods, type PodView } from "../cluster/support/pods.ts";
-import { HelmRelease, writeChartImages } from "../cluster/support/release.ts";
-import { operatorImage, writeImages } from "../support/images.ts";
+import { HelmRelease, writeEnvoyAndEpochdImageArchives } from "../cluster/support/release.ts";
+import { operatorImage, writeImageArchives } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import type { TrafficReport } from "../support/traffic/traffic.ts";
 import { until, type UntilOptions } from "../support/until.ts";
 import { createApiSecrets } from "./api_secrets.ts";
-import { badImage, fleetBootstrap } from "./bad_versions.ts";
+import { buildBootstrapWithOptional503, envoyImageThatReturns503 } from "./bad_versions.ts";
 import { type ByNode, FleetTraffic } from "./fleet_traffic.ts";
 
 export const NODES: readonly string[] = ["node1", "node2", "node3"];
@@ -63,14 +63,17 @@ export class Fleet implements AsyncDisposable {
    */
   static async start(): Promise<Fleet> {
     await using directory = tempDir();
-    const more = [await operatorImage("localhost/epochd-operator:test"), await badImage(`${ENVOY}:bad`)];
+    const more = [
+      await operatorImage("localhost/epochd-operator:test"),
+      await envoyImageThatReturns503(`${ENVOY}:bad`),
+    ];
     const archives = [
-      ...await writeChartImages(["1.39.3", "1.40.0"], directory.path),
-      ...await writeImages(more, directory.path),
+      ...await writeEnvoyAndEpochdImageArchives(["1.39.3", "1.40.0"], directory.path),
+      ...await writeImageArchives(more, directory.path),
     ];
     const fleet = new Fleet(await Cluster.up(archives, NODES.length));
     try {
-      await fleet.#installChartAndFleet(directory.write("first.yaml", fleetBootstrap("first")));
+      await fleet.#installChartAndFleet(directory.write("first.yaml", buildBootstrapWithOptional503("first")));
       return fleet;
     } catch (error) {
       await fleet[Symbol.asyncDispose]();
@@ -82,7 +85,11 @@ export class Fleet implements AsyncDisposable {
     await this.cluster.kubectl("create", "namespace", NAMESPACE);
     const set = { ...VALUES, ...await createApiSecrets(this.cluster, NAMESPACE) };
     const values = { generation: "first", envoyVersion: "1.39.3", set } as const;
-    const { code, stderr } = await this.#release.tryUpgrade(values, "--set-file", `envoy.bootstrap=${bootstrapPath}`);
+    const { code, stderr } = await this.#release.tryInstallOrUpgrade(
+      values,
+      "--set-file",
+      `envoy.bootstrap=${bootstrapPath}`,
+    );
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name: NAME }, spec: SPEC };
     await this.cluster.apply(object, NAMESPACE);
@@ -179,7 +186,7 @@ export class Fleet implements AsyncDisposable {
 
   async resumeRollout(): Promise<void> {
     const command = [`PATH=${dirname(kubectlPath)}`, join(distDir, "epochd"), "fleet", "resume", NAME, "-n", NAMESPACE];
-    const { code, stderr } = await this.cluster.runOnNode("env", command);
+    const { code, stderr } = await this.cluster.runInNodeNetwork("env", command);
     if (code !== 0) throw new Error(`epochd fleet resume exited with code ${code}: ${stderr}`);
   }
 

@@ -51,18 +51,18 @@ export class FleetTraffic implements AsyncDisposable {
   }
 
   /** Waits until node1's clients have sent this many more requests. */
-  async waitForRequests(requests: number): Promise<void> {
+  async waitForMoreRequestsSent(requests: number): Promise<void> {
     const sent = async () => (await this.snapshot()).get("node1")!.requests;
     const enough = await sent() + requests;
     await until(`${requests} more requests were sent`, async () => await sent() >= enough, WAIT_OPTIONS);
   }
 
   /** Waits until 300 more requests pass without a new failure on any node. */
-  async waitForRecovery(): Promise<void> {
+  async waitUntilRequestsStopFailing(): Promise<void> {
     const failed = async () => (await this.snapshot()).values().map((report) => report.failed).toArray().join();
     await until("requests have stopped failing on all nodes", async () => {
       const before = await failed();
-      await this.waitForRequests(300);
+      await this.waitForMoreRequestsSent(300);
       return await failed() === before;
     }, WAIT_OPTIONS);
   }

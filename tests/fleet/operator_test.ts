@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { clusterSkipReason } from "../cluster/support/cluster.ts";
 import { killNode } from "../cluster/support/node.ts";
 import { hasOpenssl } from "../support/certificates.ts";
-import { assertOnlyOneNodeFailed, fleetBootstrap } from "./bad_versions.ts";
+import { assertOnlyOneNodeFailed, buildBootstrapWithOptional503 } from "./bad_versions.ts";
 import { envoyImageName, Fleet, NODES } from "./fleet.ts";
 import { assertNoFailedRequests } from "./fleet_traffic.ts";
 
@@ -45,17 +45,17 @@ function fleetTest(name: string, act: () => Promise<void>): void {
 async function assertStoppedAtCanary(applyBadChange: () => Promise<void>): Promise<void> {
   const reports = await fleet.runUnderTraffic(async (traffic) => {
     // Send traffic first, because epochd judges a change by comparing its error rate with the rate before the change.
-    await traffic.waitForRequests(1_200);
+    await traffic.waitForMoreRequestsSent(1_200);
     await applyBadChange();
     const { failures } = await fleet.waitForPhase("Stopped");
     assert.equal(failures.at(-1).reason, "VerdictBad", JSON.stringify(failures));
-    await traffic.waitForRecovery();
+    await traffic.waitUntilRequestsStopFailing();
   });
   assertOnlyOneNodeFailed(reports);
 }
 
 fleetTest("a good bootstrap rolls out to all nodes", async () => {
-  const good = fleetBootstrap("good");
+  const good = buildBootstrapWithOptional503("good");
   const reports = await fleet.runUnderTraffic(async () => {
     await fleet.editBootstrap(good);
     await fleet.waitForBootstrapRollout(good);
@@ -66,9 +66,9 @@ fleetTest("a good bootstrap rolls out to all nodes", async () => {
 
 fleetTest("a bootstrap that returns 503 is rolled back on the canary, and new pods do not start with it", async () => {
   const before = await fleet.readBootstrap();
-  await assertStoppedAtCanary(() => fleet.editBootstrap(fleetBootstrap("bad", true)));
+  await assertStoppedAtCanary(() => fleet.editBootstrap(buildBootstrapWithOptional503("bad", true)));
   await fleet.replacePod("node3");
-  assertNoFailedRequests(await fleet.runUnderTraffic((traffic) => traffic.waitForRequests(300)), NODES);
+  assertNoFailedRequests(await fleet.runUnderTraffic((traffic) => traffic.waitForMoreRequestsSent(300)), NODES);
   await fleet.editBootstrap(before);
   await fleet.waitForBootstrapRollout(before);
 });
@@ -123,12 +123,12 @@ fleetTest("an image rollout completes although the leader is killed at each step
 fleetTest(
   "a rollout pauses during a one-minute API server outage and then completes",
   async () => {
-    const good = fleetBootstrap("late");
+    const good = buildBootstrapWithOptional503("late");
     const reports = await fleet.runUnderTraffic(async (traffic) => {
       await fleet.editBootstrap(good);
       await traffic.waitForGeneration("late", ["node1"]);
       await fleet.cluster.withApiServerPaused(async () => {
-        await traffic.waitForRequests(6_000);
+        await traffic.waitForMoreRequestsSent(6_000);
         const { generations } = (await traffic.snapshot()).get("node3")!;
         assert.ok(!generations.includes("late"));
       });
@@ -144,7 +144,7 @@ fleetTest(
     // Fail the leader's node too if possible, but never node1, which runs the Kubernetes control plane.
     const leader = await fleet.getLeaderNode();
     const gone = leader === "node1" ? "node3" : leader;
-    const good = fleetBootstrap("without");
+    const good = buildBootstrapWithOptional503("without");
     const reports = await fleet.runUnderTraffic(async () => {
       await fleet.patchSpec({ canaryNodes: [gone], deadline: "40s" });
       await fleet.editBootstrap(good);

@@ -12,10 +12,16 @@ import { version } from "../../lib/base/version.ts";
 import { Cluster, clusterSkipReason, NODE_ADDRESS } from "../cluster/support/cluster.ts";
 import { listPods, PodHistory } from "../cluster/support/pods.ts";
 import { POLL_OPTIONS, SlotsPod } from "../cluster/support/slots_pod.ts";
-import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
+import { envoyImage, epochdImage, writeImageArchives } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { until } from "../support/until.ts";
-import { runHandoffSteps, SLOW_PROBE, startSteadyTraffic, UPSTREAM, upstreamService } from "./handoffs.ts";
+import {
+  runGatewayHotRestartTestSteps,
+  SLOW_PROBE,
+  startSteadyTraffic,
+  UPSTREAM,
+  upstreamService,
+} from "./handoffs.ts";
 import { dnsSkipReason, startDnsServer } from "./dns.ts";
 import { GatewayController } from "./controller.ts";
 
@@ -36,7 +42,7 @@ Deno.test({
       await envoyImage("1.40.0", "localhost/envoy:1.40.0"),
       await epochdImage(`docker.io/library/epochd:${version}`),
     ];
-    await using cluster = await Cluster.up(await writeImages(images, directory.path));
+    await using cluster = await Cluster.up(await writeImageArchives(images, directory.path));
 
     const own = directory.at("contour");
     Deno.mkdirSync(own);
@@ -68,7 +74,7 @@ Deno.test({
     }, { timeoutMs: 180_000, everyMs: 250 });
     await using _names = startDnsServer(cluster, `contour.${NAMESPACE}`, controller.ip);
 
-    await runHandoffSteps(t, cluster, {
+    await runGatewayHotRestartTestSteps(t, cluster, {
       namespace: NAMESPACE,
       selector: SELECTOR,
       ...INGRESS_ADDRESS,

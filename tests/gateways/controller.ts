@@ -5,7 +5,7 @@
  */
 import { clusterDir } from "../cluster/support/binaries.ts";
 import { IMAGE_USER } from "../../tools/release/image.ts";
-import { goSkipReason, runGo } from "../support/system/go.ts";
+import { runGo, runGoBuildOrSkipReason } from "../support/system/go.ts";
 import type { ImageSpec } from "../support/image.ts";
 
 export class GatewayController {
@@ -20,7 +20,9 @@ export class GatewayController {
   async buildOrSkipReason(): Promise<string | undefined> {
     const flags = ["-gcflags=all=-dwarf=false", "-ldflags=-s -w"];
     const target = `${this.module}/${this.command}@${this.version}`;
-    return await goSkipReason(() => runGo(["install", ...flags, target], { env: { GOBIN: `${clusterDir}/bin` } }));
+    return await runGoBuildOrSkipReason(() =>
+      runGo(["install", ...flags, target], { env: { GOBIN: `${clusterDir}/bin` } })
+    );
   }
 
   /** Returns the read-only directory with the module's source files. */

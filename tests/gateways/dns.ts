@@ -14,7 +14,7 @@ export function dnsSkipReason(): string | undefined {
 
 /** Starts dnsmasq to resolve one Service, given as NAME.NAMESPACE, to `address`. */
 export function startDnsServer(cluster: Cluster, service: string, address: string): AsyncDisposable {
-  const child = cluster.spawnOnNode(PROGRAM, [
+  const child = cluster.spawnInNodeNetwork(PROGRAM, [
     ...["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--user=root", "--no-resolv", "--no-hosts"],
     ...[`--listen-address=${NODE_ADDRESS}`, "--bind-interfaces", "--log-facility=/dev/null"],
     ...["--local=/cluster.local/", `--host-record=${service}.svc.cluster.local,${address}`],

@@ -9,9 +9,9 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { version } from "../../lib/base/version.ts";
 import { Cluster, clusterSkipReason } from "../cluster/support/cluster.ts";
 import { onlyPod } from "../cluster/support/pods.ts";
-import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
+import { envoyImage, epochdImage, writeImageArchives } from "../support/images.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { runHandoffSteps, SLOW_PROBE, UPSTREAM, upstreamService } from "./handoffs.ts";
+import { runGatewayHotRestartTestSteps, SLOW_PROBE, UPSTREAM, upstreamService } from "./handoffs.ts";
 import { dnsSkipReason, startDnsServer } from "./dns.ts";
 import { GatewayController } from "./controller.ts";
 
@@ -32,7 +32,7 @@ Deno.test({
       await envoyImage("1.39.3", ENVOY),
       await epochdImage(`docker.io/library/epochd:${version}`),
     ];
-    await using cluster = await Cluster.up(await writeImages(images, directory.path));
+    await using cluster = await Cluster.up(await writeImageArchives(images, directory.path));
 
     const chart = directory.at("chart");
     await cp(`${await program.getSourceDir()}/charts/gateway-helm`, chart, { recursive: true });
@@ -79,7 +79,7 @@ Deno.test({
     });
     await cluster.apply(upstreamService());
 
-    await runHandoffSteps(t, cluster, {
+    await runGatewayHotRestartTestSteps(t, cluster, {
       namespace: NAMESPACE,
       selector: "gateway.envoyproxy.io/owning-gateway-name=edge",
       port: 8080,

@@ -65,7 +65,11 @@ export async function startSteadyTraffic(
   return await RemoteTraffic.start(cluster, { ...target, ...rest, ...clients });
 }
 
-export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gateway: GatewayPods): Promise<void> {
+export async function runGatewayHotRestartTestSteps(
+  t: Deno.TestContext,
+  cluster: Cluster,
+  gateway: GatewayPods,
+): Promise<void> {
   const { namespace, selector, port } = gateway;
   const pod = () => onlyPod(cluster, namespace, selector);
   const release = new HelmRelease(cluster, namespace, selector);
@@ -73,7 +77,11 @@ export async function runHandoffSteps(t: Deno.TestContext, cluster: Cluster, gat
   const traffic = async (clients?: Clients) =>
     await startSteadyTraffic(cluster, { hostname: await hostname(), port }, clients);
   const hasRoute = async (path: string) => {
-    const { stdout } = await cluster.runOnNode("curl", ["--silent", "-i", `http://${await hostname()}:${port}${path}`]);
+    const { stdout } = await cluster.runInNodeNetwork("curl", [
+      "--silent",
+      "-i",
+      `http://${await hostname()}:${port}${path}`,
+    ]);
     // Anything but 404 means that the route exists. It returns 503 while no upstream is running.
     return stdout !== "" && !stdout.startsWith("HTTP/1.1 404");
   };

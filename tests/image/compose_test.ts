@@ -9,7 +9,7 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { version } from "../../lib/base/version.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { envoyImage, epochdImage, writeImages } from "../support/images.ts";
+import { envoyImage, epochdImage, writeImageArchives } from "../support/images.ts";
 import { freePort } from "../support/ports.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { startTraffic, type Traffic } from "../support/traffic/traffic.ts";
@@ -46,7 +46,9 @@ Deno.test({
       await envoyImage("1.40.0", "envoyproxy/envoy:distroless-v1.40.0"),
       await epochdImage(`epochd:${version}`),
     ];
-    for (const archive of await writeImages(images, directory.path)) await docker.mustRun("load", "--input", archive);
+    for (const archive of await writeImageArchives(images, directory.path)) {
+      await docker.commandOrThrow("load", "--input", archive);
+    }
     const here = directory.at("compose");
     await cp(`${projectDir}/deploy/compose`, here, { recursive: true });
     await symlink(envoyPath("1.39.3"), `${here}/envoy-1.39.3`);

@@ -50,7 +50,7 @@ export class Docker implements AsyncDisposable {
     const log = new Response(daemon.stderr).text();
     const docker = new Docker(directory, daemon, log);
     try {
-      await until("the Docker daemon responds", async () => (await docker.tryRun("version")).code === 0);
+      await until("the Docker daemon responds", async () => (await docker.tryCommand("version")).code === 0);
       return docker;
     } catch (error) {
       await docker[Symbol.asyncDispose]();
@@ -63,7 +63,7 @@ export class Docker implements AsyncDisposable {
     return this.directory.at("config");
   }
 
-  async tryRun(...args: string[]): Promise<CommandOutput> {
+  async tryCommand(...args: string[]): Promise<CommandOutput> {
     return await runAndCapture("/usr/bin/docker", args, this.#environment());
   }
 
@@ -84,17 +84,17 @@ export class Docker implements AsyncDisposable {
     };
   }
 
-  async mustRun(...args: string[]): Promise<string> {
-    const { code, stdout, stderr } = await this.tryRun(...args);
+  async commandOrThrow(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await this.tryCommand(...args);
     if (code !== 0) throw new Error(`docker ${args.join(" ")} exited with code ${code}: ${stderr || stdout}`);
     return stdout;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const containers = (await this.tryRun("ps", "--all", "--quiet")).stdout.split("\n").filter((id) => id !== "");
-    if (containers.length > 0) await this.tryRun("rm", "--force", ...containers);
+    const containers = (await this.tryCommand("ps", "--all", "--quiet")).stdout.split("\n").filter((id) => id !== "");
+    if (containers.length > 0) await this.tryCommand("rm", "--force", ...containers);
     // Remove the networks, or their bridges would outlive the daemon.
-    await this.tryRun("network", "prune", "--force");
+    await this.tryCommand("network", "prune", "--force");
     this.daemon.kill("SIGTERM");
     await within("the Docker daemon exits", this.daemon.status).catch(() => this.daemon.kill("SIGKILL"));
     await this.log;

@@ -9,16 +9,16 @@ import { projectDir } from "../../tools/toolchain.ts";
 import { findToolchain } from "../../tools/compile_toolchain.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { imageHome } from "../../tools/image_root.ts";
-import { domainSockets, freeBaseId } from "../support/envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets } from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { IMAGE_USER } from "../../tools/release/image.ts";
-import { envoyImage, writeImages } from "../support/images.ts";
+import { envoyImage, writeImageArchives } from "../support/images.ts";
 import { freePorts } from "../support/ports.ts";
 import { tempDir } from "../support/tempdir.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { until } from "../support/until.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
-import { makeBuildImage } from "./build_image.ts";
+import { buildToolchainBaseImage } from "./build_image.ts";
 import { Docker, dockerSkipReason } from "./docker.ts";
 
 const skipReason = await dockerSkipReason();
@@ -56,12 +56,12 @@ Deno.test({
     Deno.chmodSync(directory.path, 0o755);
 
     await step("the image builds offline from local base images", async () => {
-      await makeBuildImage(docker, BUILD);
-      await docker.mustRun("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
+      await buildToolchainBaseImage(docker, BUILD);
+      await docker.commandOrThrow("build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--tag", IMAGE, projectDir);
     });
 
     await step("without ALLOW_SUBSTITUTE_RUNTIME, the image builds only with Deno's own runtime", async () => {
-      const { code, stdout, stderr } = await docker.tryRun("build", ...BUILD_ARGS, projectDir);
+      const { code, stdout, stderr } = await docker.tryCommand("build", ...BUILD_ARGS, projectDir);
       if ((await findToolchain(OWN_PROCESSOR)).runtime.substitutePin === undefined) {
         return assert.equal(code, 0, stderr);
       }
@@ -70,15 +70,15 @@ Deno.test({
     });
 
     await step("the image contains only epochd and glibc, and no shell", async () => {
-      const container = (await docker.mustRun("create", IMAGE)).trim();
-      await docker.mustRun("export", "--output", directory.at("image.tar"), container);
+      const container = (await docker.commandOrThrow("create", IMAGE)).trim();
+      await docker.commandOrThrow("export", "--output", directory.at("image.tar"), container);
       const { stdout } = await new Deno.Command("tar", { args: ["tf", directory.at("image.tar")] }).output();
       const files = new TextDecoder().decode(stdout).split("\n").filter((name) => /[^/]$/.test(name));
       const own = files.filter((name) => !/^(dev|etc|proc|sys|\.dockerenv)/.test(name));
       const isExpected = (name: string) =>
         `/${name}`.startsWith(`${imageHome}/`) || /^lib(64)?\/\S*\.so\.\d$/.test(name);
       assert.deepEqual(own.filter((name) => !isExpected(name)), []);
-      const shell = await docker.tryRun(
+      const shell = await docker.tryCommand(
         "run",
         "--rm",
         "--network",
@@ -90,21 +90,29 @@ Deno.test({
         "true",
       );
       assert.notEqual(shell.code, 0);
-      const bytes = Number(await docker.mustRun("image", "inspect", "--format", "{{.Size}}", IMAGE));
+      const bytes = Number(await docker.commandOrThrow("image", "inspect", "--format", "{{.Size}}", IMAGE));
       // This is the uncompressed size. A node pulls about a third of it.
       assert.ok(bytes < 110_000_000, `the image has ${bytes} bytes`);
     });
 
     await step("the image builds on a custom BASE_IMAGE that provides glibc", async () => {
-      await docker.mustRun(
+      await docker.commandOrThrow(
         "load",
         "--input",
-        (await writeImages([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
+        (await writeImageArchives([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
       );
       const bases = [...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--build-arg", `BASE_IMAGE=${ENVOY}`];
-      await docker.mustRun("build", ...bases, "--tag", `${IMAGE}:based`, projectDir);
+      await docker.commandOrThrow("build", ...bases, "--tag", `${IMAGE}:based`, projectDir);
       assert.match(
-        await docker.mustRun("run", "--rm", "--network", "none", ...LEAST_PRIVILEGE, `${IMAGE}:based`, "--version"),
+        await docker.commandOrThrow(
+          "run",
+          "--rm",
+          "--network",
+          "none",
+          ...LEAST_PRIVILEGE,
+          `${IMAGE}:based`,
+          "--version",
+        ),
         /^epochd \d/,
       );
     });
@@ -112,9 +120,9 @@ Deno.test({
     await step("the operator target builds a separate image", async () => {
       const tag = `${IMAGE}-operator`;
       const build = ["build", ...BUILD_ARGS, ...ALLOW_SUBSTITUTE, "--target", "operator"];
-      await docker.mustRun(...build, "--tag", tag, projectDir);
+      await docker.commandOrThrow(...build, "--tag", tag, projectDir);
       const run = ["run", "--rm", "--network", "none", ...LEAST_PRIVILEGE];
-      assert.match(await docker.mustRun(...run, tag, "--version"), /^epochd-operator \d/);
+      assert.match(await docker.commandOrThrow(...run, tag, "--version"), /^epochd-operator \d/);
     });
 
     await step("install copies all files, and a second run changes nothing", async () => {
@@ -133,23 +141,23 @@ Deno.test({
         "--json",
       ];
       const actions = async () =>
-        JSON.parse(await docker.mustRun(...install)).files.map(({ action }: { action: string }) => action);
+        JSON.parse(await docker.commandOrThrow(...install)).files.map(({ action }: { action: string }) => action);
       assert.deepEqual(new Set(await actions()), new Set(["installed"]));
       assert.deepEqual(new Set(await actions()), new Set(["current"]));
     });
 
     await step("Envoy hot restarts in a read-only, unprivileged container without a failed request", async () => {
-      await docker.mustRun(
+      await docker.commandOrThrow(
         "load",
         "--input",
-        (await writeImages([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
+        (await writeImageArchives([await envoyImage("1.40.0", ENVOY)], directory.path))[0]!,
       );
       const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];
       const bootstrapOf = (generation: string) => ({ adminPort, listenPort, upstreamPort, generation });
       Deno.mkdirSync(directory.at("etc"));
       const bootstrap = writeBootstrap(directory.at("etc/envoy.yaml"), bootstrapOf("first"));
       const baseId = freeBaseId();
-      await docker.mustRun(
+      await docker.commandOrThrow(
         ...["run", "--detach", "--name", "envoy", "--network", "host", ...LEAST_PRIVILEGE],
         ...[
           "--volume",
@@ -165,10 +173,10 @@ Deno.test({
         ...["--ready-marker", "/run/epochd/ready", "--base-id", String(baseId)],
         ...["--drain-time", "2s", "--parent-shutdown-time", "4s"],
       );
-      const exec = (...command: string[]) => docker.tryRun("exec", "envoy", ...command);
+      const exec = (...command: string[]) => docker.tryCommand("exec", "envoy", ...command);
       const probe = ["/opt/epochd/epochd-probe", "--ready-marker", "/run/epochd/ready"];
       await until("the container is ready", async () => (await exec(...probe)).code === 0).catch(async (error) => {
-        throw new Error(`${error}\n${JSON.stringify(await docker.tryRun("logs", "envoy"))}`);
+        throw new Error(`${error}\n${JSON.stringify(await docker.tryCommand("logs", "envoy"))}`);
       });
 
       await using _upstream = startUpstream(upstreamPort);
@@ -189,11 +197,11 @@ Deno.test({
         JSON.stringify(report.failures),
       );
 
-      await docker.mustRun("stop", "--time", "120", "envoy");
-      const state = JSON.parse(await docker.mustRun("inspect", "--format", "{{json .State}}", "envoy"));
-      const log = await docker.tryRun("logs", "--tail", "20", "envoy");
+      await docker.commandOrThrow("stop", "--time", "120", "envoy");
+      const state = JSON.parse(await docker.commandOrThrow("inspect", "--format", "{{json .State}}", "envoy"));
+      const log = await docker.tryCommand("logs", "--tail", "20", "envoy");
       assert.deepEqual([state.ExitCode, state.OOMKilled], [0, false], log.stderr);
-      await until("Envoy's hot restart sockets are closed", () => domainSockets(baseId).length === 0);
+      await until("Envoy's hot restart sockets are closed", () => listHotRestartSockets(baseId).length === 0);
     });
   },
 });

@@ -9,7 +9,7 @@ import { existsSync, globSync } from "node:fs";
 import { parse, stringify } from "yaml";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
-import { type AsEnvoy, startAsEnvoy } from "../support/envoy/as_envoy.ts";
+import { type AsEnvoy, startWithEnvoyCommandLine } from "../support/envoy/as_envoy.ts";
 import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { epochdCommand, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
@@ -51,7 +51,7 @@ Deno.test("for command lines that do not serve, the drop-in has the same exit co
       const own = args.includes("--disable-hot-restart") ? [] : ["--base-id", String(baseId)];
       const runToExit = async (program: "envoy" | "epochd") => {
         // Put --base-id first, or a trailing flag without a value would consume it.
-        await using process = startAsEnvoy({ program, args: [...own, ...args], baseId });
+        await using process = startWithEnvoyCommandLine({ program, args: [...own, ...args], baseId });
         const { code, signal } = await within(`the exit of ${program} ${line}`, process.exit);
         const stderr = process.log.lines.join("\n");
         if (stderrPattern !== undefined) assert.match(stderr, stderrPattern, program);
@@ -75,7 +75,7 @@ Deno.test("a serving drop-in matches Envoy in access log, output files and signa
           ...["-c", fixture.bootstrapPath, "--base-id", String(baseId), "--concurrency", "1", "-l", "error"],
           ...["--base-id-path", `${files}/base-id`, "--admin-address-path", `${files}/admin`],
         ];
-        await using process = startAsEnvoy({ program, args, baseId });
+        await using process = startWithEnvoyCommandLine({ program, args, baseId });
         await process.untilServing(fixture.listener);
         await until("the request is logged", () => process.stdout().includes("request /direct"));
         const [written, admin] = ["base-id", "admin"].map((name) => Deno.readTextFileSync(`${files}/${name}`));
@@ -101,7 +101,7 @@ Deno.test("the drop-in hot restarts with --config-yaml, a dynamic base id and ad
     ...["--use-dynamic-base-id", "--base-id-path", idPath, "--admin-address-path", adminPath],
     ...["--drain-time-s 1", "--drain-strategy immediate", "--cpuset-threads", "--service-zone", "here"],
   ];
-  await using launched = startAsEnvoy({ program: "epochd", args });
+  await using launched = startWithEnvoyCommandLine({ program: "epochd", args });
   await launched.log.waitFor("epoch_live");
   const address = await until("Envoy has written its admin address", () => Deno.readTextFileSync(adminPath));
   const traffic = fixture.startTraffic();
@@ -120,7 +120,11 @@ Deno.test("with EPOCHD_BASE_ID the drop-in hot restarts despite --disable-hot-re
   const { admin: _, ...rest } = parse(Deno.readTextFileSync(fixture.bootstrapPath));
   const path = fixture.directory.write("without.yaml", stringify(rest));
   const args = ["-c", path, "--disable-hot-restart", "--parent-shutdown-time-s", "3"];
-  await using launched = startAsEnvoy({ program: "epochd", args, environment: { EPOCHD_BASE_ID: "auto" } });
+  await using launched = startWithEnvoyCommandLine({
+    program: "epochd",
+    args,
+    environment: { EPOCHD_BASE_ID: "auto" },
+  });
   await launched.log.waitFor("epoch_live");
   await launched.log.waitFor("api_listening");
   const traffic = fixture.startTraffic();
@@ -133,7 +137,7 @@ Deno.test("with EPOCHD_BASE_ID the drop-in hot restarts despite --disable-hot-re
 Deno.test("with --disable-hot-restart and no base id, the drop-in prints a notice and execs Envoy", async () => {
   await using fixture = createFixture();
   const args = ["-c", fixture.bootstrapPath, "--disable-hot-restart", "-l", "error"];
-  await using launched = startAsEnvoy({ program: "epochd", args });
+  await using launched = startWithEnvoyCommandLine({ program: "epochd", args });
   await launched.untilServing(fixture.listener);
   assert.match(Deno.readTextFileSync(`/proc/${launched.pid}/comm`), /^envoy/);
   assert.match(launched.log.lines.join("\n"), /^epochd: --disable-hot-restart: .*EPOCHD_BASE_ID=auto/);
@@ -144,7 +148,7 @@ Deno.test("a second drop-in on the same base id is refused and does not affect t
   await using fixture = createFixture();
   const [baseId, stateDir] = [freeBaseId(), fixture.directory.at("state")];
   const launch = (generation: string) =>
-    startAsEnvoy({
+    startWithEnvoyCommandLine({
       program: "epochd",
       args: [
         ...["--config-yaml", Deno.readTextFileSync(fixture.editBootstrap({ generation })), "--base-id", String(baseId)],

@@ -6,7 +6,12 @@
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
-import { domainSockets, freeBaseId, removeSharedMemory, segmentFlags } from "../support/envoy/base_ids.ts";
+import {
+  freeBaseId,
+  listHotRestartSockets,
+  readSharedMemoryFlags,
+  removeSharedMemory,
+} from "../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyVersion, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
@@ -87,7 +92,7 @@ Deno.test("every Envoy version: worker threads plus a clear INITIALIZING flag im
     const assertLiveOnceInitialised = async (epoch: number, { pid }: BareEnvoy) => {
       await until(
         "Envoy has worker threads and the flag is clear",
-        () => hasWorkers(pid) && segmentFlags(baseId) === 0n,
+        () => hasWorkers(pid) && readSharedMemoryFlags(baseId) === 0n,
         {
           everyMs: 1,
         },
@@ -196,11 +201,11 @@ Deno.test("every Envoy version: binds four hot restart sockets, child socket fir
     const bootstrapPath = writeBootstrap(scratch.at("envoy.yaml"), { listenPort, adminPort });
     await using envoy = spawnEnvoy({ version, baseId, bootstrapPath });
     const seen = await until("Envoy has bound its parent socket", () => {
-      const names = domainSockets(baseId);
+      const names = listHotRestartSockets(baseId);
       return names.some((name) => name.includes("domain_socket_parent")) && names;
     }, { everyMs: 1 });
     assert.ok(seen.some((name) => name.includes("domain_socket_child")), seen.join());
     await envoy.untilLive({ port: adminPort });
-    assert.equal(domainSockets(baseId).length, 4);
+    assert.equal(listHotRestartSockets(baseId).length, 4);
   }));
 });

@@ -6,11 +6,11 @@
 import assert from "node:assert/strict";
 import { adminRequest, fetchStats, serverInfo } from "../support/envoy/admin.ts";
 import {
-  domainSockets,
   freeBaseId,
   hasSharedMemory,
+  listHotRestartSockets,
+  readSharedMemoryFlags,
   removeSharedMemory,
-  segmentFlags,
 } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { type BareEnvoy, ENVOY_VERSIONS, type EnvoyOptions, envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
@@ -142,14 +142,14 @@ Deno.test("the helpers detect an Envoy's port, hot restart sockets, segment and 
   const envoy = fixture.start(fixture.write());
   await envoy.untilLive(fixture.admin);
   assert.equal(canBind(fixture.listener.port), false);
-  assert.equal(domainSockets(fixture.baseId).length, 4);
-  assert.equal(segmentFlags(fixture.baseId), 0n);
+  assert.equal(listHotRestartSockets(fixture.baseId).length, 4);
+  assert.equal(readSharedMemoryFlags(fixture.baseId), 0n);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual(info, { epoch: 0, state: "LIVE", version: "1.40.0", concurrency: 1 });
   assert.equal((await fetchStats(fixture.admin, "^server\\.live$")).get("server.live"), 1);
   envoy.kill();
   assert.equal((await envoy.exit).code, 0);
-  assert.equal(domainSockets(fixture.baseId).length, 0);
+  assert.equal(listHotRestartSockets(fixture.baseId).length, 0);
   assert.equal(hasSharedMemory(fixture.baseId), true);
 });
 
@@ -202,7 +202,7 @@ Deno.test("an unresponsive or unreachable control plane keeps Envoy initialising
       await until("Envoy has connected to the control plane", () => blackHole.connections > before);
     }
     assert.equal((await adminRequest(fixture.admin, "/ready")).status, 503);
-    assert.equal(segmentFlags(fixture.baseId), 1n);
+    assert.equal(readSharedMemoryFlags(fixture.baseId), 1n);
   }
   await using fixture = createEnvoyFixture();
   const envoy = fixture.start(

@@ -99,7 +99,7 @@ export class OperatorFixture implements AsyncDisposable {
     this.nodes.deliverBootstrap(digestOf(text));
   }
 
-  async editImages(image: string): Promise<void> {
+  async setDaemonSetEnvoyImage(image: string): Promise<void> {
     const containers = ["envoy-a", "envoy-b"].map((name) => ({ name, image }));
     const path = "/apis/apps/v1/namespaces/edge/daemonsets/edge-epochd";
     const body = { spec: { template: { spec: { containers } } } };
@@ -134,7 +134,7 @@ export class OperatorFixture implements AsyncDisposable {
   }
 
   /** Kills the leading operator with SIGKILL and starts a replacement. */
-  async killLeader(): Promise<void> {
+  async killLeaderAndStartReplacement(): Promise<void> {
     const lease = "/apis/coordination.k8s.io/v1/namespaces/edge/leases/edge-epochd-operator";
     const leader = await until("a running operator is the leader", async () => {
       const { spec } = await this.api.request("GET", lease);
@@ -170,14 +170,14 @@ export class OperatorFixture implements AsyncDisposable {
   }
 
   // deno-lint-ignore no-explicit-any
-  async status(): Promise<any> {
+  async fetchEnvoyFleetStatus(): Promise<any> {
     return (await this.api.request("GET", FLEET)).status ?? {};
   }
 
   // deno-lint-ignore no-explicit-any
   async waitForPhase(phase: string, where: (status: any) => boolean = () => true, options = WAIT_OPTIONS) {
     return await until(`the fleet is ${phase}`, async () => {
-      const status = await this.status();
+      const status = await this.fetchEnvoyFleetStatus();
       return status.phase === phase && where(status) ? status : undefined;
     }, options);
   }

@@ -6,12 +6,12 @@
 import assert from "node:assert/strict";
 import { KubeConfig } from "@kubernetes/client-node";
 import { Kubernetes } from "../../lib/operator/kubernetes.ts";
-import { binariesSkipReason } from "../cluster/support/binaries.ts";
+import { buildKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
 import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./fixture.ts";
 
-const skipReason = await binariesSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await buildKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 const suffix = skipReason === undefined ? "" : ` (${skipReason})`;
 const REPOSITORY = "envoyproxy/envoy";
 const NEW_IMAGE = `${REPOSITORY}:distroless-v1.41.0`;
@@ -77,19 +77,19 @@ Deno.test({
       assert.match(shown.stdout, /^edge: Stopped, 0 of 5 nodes\n[^]* node1 \(pod-node1\): 40 % 5xx/);
       await nodes.replacePod((await nodes.pods()).at(-1)!);
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
-      assert.deepEqual((await fixture.status()).failures, failures);
+      assert.deepEqual((await fixture.fetchEnvoyFleetStatus()).failures, failures);
       assert.equal(nodes.world.exposed.get(digestOf("bad"))?.size, 1);
       await fixture.editBootstrap("two");
       await fixture.waitForPhase("Current");
     });
 
     await t.step("a new image rolls out through the standby slots despite leader changes", async () => {
-      await fixture.editImages(NEW_IMAGE);
-      const isDone = async () => (await fixture.status()).proven?.images?.a === NEW_IMAGE;
+      await fixture.setDaemonSetEnvoyImage(NEW_IMAGE);
+      const isDone = async () => (await fixture.fetchEnvoyFleetStatus()).proven?.images?.a === NEW_IMAGE;
       // Each kill delays the rollout by the Lease duration of 15 s.
       for (let died = 0; died < 2; died++) {
         await fixture.waitForPodChanges(died + 1);
-        await fixture.killLeader();
+        await fixture.killLeaderAndStartReplacement();
       }
       await until("every node has the new image", isDone, { timeoutMs: 180_000, everyMs: 500 });
       for (const { images } of nodes.world.nodes) assert.deepEqual(images, { a: NEW_IMAGE, b: NEW_IMAGE });

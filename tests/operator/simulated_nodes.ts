@@ -130,7 +130,7 @@ export class SimulatedNodes implements AsyncDisposable {
         const active = annotations[ACTIVE_SLOT_ANNOTATION];
         if (active === "a" || active === "b") node.activeSlot = active;
         node.approved = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];
-        await this.#pullImages(pod).catch(() => {});
+        await this.#reportEphemeralContainerPulls(pod).catch(() => {});
       }
       const nowMs = performance.now();
       this.world.advanceTime((nowMs - lastMs) * SPEEDUP);
@@ -152,7 +152,7 @@ export class SimulatedNodes implements AsyncDisposable {
   }
 
   /** Simulates kubelet pulling the images of new ephemeral containers and reporting their status. */
-  async #pullImages({ metadata, spec, status }: V1Pod): Promise<void> {
+  async #reportEphemeralContainerPulls({ metadata, spec, status }: V1Pod): Promise<void> {
     const containers = spec!.ephemeralContainers ?? [];
     if (containers.length === (status?.ephemeralContainerStatuses ?? []).length) return;
     const ephemeralContainerStatuses = containers.map(({ name, image }) => ({
@@ -172,11 +172,11 @@ export class SimulatedNodes implements AsyncDisposable {
   async #serveFakeEpochdApi(listener: Deno.TlsListener, slot: Slot): Promise<void> {
     while (!this.#ended) {
       const connection = await listener.accept().catch(() => undefined);
-      if (connection !== undefined) void this.#handleRequest(connection, slot).catch(() => {});
+      if (connection !== undefined) void this.#respondWithSimulatedStatus(connection, slot).catch(() => {});
     }
   }
 
-  async #handleRequest(connection: Deno.TlsConn, slot: Slot): Promise<void> {
+  async #respondWithSimulatedStatus(connection: Deno.TlsConn, slot: Slot): Promise<void> {
     this.requestCount++;
     const at = nodeIndexForAddress((connection.localAddr as Deno.NetAddr).hostname);
     const pod = this.world.fleet.pods[at];

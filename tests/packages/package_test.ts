@@ -54,7 +54,7 @@ for (const packager of PACKAGERS) {
       await using _ = startUpstream(upstreamPort);
       const directory = tempDir();
       const baseId = freeBaseId();
-      await preparePackages(directory, packager);
+      await stagePackagesAndHostFiles(directory, packager);
       directory.write("put/etc/envoy/envoy.yaml", bootstrapText({ listenPort, adminPort, upstreamPort }));
       await using here = await bootSystemd(join(projectDir, "tests/packages/host.sh"), directory, baseId);
 
@@ -118,7 +118,7 @@ async function mustRun(here: SystemdInstance, ...command: readonly string[]): Pr
 /**
  * Fills `put/`, which is copied into the test system, with Envoy, packages of two versions and minimal systemd units.
  */
-async function preparePackages(directory: TempDir, packager: string): Promise<void> {
+async function stagePackagesAndHostFiles(directory: TempDir, packager: string): Promise<void> {
   await compile();
   for (
     const path of ["put/packages", "put/usr/local/bin", "put/etc/systemd/system/epochd.service.d", "put/etc/envoy"]
@@ -133,7 +133,10 @@ async function preparePackages(directory: TempDir, packager: string): Promise<vo
   );
   const content = await listReleaseFiles(OWN_PROCESSOR, undefined);
   for (
-    const [name, files] of [[version, content], [OTHER_VERSION, await withOtherVersion(directory, content)]] as const
+    const [name, files] of [[version, content], [
+      OTHER_VERSION,
+      await withOtherEpochdVersion(directory, content),
+    ]] as const
   ) {
     const [work, out] = [directory.at(`work-${name}`), directory.at(`out-${name}`)];
     for (const path of [work, out]) await Deno.mkdir(path);
@@ -152,7 +155,10 @@ async function preparePackages(directory: TempDir, packager: string): Promise<vo
 }
 
 /** Returns the release files with epochd replaced by a build of another version, and the checksum manifest updated. */
-async function withOtherVersion(directory: TempDir, content: readonly ReleaseFile[]): Promise<readonly ReleaseFile[]> {
+async function withOtherEpochdVersion(
+  directory: TempDir,
+  content: readonly ReleaseFile[],
+): Promise<readonly ReleaseFile[]> {
   const epochd = await copyEpochdWithPatchedVersion(directory.at("epochd"));
   const digests = await Promise.all(
     programFiles.map((name) => sha256File(name === "epochd" ? epochd : join(distDir, name))),

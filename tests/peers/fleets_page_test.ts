@@ -33,7 +33,7 @@ Deno.test({
       for (let steps = 0;; steps++) {
         assert.ok(steps < 2 * NODES, "the operator did not reach a waiting state");
         const step = nextStep(world.fleet);
-        world.apply(step);
+        world.applyOperatorStep(step);
         if (step.kind !== "wait") continue;
         status = buildFleetStatus(world.fleet, step, 1, status);
         return listener.setFleets([{ name: "edge", status }]);

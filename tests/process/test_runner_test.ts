@@ -5,17 +5,17 @@
  */
 import assert from "node:assert/strict";
 import { projectDir } from "../../tools/toolchain.ts";
-import { writeProgram } from "../support/system/program.ts";
+import { writeExecutableScript } from "../support/system/program.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 /** Runs tools/test.ts with a PATH on which every Go build and apt-get call fails and dpkg lists no package. */
 async function runTestRunnerWithBrokenTools(ci: "true" | "", ...args: string[]) {
   await using bin = tempDir();
   const log = bin.write("apt-get.log", "");
-  writeProgram(bin.at("go"), "#!/bin/sh\necho 'the build broke' >&2\nexit 1\n");
-  writeProgram(bin.at("openssl"), "#!/bin/sh\n");
-  writeProgram(bin.at("dpkg-query"), "#!/bin/sh\nexit 1\n");
-  writeProgram(bin.at("apt-get"), `#!/bin/sh\necho "$@" >> ${log}\necho 'no network' >&2\nexit 100\n`);
+  writeExecutableScript(bin.at("go"), "#!/bin/sh\necho 'the build broke' >&2\nexit 1\n");
+  writeExecutableScript(bin.at("openssl"), "#!/bin/sh\n");
+  writeExecutableScript(bin.at("dpkg-query"), "#!/bin/sh\nexit 1\n");
+  writeExecutableScript(bin.at("apt-get"), `#!/bin/sh\necho "$@" >> ${log}\necho 'no network' >&2\nexit 100\n`);
   const { code, stdout } = await new Deno.Command(Deno.execPath(), {
     args: ["run", "--allow-all", "--quiet", `${projectDir}/tools/test.ts`, ...args],
     env: { CI: ci, PATH: `${bin.path}:${Deno.env.get("PATH")}` },

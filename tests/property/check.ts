@@ -19,7 +19,7 @@ export interface Options {
 }
 
 /** Returns the fast-check parameters for `runs` cases, adjusted by the EPOCHD_PROPERTY_* environment variables. */
-export function parameters(runs: number) {
+export function fastCheckParameters(runs: number) {
   return {
     numRuns: Math.max(1, Math.round(runs * factor)),
     // Fail a property if `fc.pre` discards more than two thirds of its cases. Its generator needs improving then.
@@ -32,6 +32,6 @@ export function parameters(runs: number) {
 /** Registers a property test. `holds` must throw if the property is violated for the generated value. */
 export function property<T>(name: string, arbitrary: fc.Arbitrary<T>, { runs }: Options, holds: (value: T) => void) {
   Deno.test(name, () => {
-    fc.assert(fc.property(arbitrary, holds), parameters(runs));
+    fc.assert(fc.property(arbitrary, holds), fastCheckParameters(runs));
   });
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parameters } from "./check.ts";
+import { fastCheckParameters } from "./check.ts";
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { parseConfig } from "../../lib/config/file/file.ts";
@@ -39,7 +39,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-async function applyStep({ configuration, path }: ConfigFixture, action: Step) {
+async function applyConfigAction({ configuration, path }: ConfigFixture, action: Step) {
   const options = { who: "unix socket" } as const;
   switch (action.kind) {
     case "patch":
@@ -73,7 +73,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         };
         const entries = (await configuration.history()).length;
         runningServices.calls.length = 0;
-        const outcome = await applyStep(fixture, action);
+        const outcome = await applyConfigAction(fixture, action);
         hasExternalEdit = action.kind === "foreign edit" ||
           (hasExternalEdit && !(action.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;
@@ -117,6 +117,6 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         }
       }
     }),
-    parameters(60),
+    fastCheckParameters(60),
   );
 });

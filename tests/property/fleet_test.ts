@@ -52,13 +52,13 @@ function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario)
   const world = new SimulatedFleet(nodes, OLD, flaws);
   const spec: FleetSpec = { ...SPEC, canary: { kind: "nodes", value: canary }, wave };
   world.spec = spec;
-  runUntilIdle(world, []);
+  runOperatorUntilIdle(world, []);
   world.goal = {
     bootstrap: what === "images" ? "one" : "two",
     images: what === "bootstrap" ? OLD.images : { a: "envoy:2", b: "envoy:2" },
   };
   const waveNodes = wave.kind === "nodes" ? wave.value : Math.max(1, Math.floor(nodes * wave.value / 100));
-  runUntilIdle(world, disturbances, () => {
+  runOperatorUntilIdle(world, disturbances, () => {
     // Skip the concurrency check once the rollout has succeeded: nodes that were unreachable may then all update
     // together.
     if (isDeepStrictEqual(world.memory.proven, world.goal)) return;
@@ -71,7 +71,7 @@ function runRollout({ nodes, canary, wave, what, flaw, disturbances }: Scenario)
   return world;
 }
 
-function runUntilIdle(world: SimulatedFleet, disturbances: readonly Disturbance[], check = () => {}): void {
+function runOperatorUntilIdle(world: SimulatedFleet, disturbances: readonly Disturbance[], check = () => {}): void {
   const { spec } = world;
   // Stop once the operator has been idle for longer than any deadline after the last injected fault.
   let idle = 0;
@@ -93,7 +93,7 @@ function runUntilIdle(world: SimulatedFleet, disturbances: readonly Disturbance[
       idle = 0;
     }
     const next = nextStep(world.fleet);
-    world.apply(next);
+    world.applyOperatorStep(next);
     check();
     idle = next.kind === "wait" ? idle + 1 : 0;
     if (next.kind === "wait") world.advanceTime(TICK_MS);

@@ -28,7 +28,7 @@ class Semaphore {
 
   constructor(readonly capacity: number) {}
 
-  acquire(node: number): boolean {
+  tryAcquire(node: number): boolean {
     if (!this.holders.has(node) && this.holders.size >= this.capacity) return false;
     this.holders.add(node);
     return true;
@@ -53,7 +53,7 @@ class Fleet {
 
   runFor(ms: number): void {
     const untilMs = this.scheduler.nowMs + ms;
-    while (this.scheduler.runNext(untilMs)) this.#assertLocksHeld();
+    while (this.scheduler.runNextTaskDueBy(untilMs)) this.#assertRestartingNodesHoldLock();
   }
 
   /** Changes the bootstrap. As with a ConfigMap, each node sees the change at a different time. */
@@ -67,7 +67,7 @@ class Fleet {
   }
 
   /** Kills a node's epochd and Envoys without cleanup, and starts a new epochd from the persisted state. */
-  kill(node: number): void {
+  killAndRestartSupervisor(node: number): void {
     this.worlds[node]!.kill();
     this.worlds[node] = this.#startSupervisor(node);
     this.worlds[node]!.editFile("bootstrap", this.bootstrap.digest, this.bootstrap.behaviour);
@@ -107,14 +107,14 @@ class Fleet {
     if (!this.semaphore.isReachable) return { kind: "away", problem: "connection refused" };
     // A rate limiter may reject the request whether or not this node holds the lock.
     if (this.random.chance(0.1)) return { kind: "closed", why: "429 Too Many Requests" };
-    const isTaken = this.semaphore.acquire(node);
+    const isTaken = this.semaphore.tryAcquire(node);
     // The response is lost, so the node may hold the lock without knowing it.
     if (this.random.chance(0.1)) return { kind: "away", problem: "no answer" };
     return isTaken ? { kind: "open" } : { kind: "closed", why: "all slots are locked" };
   }
 
   /** Asserts that every node whose current hot restart requires the fleet lock actually holds it. */
-  #assertLocksHeld(): void {
+  #assertRestartingNodesHoldLock(): void {
     for (const [node, { state: { phase } }] of this.worlds.entries()) {
       if (phase.kind !== "replacing" || !phase.handoff.isGated) continue;
       assert.ok(this.semaphore.holders.has(node), `node ${node} is in a handoff without holding a lock`);
@@ -147,7 +147,7 @@ function runFleetScenario(
     fleet.runFor(afterMs);
     if (action.kind === "edit") fleet.editBootstrap(`good${++edits}`, "good");
     else if (action.kind === "gate") fleet.semaphore.isReachable = action.isReachable;
-    else if (action.kind === "kill") fleet.kill(action.node);
+    else if (action.kind === "kill") fleet.killAndRestartSupervisor(action.node);
     else fleet.worlds[action.node]!.triggerRestart("signal");
   }
   fleet.semaphore.isReachable = true;

@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { Fact } from "../../lib/core/model/fact.ts";
-import { maxHandoffMs, maxSettleMs, maxStopMs } from "./world/time_limits.ts";
+import { maxHandoffMs, maxStopMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { anyScenario, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
@@ -147,7 +147,7 @@ property("after the last disturbance the service ends up serving or exited", any
     0,
   );
   world.responder.controlPlane = "none";
-  world.runFor(maxSettleMs(scenario.settings));
+  world.runFor(maxTimeToSteadyStateMs(scenario.settings));
   const { kind } = world.state.phase;
   assert.ok(kind === "serving" || kind === "ended", kind);
 });

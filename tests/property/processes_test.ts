@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "./check.ts";
-import { maxSettleMs, maxStopMs } from "./world/time_limits.ts";
+import { maxStopMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { anyScenario, onlySuccessorsFail, runScenario, type Scenario } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
 
@@ -58,7 +58,7 @@ property(
   anyScenario,
   { runs: 290 },
   (scenario) => {
-    const world = runScenario(scenario, maxSettleMs(scenario.settings));
+    const world = runScenario(scenario, maxTimeToSteadyStateMs(scenario.settings));
     const mayFail = scenario.actions.some(({ action }) => action.kind === "repair" && !action.works);
     fc.pre(world.state.phase.kind === "serving" && !mayFail);
     assert.equal(world.envoys.hasStaleInitializingFlag, false);

@@ -64,7 +64,7 @@ const anyEvent = fc.oneof(...Object.values(eventGenerators));
  * Sets an event's `attempt`, the id of the operation that it responds to, to a recently issued id. Random events then
  * often match a pending operation instead of being ignored as stale.
  */
-function withRecentAttempt(eventData: EventData, state: State, attemptsAgo: number): EventData {
+function withRecentOperationId(eventData: EventData, state: State, attemptsAgo: number): EventData {
   if (!("attempt" in eventData) || attemptsAgo < 0) return eventData;
   return { ...eventData, attempt: Math.max(0, state.attempts - attemptsAgo) };
 }
@@ -89,7 +89,7 @@ property(
     let state = transition(initialState, { kind: "start", atMs }, settings).state;
     for (const { eventData, aim, afterMs } of events) {
       atMs += afterMs;
-      const event: Event = { ...withRecentAttempt(eventData, state, aim), atMs };
+      const event: Event = { ...withRecentOperationId(eventData, state, aim), atMs };
       state = transition(deepFreeze(state), event, settings).state;
       assertValidState(state);
     }
@@ -108,7 +108,7 @@ property(
       for (const eventData of Object.values(events)) {
         for (let aim = -1; aim < 3; aim++) {
           assertValidState(
-            transition(deepFreeze(after), { ...withRecentAttempt(eventData, after, aim), atMs }, scenario.settings)
+            transition(deepFreeze(after), { ...withRecentOperationId(eventData, after, aim), atMs }, scenario.settings)
               .state,
           );
         }

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { maxSettleMs } from "./world/time_limits.ts";
+import { maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { pushScenario, runScenario } from "./world/scenario.ts";
 
@@ -20,7 +20,7 @@ property(
     const world = runScenario(scenario, 0, false);
     world.responder.controlPlane = "connected";
     for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
-    world.runFor(maxSettleMs(scenario.settings) + scenario.settings.binaryTrialMs);
+    world.runFor(maxTimeToSteadyStateMs(scenario.settings) + scenario.settings.binaryTrialMs);
     assert.deepEqual(world.violations.filter(({ rule }) => rule === "undone_started"), []);
     const { contents, state: { phase, switched } } = world;
     fc.pre(phase.kind === "serving");

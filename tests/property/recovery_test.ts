@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { maxSettleMs } from "./world/time_limits.ts";
+import { maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { onlySuccessorsFail, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
@@ -25,12 +25,12 @@ function servingBootstrapAndBinaryKey(world: SupervisorSimulation): string | und
   return phase.kind === "serving" ? phase.epoch.plan.key : undefined;
 }
 
-function runThenApplyValidChange(scenario: Scenario): SupervisorSimulation {
+function runScenarioThenApplyValidChange(scenario: Scenario): SupervisorSimulation {
   const world = runScenario(scenario, 0);
   clearFaults(world);
   world.editFile("binary", "x-good", "good");
   world.editFile("bootstrap", "b-good", "good");
-  world.runFor(maxSettleMs(scenario.settings));
+  world.runFor(maxTimeToSteadyStateMs(scenario.settings));
   return world;
 }
 
@@ -39,7 +39,7 @@ property(
   onlySuccessorsFail,
   { runs: 560 },
   (scenario) => {
-    const world = runThenApplyValidChange(scenario);
+    const world = runScenarioThenApplyValidChange(scenario);
     const hasDied = world.trace.some(({ facts }) => facts.some(({ kind }) => kind === "serving_epoch_died"));
     fc.pre(!(world.hasEnded && hasDied));
     // If the first start fails because its bootstrap or binary was replaced by a broken one, nothing ever serves.
@@ -54,7 +54,7 @@ property(
   scenarioWithoutStops,
   { runs: 450 },
   (scenario) => {
-    const world = runThenApplyValidChange(scenario);
+    const world = runScenarioThenApplyValidChange(scenario);
     // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
     const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
     fc.pre(!world.hasEnded && !isRolledBack);
@@ -69,7 +69,7 @@ property(
   (scenario) => {
     const world = runScenario(scenario, 0);
     clearFaults(world);
-    world.runFor(maxSettleMs(scenario.settings));
+    world.runFor(maxTimeToSteadyStateMs(scenario.settings));
     const { phase, seen, refused } = world.state;
     fc.pre(phase.kind === "serving" && seen.bootstrap?.kind === "usable" && seen.binary?.kind === "usable");
     const wanted = { bootstrapDigest: seen.bootstrap.digest, binaryDigest: seen.binary.digest };
@@ -86,7 +86,7 @@ property(
 property("without a trigger, nothing is preflighted or spawned", scenarioWithoutStops, { runs: 300 }, (scenario) => {
   const world = runScenario(scenario, 0);
   clearFaults(world);
-  world.runFor(maxSettleMs(scenario.settings));
+  world.runFor(maxTimeToSteadyStateMs(scenario.settings));
   const steps = world.trace.length;
   world.runFor(300_000);
   const later = world.trace.slice(steps).flatMap(({ effects }) => effects);
@@ -99,7 +99,7 @@ property(
   { runs: 270 },
   (scenario) => {
     const actions = scenario.actions.filter(({ action }) => action.kind !== "hangup" && action.kind !== "request");
-    const world = runScenario({ ...scenario, actions }, maxSettleMs(scenario.settings));
+    const world = runScenario({ ...scenario, actions }, maxTimeToSteadyStateMs(scenario.settings));
     const forks = new Map<string, number>();
     for (const { before, facts, effects } of world.trace) {
       fc.pre(!facts.some(({ kind }) => kind === "serving_epoch_died"));
@@ -129,7 +129,7 @@ property(
     );
     const world = runScenario({ ...scenario, actions, settings: { ...scenario.settings, onLostAdmin: "handoff" } }, 0);
     clearFaults(world);
-    world.runFor(maxSettleMs(scenario.settings));
+    world.runFor(maxTimeToSteadyStateMs(scenario.settings));
     fc.pre(world.state.phase.kind === "serving");
     assert.equal(world.state.phase.health.kind, "answering");
   },

@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { ADMIN_TIMEOUT_MS, maxHandoffMs, maxSettleMs } from "./world/time_limits.ts";
+import { ADMIN_TIMEOUT_MS, maxHandoffMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { runScenario, type Scenario, verdictScenario } from "./world/scenario.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
@@ -19,7 +19,7 @@ function rested(scenario: Scenario): SupervisorSimulation {
   world.responder.controlPlane = "connected";
   world.repairWorks = true;
   for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
-  world.runFor(maxSettleMs(scenario.settings) + 2 * (scenario.settings.verdict?.windowMs ?? 0));
+  world.runFor(maxTimeToSteadyStateMs(scenario.settings) + 2 * (scenario.settings.verdict?.windowMs ?? 0));
   return world;
 }
 

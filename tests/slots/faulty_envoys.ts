@@ -22,7 +22,7 @@ export async function crashingImage(name: string, directory: TempDir): Promise<I
   );
 }
 
-export async function incompatibleImage(name: string, directory: TempDir): Promise<ImageSpec> {
+export async function imageWithIncompatibleHotRestartVersion(name: string, directory: TempDir): Promise<ImageSpec> {
   return await wrappedEnvoyImage(
     name,
     directory,

@@ -5,13 +5,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { USER_CONTAINER, writeUserWorkload } from "../cluster/support/user_workload.ts";
+import { USER_CONTAINER, writeUserDaemonSetKustomizations } from "../cluster/support/user_workload.ts";
 import { PodHistory } from "../cluster/support/pods.ts";
 import { clusterTest, NAMESPACE } from "../cluster/support/fixture.ts";
 import { otherSlot, POLL_OPTIONS, type Slot, SlotsPod } from "../cluster/support/slots_pod.ts";
-import { writeImages } from "../support/images.ts";
+import { writeImageArchives } from "../support/images.ts";
 import { until } from "../support/until.ts";
-import { crashingImage, incompatibleImage } from "./faulty_envoys.ts";
+import { crashingImage, imageWithIncompatibleHotRestartVersion } from "./faulty_envoys.ts";
 
 const NAME = "epochd";
 const UPGRADES = 10;
@@ -46,7 +46,7 @@ await clusterTest(
   { level: "restricted" },
   async ({ cluster, directory, step }) => {
     const slots = new SlotsPod(cluster, NAMESPACE, NAME);
-    await step("install", () => slots.install("1.39.3", DRAIN));
+    await step("install", () => slots.installChartAndWait("1.39.3", DRAIN));
     const { uid } = await slots.pod();
 
     await step(
@@ -72,7 +72,7 @@ await clusterTest(
 
     await step("if the new image's Envoy crashes after LIVE, the previous slot serves again", async () => {
       await cluster.loadImages(
-        ...await writeImages([await crashingImage("localhost/envoy:crashes", directory)], directory.path),
+        ...await writeImageArchives([await crashingImage("localhost/envoy:crashes", directory)], directory.path),
       );
       await slots.setImage("b", "crashes");
       await slots.untilCanTakeOver("b");
@@ -92,8 +92,8 @@ await clusterTest(
     });
 
     await step("a drained takeover works in both directions between incompatible hot restart versions", async () => {
-      const image = await incompatibleImage("localhost/envoy:later", directory);
-      await cluster.loadImages(...await writeImages([image], directory.path));
+      const image = await imageWithIncompatibleHotRestartVersion("localhost/envoy:later", directory);
+      await cluster.loadImages(...await writeImageArchives([image], directory.path));
       await slots.setImage("b", "later");
       await until(
         "slot b reports that it cannot take over by hot restart",
@@ -118,7 +118,7 @@ await clusterTest(
         await step(`the pod recovers from kill -9 of ${victim} when ${moment}`, async () => {
           const from = await slots.waitForServingAndStandby();
           const to = otherSlot(from);
-          const image = (await slots.fetchSlotImages(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
+          const image = (await slots.fetchDesiredAndRunningImage(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
           await slots.setImage(to, image);
           await reach(slots, to);
           await slots.killSlotEpochd(victim === "the serving slot" ? from : to);
@@ -129,7 +129,7 @@ await clusterTest(
     }
 
     await step("the Kustomize components add two slots to an existing DaemonSet", async () => {
-      const { withEpochd } = writeUserWorkload(directory, ["epochd", "slots"]);
+      const { withEpochd } = writeUserDaemonSetKustomizations(directory, ["epochd", "slots"]);
       const own = new SlotsPod(cluster, NAMESPACE, "own", { a: USER_CONTAINER, b: "epochd-slot-b" });
       await slots.kubectl("apply", "-k", withEpochd);
       await until("the DaemonSet's pod exists", () => own.pod(), POLL_OPTIONS);

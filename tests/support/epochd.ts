@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { domainSockets, freeBaseId, removeSharedMemory } from "./envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets, removeSharedMemory } from "./envoy/base_ids.ts";
 import type { LogEvent, LogLines, WaitOptions } from "./log_lines.ts";
 import { LoggedProcess } from "./logged_process.ts";
 import { isAlive, processesWithArgument } from "./system/procfs.ts";
@@ -163,7 +163,7 @@ export function startEpochd(options: EpochdOptions): Epochd {
       const left = await findLeftoverEnvoys(envoyPids);
       for (const pid of left) Deno.kill(pid, "SIGKILL");
       await within("epochd's output to close", process.outputClosed);
-      await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
+      await until(`the sockets of base id ${baseId} are gone`, () => listHotRestartSockets(baseId).length === 0);
       removeSharedMemory(baseId);
       if (options.directory === undefined) await directory[Symbol.asyncDispose]();
       if (left.length > 0) throw new Error(`epochd left Envoys behind: ${left.join(", ")}\n${log.tail()}`);

@@ -104,7 +104,7 @@ export class SimulatedFleet {
   }
 
   /** Applies an operator step to the simulated API server. The pods react to it later, in `advanceTime`. */
-  apply(step: Step): void {
+  applyOperatorStep(step: Step): void {
     if (step.kind === "fail") {
       this.memory = { ...this.memory, failures: [...this.memory.failures, step.failure] };
     } else if (step.kind === "prove") this.memory = { proven: step.goal, failures: [] };
@@ -152,7 +152,8 @@ export class SimulatedFleet {
     const { bootstrap } = this.goal;
     const permission = node.approved?.find((word) => isApprovalFor(word, bootstrap));
     if (
-      node.bootstrap !== bootstrap && permission !== undefined && canApply(node, bootstrap, getRetryToken(permission))
+      node.bootstrap !== bootstrap && permission !== undefined &&
+      canApplyBootstrap(node, bootstrap, getRetryToken(permission))
     ) {
       node.refused = node.refused.filter((one) => one.bootstrap !== bootstrap);
       node.mark = getRetryToken(permission);
@@ -238,13 +239,13 @@ export class SimulatedFleet {
  * As in the real epochd, a node retries a rolled-back bootstrap only if the operator approves it with a new retry
  * token.
  */
-function canApply({ refused }: Node, bootstrap: string, retryToken: string | undefined): boolean {
+function canApplyBootstrap({ refused }: Node, bootstrap: string, retryToken: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
   return before === undefined || (before.isVerdict === true && retryToken !== undefined && retryToken !== before.mark);
 }
 
 /** Formats an operator step as one transcript line. */
-export function formatStep(step: Step): string {
+export function formatOperatorStep(step: Step): string {
   switch (step.kind) {
     case "wait":
       return `wait for ${step.for}`;

@@ -10,7 +10,7 @@ import { writeTar } from "../../tools/tar.ts";
 export type { ImageFile, ImageSpec } from "../../tools/image.ts";
 
 /** Writes the image to `out` as an archive that `docker load` accepts. */
-export async function writeImage(spec: ImageSpec, out: string): Promise<void> {
+export async function writeImageArchive(spec: ImageSpec, out: string): Promise<void> {
   const layerPath = `${out}.layer`;
   try {
     const config = buildImageConfig(spec, await writeLayer(spec, layerPath));

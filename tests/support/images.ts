@@ -8,7 +8,7 @@ import { listGlibcFiles } from "../../tools/glibc.ts";
 import { OWN_PROCESSOR } from "../../tools/processor.ts";
 import { buildImageSpec, IMAGE_USER } from "../../tools/release/image.ts";
 import { envoyPath, type EnvoyVersion } from "./envoy/envoys.ts";
-import { type ImageSpec, writeImage } from "./image.ts";
+import { type ImageSpec, writeImageArchive } from "./image.ts";
 
 /** Describes an image that contains only glibc and Envoy. It has no shell and no libgcc. */
 export async function envoyImage(version: EnvoyVersion, name: string): Promise<ImageSpec> {
@@ -37,10 +37,10 @@ export async function operatorImage(name: string): Promise<ImageSpec> {
 }
 
 /** Writes each image as an archive in `directory` and returns the paths. */
-export async function writeImages(specs: readonly ImageSpec[], directory: string): Promise<string[]> {
+export async function writeImageArchives(specs: readonly ImageSpec[], directory: string): Promise<string[]> {
   return await Promise.all(specs.map(async (spec) => {
     const path = `${directory}/${spec.name.replaceAll(/[^a-z0-9.]+/g, "-")}.tar`;
-    await writeImage(spec, path);
+    await writeImageArchive(spec, path);
     return path;
   }));
 }

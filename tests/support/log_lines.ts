@@ -51,7 +51,7 @@ export class LogLines {
   }
 
   /** Records that the process has exited, so that `waitFor` fails with `reason` instead of timing out. */
-  end(reason: string): void {
+  markProcessExited(reason: string): void {
     this.#endReason = reason;
   }
 
@@ -83,7 +83,7 @@ export class LogLines {
   /**
    * Discards all but the last `kept` lines and events, to limit memory in long runs. Invalidates indexes from `nextEventIndex()`.
    */
-  truncate(kept: number): void {
+  keepOnlyLast(kept: number): void {
     for (const list of [this.events, this.envoyLines, this.lines]) list.splice(0, Math.max(0, list.length - kept));
   }
 

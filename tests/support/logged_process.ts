@@ -46,7 +46,7 @@ export class LoggedProcess {
       this.exitStatus = status;
       // Do not wait for EOF, because an Envoy that is still running may hold the pipe open.
       for (let turn = 0; turn < TURNS_FOR_LAST_LINES && !isRead; turn++) await pause(1);
-      this.log.end(`${name} exited with ${JSON.stringify(status)}`);
+      this.log.markProcessExited(`${name} exited with ${JSON.stringify(status)}`);
       return status;
     });
   }

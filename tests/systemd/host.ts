@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { programFiles } from "../../lib/install/manifest.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { projectDir } from "../../tools/toolchain.ts";
-import { domainSockets, freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import type { CommandResult } from "../support/epochd.ts";
@@ -103,7 +103,7 @@ export async function bootSystemd(script: string, directory: TempDir, baseId: nu
       if (pid !== undefined) Deno.kill(pid, "SIGKILL");
       await child.status;
       await read;
-      await until(`the sockets of base id ${baseId} are gone`, () => domainSockets(baseId).length === 0);
+      await until(`the sockets of base id ${baseId} are gone`, () => listHotRestartSockets(baseId).length === 0);
       removeSharedMemory(baseId);
       await directory[Symbol.asyncDispose]();
     },

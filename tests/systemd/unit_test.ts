@@ -45,7 +45,7 @@ const EPOCHD = "/usr/local/bin/epochd";
  * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
  * machine.
  */
-async function freezeEpochd(host: Host, pid: number): Promise<void> {
+async function freezeEpochdAndShortenWatchdog(host: Host, pid: number): Promise<void> {
   Deno.kill(pid, "SIGSTOP");
   const asMain = ["systemd-notify", `--pid=${await host.show("MainPID")}`, "WATCHDOG_USEC=1000000"];
   const { code, stderr } = await host.run("env", "NOTIFY_SOCKET=/run/systemd/notify", ...asMain);
@@ -129,7 +129,7 @@ test("systemd restarts an epochd that hangs or is killed", async () => {
   assert.equal((await here.run("systemctl", "start", "epochd")).code, 0);
   for (const [signal, restarts] of [["SIGSTOP", "1"], ["SIGKILL", "2"]] as const) {
     const [pid] = here.pids("epochd") as [number];
-    if (signal === "SIGSTOP") await freezeEpochd(here, pid);
+    if (signal === "SIGSTOP") await freezeEpochdAndShortenWatchdog(here, pid);
     else Deno.kill(pid, signal);
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
@@ -180,7 +180,7 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
   const isAlone = async (epoch: number) => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serving`;
   const main = () => here.pids("epochd").at(-1)!;
   for (const [signal, restarts, epoch] of [["SIGKILL", "1", 1], ["SIGSTOP", "2", 2]] as const) {
-    if (signal === "SIGSTOP") await freezeEpochd(here, main());
+    if (signal === "SIGSTOP") await freezeEpochdAndShortenWatchdog(here, main());
     else Deno.kill(main(), signal);
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,

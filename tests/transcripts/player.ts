@@ -8,7 +8,7 @@ import type { EventData, TimerName } from "../../lib/core/model/event.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
 import { parseEvent } from "./script.ts";
-import { applySettings, DEFAULTS } from "./settings.ts";
+import { DEFAULTS, withSettingAssignments } from "./settings.ts";
 import { formatEffect, formatFact, formatState } from "./format.ts";
 
 /**
@@ -69,7 +69,7 @@ class Player {
     }
     const [word, ...args] = line.split(" ");
     if (word === "settings") {
-      this.#settings = applySettings(args, this.#settings);
+      this.#settings = withSettingAssignments(args, this.#settings);
       return this.#state === initialState ? [] : this.#processEvent({ kind: "settings" });
     }
     if (word === "serve") return this.#runShorthand(SERVE);

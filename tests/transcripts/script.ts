@@ -66,9 +66,9 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "start":
       return { kind: "start" };
     case "hup":
-      return triggerEvent("signal", [], false);
+      return buildRestartTriggerEvent("signal", [], false);
     case "request":
-      return triggerEvent(
+      return buildRestartTriggerEvent(
         "api",
         [args[0] ?? ""],
         args[1] === "force",
@@ -98,9 +98,9 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
-      return triggerEvent("config", [args[0] ?? ""], false, false, false, true);
+      return buildRestartTriggerEvent("config", [args[0] ?? ""], false, false, false, true);
     case "push":
-      return triggerEvent("push", [args[0] ?? ""], false, args[1] === "drained", false, true);
+      return buildRestartTriggerEvent("push", [args[0] ?? ""], false, args[1] === "drained", false, true);
     case "linked":
       return { kind: "links_written" };
     case "stop":
@@ -209,7 +209,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
     case "published":
       return { kind: "published", problem: args[0] === "ok" ? undefined : rest(0) };
     case "peers":
-      return { kind: "peers_observed", sentAtMs: nowMs, observation: parseObservation(args) };
+      return { kind: "peers_observed", sentAtMs: nowMs, observation: parsePeerObservation(args) };
     case "marker":
       return { kind: "marker", problem: args[0] === "ok" ? undefined : rest(0) };
     case "watch":
@@ -227,7 +227,7 @@ export function parseEvent(line: string, nowMs: number): EventData {
   }
 }
 
-function triggerEvent(
+function buildRestartTriggerEvent(
   source: "signal" | "api" | "push" | "config",
   requests: readonly string[],
   force: boolean,
@@ -295,7 +295,7 @@ function parseTraffic([flush, all, bad, slow]: readonly string[]): TrafficCounte
 }
 
 /** Parses the arguments of a transcript's `peers` line into an observation of the other supervisors on the node. */
-function parseObservation(args: readonly string[]): PeerObservation {
+function parsePeerObservation(args: readonly string[]): PeerObservation {
   const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
   const [beat, owner, answers, slots, relieved] = ["beat", "owner", "answers", "slots", "stands_in"].map(value);
   const relief = relieved === undefined ? {} : { standsInFor: parseInt(relieved), endsNow: relieved.endsWith(":now") };

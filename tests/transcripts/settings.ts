@@ -18,7 +18,7 @@ export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBud
  * applied. `slot=b` makes this epochd the pod's second Envoy container, and `slot=b:kubelet` also disables failover
  * between the containers.
  */
-export function applySettings(words: readonly string[], base: Settings): Settings {
+export function withSettingAssignments(words: readonly string[], base: Settings): Settings {
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");
     if (name === "slot") return [name, { name: value.slice(0, 1), failover: !value.endsWith(":kubelet") }];

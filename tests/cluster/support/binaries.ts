@@ -18,7 +18,7 @@ export const kubectlPath: string = join(clusterDir, "bin/kubectl");
  * Builds helm and Kubernetes if they are missing or outdated. Returns the reason to skip the tests if that is
  * impossible.
  */
-export async function binariesSkipReason(): Promise<string | undefined> {
+export async function buildKubernetesOrSkipReason(): Promise<string | undefined> {
   if (Deno.build.os !== "linux") return "Linux is needed";
   if (!await hasProgram("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
   if (!await hasProgram("go")) return undefined;

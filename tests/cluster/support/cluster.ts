@@ -6,9 +6,17 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { CLUSTER_PACKAGES, findMissingPackages } from "../../../tools/test/requirements.ts";
-import { writeImage } from "../../support/image.ts";
+import { writeImageArchive } from "../../support/image.ts";
 import { tempDir } from "../../support/tempdir.ts";
-import { binariesSkipReason, clusterDir, hasProgram, helmPath, kubectlPath, lastLine, nodeDir } from "./binaries.ts";
+import {
+  buildKubernetesOrSkipReason,
+  clusterDir,
+  hasProgram,
+  helmPath,
+  kubectlPath,
+  lastLine,
+  nodeDir,
+} from "./binaries.ts";
 
 /** IP address of node1, which runs the control plane and the test traffic. */
 export const NODE_ADDRESS = "10.99.0.1";
@@ -34,7 +42,7 @@ export async function clusterSkipReason(): Promise<string | undefined> {
   if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
   const namespaces = await runWithClusterEnv("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
-  const binaries = await binariesSkipReason();
+  const binaries = await buildKubernetesOrSkipReason();
   if (binaries !== undefined) return binaries;
   const pause = await new Deno.Command("bash", { args: [join(nodeDir, "pause.sh")], stdout: "null" }).output();
   return pause.success ? undefined : `pause.sh failed: ${lastLine(pause.stderr)}`;
@@ -68,7 +76,7 @@ export class Cluster implements AsyncDisposable {
       await using directory = tempDir();
       const pause = directory.at("pause.tar");
       const files = [{ path: "/pause", from: join(clusterDir, "img/pause"), mode: 0o755 }];
-      await writeImage({ name: "localhost/pause:1", files, entrypoint: ["/pause"] }, pause);
+      await writeImageArchive({ name: "localhost/pause:1", files, entrypoint: ["/pause"] }, pause);
       await runNodeScript("up.sh", [pause, ...archives], size);
       return cluster;
     } catch (error) {
@@ -78,7 +86,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Leaves the cluster running after this process exits. Run down.sh to stop it. */
-  async keepRunning(): Promise<void> {
+  async keepRunningAfterExit(): Promise<void> {
     await Deno.writeTextFile(join(clusterDir, "run/kept"), "");
     this.lock.close();
   }
@@ -88,12 +96,12 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Runs a command in node1's network namespace. Does not throw on a non-zero exit code. */
-  async runOnNode(command: string, args: readonly string[]): Promise<CommandResult> {
+  async runInNodeNetwork(command: string, args: readonly string[]): Promise<CommandResult> {
     return await runWithClusterEnv("nsenter", [`--net=${NETNS}`, command, ...args]);
   }
 
   /** Spawns a long-running command in node1's network namespace. */
-  spawnOnNode(command: string, args: readonly string[]): Deno.ChildProcess {
+  spawnInNodeNetwork(command: string, args: readonly string[]): Deno.ChildProcess {
     return new Deno.Command("nsenter", {
       args: [`--net=${NETNS}`, command, ...args],
       cwd: "/",
@@ -109,7 +117,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   async tryKubectl(...args: string[]): Promise<CommandResult> {
-    return await this.runOnNode(kubectlPath, args);
+    return await this.runInNodeNetwork(kubectlPath, args);
   }
 
   // deno-lint-ignore no-explicit-any
@@ -118,8 +126,8 @@ export class Cluster implements AsyncDisposable {
   }
 
   /** Spawns kubectl to stream a watch request. It prints one JSON object per line until it is killed. */
-  watch(path: string): Deno.ChildProcess {
-    return this.spawnOnNode(kubectlPath, ["get", "--raw", path]);
+  spawnKubectlWatch(path: string): Deno.ChildProcess {
+    return this.spawnInNodeNetwork(kubectlPath, ["get", "--raw", path]);
   }
 
   async apply(manifest: unknown, namespace = "default"): Promise<void> {
@@ -128,7 +136,7 @@ export class Cluster implements AsyncDisposable {
 
   /** Runs kubectl with `input` on its stdin, and throws if it fails. */
   async kubectlWithInput(input: string, ...args: string[]): Promise<void> {
-    const child = this.spawnOnNode(kubectlPath, args);
+    const child = this.spawnInNodeNetwork(kubectlPath, args);
     const writer = child.stdin.getWriter();
     await writer.write(new TextEncoder().encode(input));
     await writer.close();
@@ -138,7 +146,7 @@ export class Cluster implements AsyncDisposable {
 
   /** Runs kubectl with a file as its stdin, like `kubectl ... < FILE`. */
   async kubectlWithStdinFile(path: string, ...args: string[]): Promise<CommandResult> {
-    const child = this.spawnOnNode(kubectlPath, args);
+    const child = this.spawnInNodeNetwork(kubectlPath, args);
     const file = await Deno.open(path);
     const [{ code, stdout }] = await Promise.all([
       child.output(),
@@ -170,7 +178,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   async tryHelm(...args: string[]): Promise<CommandResult> {
-    return await this.runOnNode(helmPath, args);
+    return await this.runInNodeNetwork(helmPath, args);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -182,7 +190,7 @@ export class Cluster implements AsyncDisposable {
   }
 
   private async runOrThrow(command: string, args: readonly string[]): Promise<CommandResult> {
-    const result = await this.runOnNode(command, args);
+    const result = await this.runInNodeNetwork(command, args);
     if (result.code !== 0) throw new CommandFailure(`${command} ${args.join(" ")}`, result);
     return result;
   }

@@ -27,7 +27,7 @@ export function processesOfPod(uid: string): NodeProcess[] {
 }
 
 /** Lists a directory in a node's mount namespace. Each node has its own /run and /dev/shm. */
-export function listOnNode(path: string, node = "node1"): string[] {
+export function listDirectoryOnNode(path: string, node = "node1"): string[] {
   try {
     return Array.from(Deno.readDirSync(`/proc/${nodeInitPid(node)}/root${path}`), ({ name }) => name).sort();
   } catch (error) {

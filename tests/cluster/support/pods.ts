@@ -50,7 +50,7 @@ export class PodHistory implements AsyncDisposable {
     private readonly release: string,
   ) {
     const query = `watch=1&labelSelector=${encodeURIComponent(labelSelector(release))}`;
-    this.#child = cluster.watch(`/api/v1/namespaces/${namespace}/pods?${query}`);
+    this.#child = cluster.spawnKubectlWatch(`/api/v1/namespaces/${namespace}/pods?${query}`);
     this.#read = this.#recordWatchEvents();
   }
 

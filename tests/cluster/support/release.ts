@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { projectDir } from "../../../tools/toolchain.ts";
 import { bootstrapText } from "../../support/envoy/bootstrap.ts";
 import type { EnvoyVersion } from "../../support/envoy/envoys.ts";
-import { envoyImage, epochdImage, writeImages } from "../../support/images.ts";
+import { envoyImage, epochdImage, writeImageArchives } from "../../support/images.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { type Cluster, type CommandResult, NODE_ADDRESS } from "./cluster.ts";
 
@@ -17,9 +17,12 @@ export const LISTEN_PORT = 10_000;
 export const ADMIN_PORT = 9_901;
 
 /** Writes archives of the Envoy and epochd images that the chart tests use, and returns their paths. */
-export async function writeChartImages(versions: readonly EnvoyVersion[], directory: string): Promise<string[]> {
+export async function writeEnvoyAndEpochdImageArchives(
+  versions: readonly EnvoyVersion[],
+  directory: string,
+): Promise<string[]> {
   const envoys = await Promise.all(versions.map((version) => envoyImage(version, `localhost/envoy:${version}`)));
-  return await writeImages([...envoys, await epochdImage("localhost/epochd:test")], directory);
+  return await writeImageArchives([...envoys, await epochdImage("localhost/epochd:test")], directory);
 }
 
 /**
@@ -57,8 +60,8 @@ export class HelmRelease {
   ) {}
 
   /** Installs or upgrades the release and waits for the rollout. Throws with helm's error output on failure. */
-  async upgrade(values: ReleaseValues, ...more: string[]): Promise<void> {
-    const result = await this.tryUpgrade(values, ...more);
+  async installOrUpgradeAndWait(values: ReleaseValues, ...more: string[]): Promise<void> {
+    const result = await this.tryInstallOrUpgrade(values, ...more);
     if (result.code !== 0) throw new Error(`helm upgrade failed: ${result.stderr}`);
     await this.waitForRollout();
   }
@@ -71,7 +74,7 @@ export class HelmRelease {
     await this.cluster.kubectl("-n", this.namespace, "rollout", "status", `ds/${this.name}`, "--timeout=180s");
   }
 
-  async tryUpgrade(values: ReleaseValues, ...more: string[]): Promise<CommandResult> {
+  async tryInstallOrUpgrade(values: ReleaseValues, ...more: string[]): Promise<CommandResult> {
     await using directory = tempDir();
     const bootstrap = directory.write("envoy.yaml", buildChartBootstrap(values.generation, values.listenPort));
     const settings = {

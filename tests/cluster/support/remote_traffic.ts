@@ -27,7 +27,7 @@ export class RemoteTraffic implements AsyncDisposable {
 
   static async start(cluster: Cluster, options: RemoteTrafficOptions): Promise<RemoteTraffic> {
     const args = ["run", "--quiet", "--allow-all", MAIN, JSON.stringify(options)];
-    const traffic = new RemoteTraffic(cluster.spawnOnNode(Deno.execPath(), args));
+    const traffic = new RemoteTraffic(cluster.spawnInNodeNetwork(Deno.execPath(), args));
     await traffic.#readResponse();
     return traffic;
   }

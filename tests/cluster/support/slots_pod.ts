@@ -38,9 +38,12 @@ export class SlotsPod {
    * Installs the chart, and waits until the pod's first Envoy container (slot a) serves and the second is ready to take
    * over.
    */
-  async install(envoyVersion: "1.39.3" | "1.40.0", more: Readonly<Record<string, string | number>>): Promise<void> {
+  async installChartAndWait(
+    envoyVersion: "1.39.3" | "1.40.0",
+    more: Readonly<Record<string, string | number>>,
+  ): Promise<void> {
     const set = { "hotRestart.slots": true, "settings.drain_time": "2s", ...more };
-    const { code, stderr } = await this.releases.a.tryUpgrade({ generation: "first", envoyVersion, set });
+    const { code, stderr } = await this.releases.a.tryInstallOrUpgrade({ generation: "first", envoyVersion, set });
     if (code !== 0) throw new Error(`helm upgrade failed: ${stderr}`);
     await until("the pod is Ready", async () => (await this.pod().catch(() => undefined))?.ready, POLL_OPTIONS);
     await this.waitForServingAndStandby("a");
@@ -78,7 +81,7 @@ export class SlotsPod {
    * the old container still responds briefly after an image change.
    */
   async canTakeOver(slot: Slot): Promise<boolean> {
-    const { wanted, runs } = await this.fetchSlotImages(slot);
+    const { wanted, runs } = await this.fetchDesiredAndRunningImage(slot);
     if (wanted !== runs) return false;
     const { phase, step } = await this.status(slot) ?? {};
     return phase === "standing_by" && step === "able";
@@ -109,7 +112,7 @@ export class SlotsPod {
     await this.kubectl("set", "image", `pod/${(await this.pod()).name}`, `${container}=localhost/envoy:${tag}`);
   }
 
-  async fetchSlotImages(slot: Slot): Promise<{ readonly wanted: string; readonly runs: string }> {
+  async fetchDesiredAndRunningImage(slot: Slot): Promise<{ readonly wanted: string; readonly runs: string }> {
     const { spec, status } = await this.cluster.kubectlJson(
       "-n",
       this.namespace,

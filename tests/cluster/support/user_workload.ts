@@ -52,7 +52,7 @@ function daemonSet(): unknown {
  * Writes two kustomizations, one for the plain DaemonSet and one that adds the named epochd components. Returns their
  * paths.
  */
-export function writeUserWorkload(
+export function writeUserDaemonSetKustomizations(
   directory: TempDir,
   names: readonly string[] = ["epochd"],
 ): { readonly plain: string; readonly withEpochd: string } {

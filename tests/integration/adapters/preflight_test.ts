@@ -4,7 +4,7 @@ import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
 import { EnvoyPreflight } from "../../../lib/adapters/envoy/preflight.ts";
 import { Snapshots } from "../../../lib/adapters/envoy/snapshots.ts";
 import type { PreflightOutcome, PreflightRequest } from "../../../lib/runtime/service/ports.ts";
-import { domainSockets, freeBaseId, hasSharedMemory } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, hasSharedMemory, listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -55,7 +55,7 @@ for (const version of ENVOY_VERSIONS) {
       const again = await run(undefined);
       strictEqual(again.kind === "passed" && again.cached, true);
       strictEqual(hasSharedMemory(baseId), false);
-      deepStrictEqual(domainSockets(baseId), []);
+      deepStrictEqual(listHotRestartSockets(baseId), []);
     }));
 
   Deno.test(`preflight, Envoy ${version}: each refusal gives Envoy's reason in one line, even with logging off`, () =>

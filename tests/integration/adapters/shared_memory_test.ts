@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { segmentFlags } from "../../support/envoy/base_ids.ts";
+import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
@@ -13,12 +13,12 @@ for (const version of ENVOY_VERSIONS) {
     const broken = envoy.dir.write("broken.yaml", "admin: {address");
     const dead = envoy.start(1, { plan: { bootstrapPath: broken } });
     strictEqual((await dead.exit).code !== 0, true);
-    strictEqual(segmentFlags(envoy.baseId) & 1n, 1n);
+    strictEqual(readSharedMemoryFlags(envoy.baseId) & 1n, 1n);
     const inspection = await envoy.segment.inspect();
     strictEqual(inspection.kind === "present" && inspection.initializing, true);
     strictEqual((await envoy.start(1).exit).code !== 0, true, "Envoy started although INITIALIZING was still set");
     deepStrictEqual(await envoy.segment.clearInitializingFlag(), { kind: "cleared" });
-    strictEqual(segmentFlags(envoy.baseId), 0n);
+    strictEqual(readSharedMemoryFlags(envoy.baseId), 0n);
     await envoy.startLive(1);
     strictEqual((await fetchOnce({ port: envoy.listenPort }, { path: "/direct" })).status, 200);
   });

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { domainSockets, freeBaseId, hasSharedMemory } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, hasSharedMemory, listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { runEpochd } from "../../support/epochd.ts";
@@ -303,7 +303,7 @@ for (const { input, flags = {}, extraArgs = [], prepare = () => {}, code, stderr
       "stderr must contain no stack trace or unformatted value",
     );
     assert.deepEqual(processesWithArgument("--base-id", String(baseId)), []);
-    assert.deepEqual([hasSharedMemory(baseId), domainSockets(baseId)], [false, []]);
+    assert.deepEqual([hasSharedMemory(baseId), listHotRestartSockets(baseId)], [false, []]);
     if (code === 2) {
       assert.equal(existsSync(directory.at("run", "state", "bootstrap")), false, "no snapshot may be written");
     }

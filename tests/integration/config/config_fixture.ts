@@ -5,7 +5,7 @@
  */
 import { stringify } from "yaml";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
-import { domainSockets, freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, startEpochd } from "../../support/epochd.ts";
 import { freePorts } from "../../support/ports.ts";
@@ -149,7 +149,7 @@ export function createConfigFixture(): ConfigFixture {
       for (const epochd of started.toReversed()) await epochd[Symbol.asyncDispose]();
       for (const { name, findPids, baseId } of services) {
         await until(`no Envoy of ${name} is left`, () => findPids().length === 0);
-        await until(`the sockets of ${name} are gone`, () => domainSockets(baseId).length === 0);
+        await until(`the sockets of ${name} are gone`, () => listHotRestartSockets(baseId).length === 0);
         removeSharedMemory(baseId);
       }
       await directory[Symbol.asyncDispose]();

@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
-import { domainSockets } from "../../support/envoy/base_ids.ts";
+import { listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { argvOf, isAlive } from "../../support/system/procfs.ts";
 import { pause, until } from "../../support/until.ts";
@@ -148,7 +148,7 @@ Deno.test(`random kills and pauses fail no request and leave no process behind (
   await until("no Envoy is left", () => host.findEnvoys().size === 0);
   await until("no launcher is left", () => host.findLaunchers().length === 0);
   await until("no stand-in is left", () => findStandInPids(host).length === 0);
-  await until("no socket is left", () => domainSockets(host.node.baseId).length === 0);
+  await until("no socket is left", () => listHotRestartSockets(host.node.baseId).length === 0);
 });
 
 async function isReady(one: SupervisorProcess): Promise<boolean> {

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { segmentFlags } from "../../support/envoy/base_ids.ts";
+import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
 import { isAlive, readProcessInfo } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
@@ -35,7 +35,7 @@ for (
     const next = await host.startServing();
     await next.waitForEvent("ready_changed", ({ ready }) => ready === true);
     assertNoFailures(await traffic.stop());
-    assert.equal(segmentFlags(host.node.baseId), 0n);
+    assert.equal(readSharedMemoryFlags(host.node.baseId), 0n);
     assert.equal(await next.stop(), 0);
     assert.deepEqual([...host.findEnvoys()], []);
   });

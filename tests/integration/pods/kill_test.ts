@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { segmentFlags } from "../../support/envoy/base_ids.ts";
+import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { freePorts } from "../../support/ports.ts";
 import { pause, until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
@@ -36,7 +36,7 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
     // Make sure that at least one Envoy gets as far as waiting for xDS, even on a busy machine.
     if (moment === KILL_POINTS - 2) await joining.waitForEvent("epoch_progress");
     await joining.kill();
-    if (segmentFlags(node.baseId) % 2n === 1n) poisoned++;
+    if (readSharedMemoryFlags(node.baseId) % 2n === 1n) poisoned++;
     assert.equal(old.exitStatus, undefined);
   }
   assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
@@ -50,7 +50,7 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   assertNoFailures(await traffic.stop());
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   assert.ok(Number(next.eventsNamed("epoch_live")[0]?.epoch) > epoch);
-  assert.equal(segmentFlags(node.baseId), 0n);
+  assert.equal(readSharedMemoryFlags(node.baseId), 0n);
   assert.equal(await old.stop(), 0);
 });
 

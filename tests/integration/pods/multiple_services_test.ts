@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { domainSockets, freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../support/envoy/bootstrap.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { startEpochd } from "../../support/epochd.ts";
@@ -63,7 +63,7 @@ Deno.test("when two services are taken over one at a time, the old supervisor ex
       await until(`no process of base id ${baseId} is left`, () => {
         const left = processesWithArgument("--base-id", String(baseId));
         for (const pid of left) Deno.kill(pid, "SIGKILL");
-        return left.length === 0 && domainSockets(baseId).length === 0;
+        return left.length === 0 && listHotRestartSockets(baseId).length === 0;
       });
       removeSharedMemory(baseId);
     }

@@ -10,7 +10,12 @@ import fc from "fast-check";
 import { compileStandInWithCustomCompiler, ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { zig } from "../../../tools/native/probe.ts";
 import { exitCodes } from "../../../lib/native/stand_in/exit_codes.ts";
-import { domainSockets, freeBaseId, freeLargeBaseId, socketNumber } from "../../support/envoy/base_ids.ts";
+import {
+  freeBaseId,
+  freeLargeBaseId,
+  hotRestartSocketNumber,
+  listHotRestartSockets,
+} from "../../support/envoy/base_ids.ts";
 import { DatagramSocket, fromHex } from "../../support/system/datagrams.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -59,7 +64,9 @@ async function startStandInProcess(
   exit.then(() => isOver = true);
   await until(
     "it stands",
-    () => isOver || domainSockets(baseId).includes(`envoy_domain_socket_parent_${socketNumber(baseId, 1)}`),
+    () =>
+      isOver ||
+      listHotRestartSockets(baseId).includes(`envoy_domain_socket_parent_${hotRestartSocketNumber(baseId, 1)}`),
   );
   return {
     pid: child.pid,
@@ -74,8 +81,9 @@ async function startStandInProcess(
 }
 
 function bindFakeSuccessorSocket(baseId: number, { slot = 2, padded = true } = {}): Promise<DatagramSocket> {
-  const name = `envoy_domain_socket_child_${socketNumber(baseId, slot)}`;
-  return new DatagramSocket(name, `envoy_domain_socket_parent_${socketNumber(baseId, 1)}`, padded).untilBound();
+  const name = `envoy_domain_socket_child_${hotRestartSocketNumber(baseId, slot)}`;
+  return new DatagramSocket(name, `envoy_domain_socket_parent_${hotRestartSocketNumber(baseId, 1)}`, padded)
+    .untilBound();
 }
 
 function countReceivedDatagrams(socket: DatagramSocket, hex: string): number {

@@ -13,7 +13,7 @@ import { readBody } from "../../../lib/adapters/http/http_body.ts";
 import { findEndOfHeaders, normalizeTarget, parseRequestHead } from "../../../lib/http/request_head.ts";
 import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
 import { parseKeys } from "../../../lib/api/auth/keys.ts";
-import { parameters, property } from "../check.ts";
+import { fastCheckParameters, property } from "../check.ts";
 
 const encoder = new TextEncoder();
 const anyBytes = fc.uint8Array({ maxLength: 400 });
@@ -163,7 +163,7 @@ Deno.test("the HTTP client turns any bytes into a response or a deliberate error
       }
       assert.equal(connection.isOpen, false);
     }),
-    parameters(2_000),
+    fastCheckParameters(2_000),
   );
 });
 
@@ -178,7 +178,7 @@ Deno.test("a request body is decoded the same however its bytes are split", asyn
       const { text } = await readSplitBody(bytes, cuts, length, false);
       assert.equal(text, String.fromCharCode(...bytes.subarray(0, length)));
     }),
-    parameters(1_500),
+    fastCheckParameters(1_500),
   );
 });
 

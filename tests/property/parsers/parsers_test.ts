@@ -30,7 +30,7 @@ const digest = fc.string({ unit: fc.constantFrom(..."0123456789abcdef"), minLeng
 const anyName = fc.string({ unit: fc.constantFrom(..."ab ()0:@/.-_"), maxLength: 15 });
 
 /** Corrupts the generated text by deleting, inserting or replacing random ranges. */
-function corrupt(text: fc.Arbitrary<string>): fc.Arbitrary<string> {
+function withRandomCorruption(text: fc.Arbitrary<string>): fc.Arbitrary<string> {
   const junk = fc.constantFrom(
     "",
     " ",
@@ -74,10 +74,15 @@ property("/proc/PID/stat is parsed correctly for any process name", stat, { runs
   assert.deepEqual(parseProcStat(text), { ...one, cpuTicks: 14 });
 });
 
-property("a corrupt /proc/PID/stat yields integers or undefined", corrupt(statText), { runs: 500 }, (text) => {
-  const read = parseProcStat(text);
-  if (read !== undefined) assert.ok(Number.isInteger(read.pid) && Number.isInteger(read.startTicks));
-});
+property(
+  "a corrupt /proc/PID/stat yields integers or undefined",
+  withRandomCorruption(statText),
+  { runs: 500 },
+  (text) => {
+    const read = parseProcStat(text);
+    if (read !== undefined) assert.ok(Number.isInteger(read.pid) && Number.isInteger(read.startTicks));
+  },
+);
 
 const inetText = fc.array(
   fc.record({ port: natural(65_535), uid: natural(), inode: natural(), state: fc.constantFrom("0A", "01", "07") }),
@@ -98,7 +103,7 @@ const inetText = fc.array(
 
 property(
   "no socket in /proc/net/tcp or udp is reported in two states, even if the file is corrupt",
-  fc.oneof(inetText, corrupt(inetText)),
+  fc.oneof(inetText, withRandomCorruption(inetText)),
   {
     runs: 500,
   },
@@ -120,7 +125,7 @@ const unixText = fc.array(fc.tuple(natural(), fc.oneof(socketName, anyName)), { 
 
 property(
   "only sockets of the requested base id are returned from /proc/net/unix, even if it is corrupt",
-  fc.tuple(fc.oneof(unixText, corrupt(unixText)), natural(9_999)),
+  fc.tuple(fc.oneof(unixText, withRandomCorruption(unixText)), natural(9_999)),
   {
     runs: 500,
   },
@@ -163,7 +168,7 @@ const records = fc.constantFrom(
 
 property(
   "corrupt heartbeat, ready marker, launch and exit records yield valid numbers or undefined",
-  corrupt(records),
+  withRandomCorruption(records),
   {
     runs: 1_000,
   },
@@ -203,7 +208,7 @@ const ownerWithOddField = fc.tuple(fc.constantFrom(...Object.keys(owner), "port"
 
 property(
   "a corrupt owner record yields valid numbers or undefined",
-  fc.oneof({ weight: 1, arbitrary: corrupt(fc.constant(JSON.stringify(owner))) }, {
+  fc.oneof({ weight: 1, arbitrary: withRandomCorruption(fc.constant(JSON.stringify(owner))) }, {
     weight: 4,
     arbitrary: ownerWithOddField,
   }),
@@ -235,7 +240,7 @@ const trialText = fc.oneof(
 
 property(
   "a corrupt trial record never yields anything but valid digests",
-  fc.oneof(trialText, corrupt(trialText)),
+  fc.oneof(trialText, withRandomCorruption(trialText)),
   {
     runs: 600,
   },
@@ -258,7 +263,7 @@ const machine = fc.constantFrom(
 
 property(
   "corrupt CPU, cgroup and mount files yield a number or undefined",
-  corrupt(machine),
+  withRandomCorruption(machine),
   { runs: 500 },
   (text) => {
     for (const read of [parseAffinity(text), parseCpuMax(text)]) assert.ok(read === undefined || !Number.isNaN(read));

@@ -225,7 +225,7 @@ export class Node {
     return this.#admin === envoy && envoy.state !== "dead";
   }
 
-  drain(envoy: Envoy, drainTimeMs: number): void {
+  stopAcceptingAfterDrainTime(envoy: Envoy, drainTimeMs: number): void {
     this.scheduler.schedule(drainTimeMs, () => envoy.accepts = false);
   }
 

@@ -45,7 +45,7 @@ export abstract class NodeSimulation {
     for (let left = ms; left > 0; left -= STEP_MS) {
       const tookMs = Math.min(STEP_MS, left);
       const untilMs = this.scheduler.nowMs + tookMs;
-      while (this.scheduler.runNext(untilMs)) { /* run all tasks that are due */ }
+      while (this.scheduler.runNextTaskDueBy(untilMs)) { /* run all tasks that are due */ }
       const hasServed = this.node.envoys.some(({ state, accepts }) => accepts || state === "live");
       if (hasServed && !this.node.isServing) {
         this.gapMs += tookMs;

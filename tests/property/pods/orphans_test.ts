@@ -11,7 +11,7 @@ import { property } from "../check.ts";
 import {
   type Action,
   assertNoViolations,
-  assertSteadyState,
+  assertOneEnvoyServesAndLockIsFree,
   podScenario,
   PodSimulation,
   runningPods,
@@ -30,7 +30,7 @@ const events = fc.oneof(
 );
 
 /** Runs a scenario in which the Envoys of a killed supervisor keep running. */
-function simulate(scenario: Scenario): PodSimulation {
+function simulateWithSurvivingEnvoys(scenario: Scenario): PodSimulation {
   return new PodSimulation({ ...scenario, whenSuperseded: "exit", drain: "full_time" }, SERVE);
 }
 
@@ -39,11 +39,11 @@ property(
   podScenario(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {
-    const simulation = simulate(scenario);
+    const simulation = simulateWithSurvivingEnvoys(scenario);
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
-    assertSteadyState(simulation);
+    assertOneEnvoyServesAndLockIsFree(simulation);
   },
 );
 
@@ -52,7 +52,7 @@ property(
   podScenario(events, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 300 },
   (scenario) => {
-    const simulation = simulate(scenario);
+    const simulation = simulateWithSurvivingEnvoys(scenario);
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
@@ -71,7 +71,7 @@ property(
   ),
   { runs: 500 },
   (scenario) => {
-    const simulation = simulate(scenario);
+    const simulation = simulateWithSurvivingEnvoys(scenario);
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     if (runningPods(simulation).length > 0) {
@@ -85,8 +85,8 @@ property(
   podScenario(events, fc.constant([])),
   { runs: 500 },
   (scenario) => {
-    const simulation = simulate(scenario);
-    for (const pod of runningPods(simulation)) pod.submit({ kind: "stop", source: "SIGTERM" });
+    const simulation = simulateWithSurvivingEnvoys(scenario);
+    for (const pod of runningPods(simulation)) pod.submitEvent({ kind: "stop", source: "SIGTERM" });
     simulation.runFor(120_000);
     assertNoViolations(simulation);
     for (const pod of simulation.pods) assert.ok(pod.hasExited, simulation.formatTimeline());

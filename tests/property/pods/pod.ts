@@ -51,9 +51,9 @@ export class Pod {
 
   /** @param activeSlot Which of the pod's two Envoy containers the pod annotation selects to serve at startup. */
   constructor(readonly node: Node, readonly index: number, public settings: Settings, activeSlot?: PodSlot) {
-    this.#timers = new VirtualTimers(node.scheduler, (name) => this.submit({ kind: "timer", name }));
-    if (activeSlot !== undefined) this.submit({ kind: "slot_named", slot: activeSlot });
-    this.submit({ kind: "start" });
+    this.#timers = new VirtualTimers(node.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
+    if (activeSlot !== undefined) this.submitEvent({ kind: "slot_named", slot: activeSlot });
+    this.submitEvent({ kind: "start" });
   }
 
   get #standIns(): readonly StandInProcess[] {
@@ -72,7 +72,7 @@ export class Pod {
     return this.node.living.filter(({ pod }) => pod === this.index);
   }
 
-  submit(event: EventData): void {
+  submitEvent(event: EventData): void {
     if (this.hasExited) return;
     this.#eventQueue.push(event);
     if (this.#isStepping) return;
@@ -87,7 +87,7 @@ export class Pod {
     source: "signal" | "api",
     how: { readonly takeover?: boolean; readonly drained?: boolean } = {},
   ): void {
-    this.submit({
+    this.submitEvent({
       kind: "trigger",
       trigger: { source, requests: [], when: "always", force: false, jitter: 0, ...how },
     });
@@ -100,7 +100,7 @@ export class Pod {
   }
 
   /** Kills the supervisor. Its Envoys are killed too, as in a container, unless they are configured to outlive it. */
-  kill(): void {
+  killSupervisor(): void {
     this.isKilled = true;
     const outlives = this.settings.onSupervisorDeath === "serve";
     if (!outlives) { for (const envoy of this.envoys) this.node.signal(envoy, "SIGKILL"); }
@@ -134,7 +134,7 @@ export class Pod {
     switch (effect.kind) {
       case "preflight":
         return this.#scheduleAfterRandomDelay(1, 250, () => {
-          this.submit({
+          this.submitEvent({
             kind: "preflight_passed",
             attempt: effect.attempt,
             plan: this.#buildEnvoyLaunchPlan(),
@@ -145,9 +145,9 @@ export class Pod {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
         node.spawnEnvoy(this.index, attempt, epoch, this.isStuck, (exit) => {
-          this.#scheduleAfterRandomDelay(0, 20, () => this.submit({ kind: "child_exited", attempt, exit }));
+          this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit }));
         });
-        return this.submit({ kind: "spawned", attempt, pid: 1_000 + attempt });
+        return this.submitEvent({ kind: "spawned", attempt, pid: 1_000 + attempt });
       }
       case "signal": {
         const envoy = this.#findEnvoy(effect.attempt);
@@ -174,47 +174,51 @@ export class Pod {
           const response = identity === undefined
             ? { kind: "silent", why: "refused", detail: "refused" } as const
             : { kind: "answered", identity } as const;
-          this.submit({ kind: "identity", attempt, sentAtMs, response });
+          this.submitEvent({ kind: "identity", attempt, sentAtMs, response });
         });
       }
       case "query_inventory": {
         const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           const inventory = node.adminServerInfo() === undefined ? undefined : { listeners: 1, clusters: 1 };
-          this.submit({ kind: "inventory", attempt: effect.attempt, sentAtMs, inventory });
+          this.submitEvent({ kind: "inventory", attempt: effect.attempt, sentAtMs, inventory });
         });
       }
       case "query_connections":
         return this.#scheduleAfterRandomDelay(1, 30, () => {
-          this.submit({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
+          this.submitEvent({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
         });
       case "query_remaining_connections":
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           if (envoy === undefined) return;
-          const held = this.#drains.countConnections(effect.attempt, node.random.between(0, 1), node.scheduler.nowMs);
-          this.submit({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
+          const held = this.#drains.simulateRemainingConnections(
+            effect.attempt,
+            node.random.between(0, 1),
+            node.scheduler.nowMs,
+          );
+          this.submitEvent({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
         });
       case "query_vitals":
         return this.#scheduleAfterRandomDelay(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           const alive = envoy !== undefined;
           const listens = { admin: alive && node.holdsAdminAddress(envoy), traffic: alive && envoy.accepts };
-          this.submit({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", listens });
+          this.submitEvent({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", listens });
         });
       case "drain": {
         const envoy = this.#findEnvoy(effect.attempt);
         const ok = envoy !== undefined && node.holdsAdminAddress(envoy);
-        if (ok && effect.form === "listeners") node.drain(envoy, this.settings.drainTimeMs);
+        if (ok && effect.form === "listeners") node.stopAcceptingAfterDrainTime(envoy, this.settings.drainTimeMs);
         return this.#scheduleAfterRandomDelay(1, 30, () => {
-          this.submit({ kind: "drain_result", attempt: effect.attempt, ok, detail: "drain" });
+          this.submitEvent({ kind: "drain_result", attempt: effect.attempt, ok, detail: "drain" });
         });
       }
       case "repair_segment":
         return this.#scheduleAfterRandomDelay(1, 10, () => {
           if (this.hasExited) return;
           const outcome = { kind: node.clearInitializingFlag() ? "cleared" : "clean" } as const;
-          this.submit({ kind: "segment_repaired", attempt: effect.attempt, outcome });
+          this.submitEvent({ kind: "segment_repaired", attempt: effect.attempt, outcome });
         });
       case "stand_in":
         return this.#startStandInProcess(effect);
@@ -226,7 +230,7 @@ export class Pod {
         });
       case "take_handoff_lock":
         return this.#lock.acquire(effect.waitMs, (taken) => {
-          this.submit({ kind: "handoff_lock", attempt: effect.attempt, taken });
+          this.submitEvent({ kind: "handoff_lock", attempt: effect.attempt, taken });
         });
       case "release_handoff_lock":
         return this.#lock.release();
@@ -236,7 +240,7 @@ export class Pod {
           else if (node.stopRequestedBy === this.index) node.stopRequestedBy = undefined;
         });
       case "observe_peers":
-        return this.#observePeers(effect);
+        return this.#observeOtherSupervisors(effect);
       case "publish": {
         const { endsNow, epoch, isPredecessorOverdue, ready, slot, standsInFor } = effect;
         return this.#scheduleAfterRandomDelay(1, 15, () => {
@@ -254,7 +258,7 @@ export class Pod {
               ...(slot && { slot }),
             });
           }
-          this.submit({ kind: "published", problem: undefined });
+          this.submitEvent({ kind: "published", problem: undefined });
         });
       }
       case "signal_orphan":
@@ -276,9 +280,9 @@ export class Pod {
 
   #startStandInProcess({ attempt, epoch, timeoutMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
     const ended: StandInProcess["ended"] = (end) => {
-      this.#scheduleAfterRandomDelay(0, 20, () => this.submit({ kind: "stand_in_ended", attempt, end }));
+      this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "stand_in_ended", attempt, end }));
     };
-    const began = () => this.submit({ kind: "stand_in_began", attempt, pid: 1_000 + attempt });
+    const began = () => this.submitEvent({ kind: "stand_in_began", attempt, pid: 1_000 + attempt });
     const one: StandInProcess = {
       pod: this.index,
       attempt,
@@ -291,7 +295,7 @@ export class Pod {
       if (this.hasExited) return;
       if (this.#cancelledStandIns.has(attempt)) return ended({ kind: "failed", problem: "signal SIGKILL" });
       if (rest.awaits) {
-        this.submit({ kind: "stand_in_ready", attempt });
+        this.submitEvent({ kind: "stand_in_ready", attempt });
         this.node.bindHotRestartSocketForStandInWhenFree(one);
       } else if (!this.node.bindHotRestartSocketForStandIn(one)) {
         return ended({ kind: "name_taken", problem: "another process has the name" });
@@ -300,7 +304,7 @@ export class Pod {
     });
   }
 
-  #observePeers({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): void {
+  #observeOtherSupervisors({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): void {
     const { node } = this;
     const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
     const sentAtMs = node.scheduler.nowMs;
@@ -326,7 +330,7 @@ export class Pod {
           ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
           ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#findOrphanedAndStartingEnvoys() } : {}),
         };
-        this.submit({ kind: "peers_observed", sentAtMs, observation });
+        this.submitEvent({ kind: "peers_observed", sentAtMs, observation });
       });
     });
   }

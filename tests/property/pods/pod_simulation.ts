@@ -109,7 +109,7 @@ export class PodSimulation extends NodeSimulation {
   #applyScenarioAction(action: Action): void {
     if (action.kind === "start") return this.startPod();
     if (action.kind === "replace") {
-      this.pods.at(-1)?.kill();
+      this.pods.at(-1)?.killSupervisor();
       return this.startPod();
     }
     if (action.kind === "kill_newest") {
@@ -120,13 +120,13 @@ export class PodSimulation extends NodeSimulation {
     if (pod === undefined || pod.hasExited) return;
     switch (action.kind) {
       case "stop":
-        return pod.submit({ kind: "stop", source: "SIGTERM" });
+        return pod.submitEvent({ kind: "stop", source: "SIGTERM" });
       case "hangup":
         return pod.triggerRestart("signal");
       case "finish_drain":
-        return pod.submit({ kind: "finish_drain" });
+        return pod.submitEvent({ kind: "finish_drain" });
       case "kill_pod":
-        return pod.kill();
+        return pod.killSupervisor();
       case "kill_envoy":
         return pod.killNewestEnvoy();
     }
@@ -151,7 +151,7 @@ export function runningPods(simulation: PodSimulation): readonly Pod[] {
  * Asserts the steady state: if any pod is left, exactly one Envoy runs and serves, only its pod is Ready, and the lock
  * is free.
  */
-export function assertSteadyState(simulation: PodSimulation): void {
+export function assertOneEnvoyServesAndLockIsFree(simulation: PodSimulation): void {
   const left = runningPods(simulation);
   // Every supervisor was stopped, or exited with code 1 for kubelet to restart it.
   if (left.length === 0) return;

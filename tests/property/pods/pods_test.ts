@@ -10,7 +10,7 @@ import fc from "fast-check";
 import { property } from "../check.ts";
 import {
   assertNoViolations,
-  assertSteadyState,
+  assertOneEnvoyServesAndLockIsFree,
   disruptiveActions,
   gracefulActions,
   podScenario,
@@ -29,7 +29,7 @@ property(
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
-    assertSteadyState(simulation);
+    assertOneEnvoyServesAndLockIsFree(simulation);
   },
 );
 
@@ -53,7 +53,7 @@ property(
     const simulation = new PodSimulation(scenario);
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
-    assertSteadyState(simulation);
+    assertOneEnvoyServesAndLockIsFree(simulation);
   },
 );
 
@@ -65,7 +65,7 @@ property(
   },
   (scenario) => {
     const simulation = new PodSimulation(scenario);
-    for (const pod of runningPods(simulation)) pod.submit({ kind: "stop", source: "SIGTERM" });
+    for (const pod of runningPods(simulation)) pod.submitEvent({ kind: "stop", source: "SIGTERM" });
     simulation.runFor(120_000);
     assertNoViolations(simulation);
     for (const pod of simulation.pods) assert.ok(pod.hasExited, simulation.formatTimeline());
@@ -103,7 +103,7 @@ property(
       const drain = change % 2 === 0 ? "full_time" : "until_empty";
       for (const pod of runningPods(simulation)) {
         pod.settings = { ...pod.settings, drain };
-        pod.submit({ kind: "settings" });
+        pod.submitEvent({ kind: "settings" });
       }
       // Vary the interval, so that some changes happen while a query is in flight.
       simulation.runFor(simulation.random.between(10, 100));
@@ -111,6 +111,6 @@ property(
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
-    assertSteadyState(simulation);
+    assertOneEnvoyServesAndLockIsFree(simulation);
   },
 );

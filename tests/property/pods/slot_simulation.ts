@@ -88,7 +88,7 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   protected override afterStep(): void {
-    for (const one of SLOTS) this.#restartIfExited(one);
+    for (const one of SLOTS) this.#restartContainerIfExited(one);
   }
 
   protected override nameOf({ settings, index }: Pod): string {
@@ -96,7 +96,7 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   /** Restarts the slot's container if it has exited, as kubelet would but without backoff. */
-  #restartIfExited(name: PodSlot): void {
+  #restartContainerIfExited(name: PodSlot): void {
     const container = this.running.get(name);
     if (container === undefined || !container.hasExited) return;
     this.running.delete(name);
@@ -120,7 +120,7 @@ export class SlotSimulation extends NodeSimulation {
         for (const pod of this.running.values()) {
           this.scheduler.schedule(
             this.random.between(0, 300),
-            () => pod.submit({ kind: "slot_named", slot: this.named }),
+            () => pod.submitEvent({ kind: "slot_named", slot: this.named }),
           );
         }
         return;
@@ -128,7 +128,7 @@ export class SlotSimulation extends NodeSimulation {
         this.node.skewMs += action.byMs;
         return;
       case "kill_both":
-        for (const pod of this.running.values()) pod.kill();
+        for (const pod of this.running.values()) pod.killSupervisor();
         return;
     }
     const pod = this.running.get(action.slot);
@@ -143,9 +143,9 @@ export class SlotSimulation extends NodeSimulation {
       case "drained":
         return pod.triggerRestart("api", { drained: true });
       case "kill":
-        return pod.kill();
+        return pod.killSupervisor();
       case "stop":
-        return pod.submit({ kind: "stop", source: "SIGTERM" });
+        return pod.submitEvent({ kind: "stop", source: "SIGTERM" });
       case "kill_envoy":
         return pod.killNewestEnvoy();
     }

@@ -20,7 +20,7 @@ export class DrainingEnvoys {
   readonly #all = new Map<number, Drain>();
 
   /** Returns a draining Envoy's remaining connections, given that clients currently want `connections` open. */
-  countConnections(attempt: number, connections: number, nowMs: number): RemainingConnections {
+  simulateRemainingConnections(attempt: number, connections: number, nowMs: number): RemainingConnections {
     const flush = Math.floor(nowMs / FLUSH_MS);
     const drain = this.#all.get(attempt) ??
       { sinceMs: nowMs, held: connections, flushed: { flush, connections: 0 } };

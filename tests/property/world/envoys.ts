@@ -110,7 +110,7 @@ export class Envoys {
       endedAtMs: undefined,
     };
     this.all.push(envoy);
-    this.#schedule(envoy, this.random.between(1, 40), () => this.#boot(envoy));
+    this.#scheduleWhileRunning(envoy, this.random.between(1, 40), () => this.#simulateEnvoyStartup(envoy));
     return envoy;
   }
 
@@ -131,7 +131,7 @@ export class Envoys {
         () => this.exit(envoy, { code: 137, signal: "SIGKILL" }, cause),
       );
     }
-    this.#schedule(envoy, this.random.between(5, 900), () => {
+    this.#scheduleWhileRunning(envoy, this.random.between(5, 900), () => {
       const { parent, orphanOf } = envoy;
       if (orphanOf !== undefined) {
         return this.#sendToDeadParent(envoy, () => {
@@ -142,7 +142,7 @@ export class Envoys {
       this.exit(envoy, { code: 0 }, cause);
       // A child that exits gracefully tells its parent to terminate, even before it is LIVE (Envoy 1.38.3 to 1.40.0).
       if (parent !== undefined && parent.state !== "dead") {
-        this.#schedule(parent, 0, () => this.exit(parent, { code: 0 }, cause));
+        this.#scheduleWhileRunning(parent, 0, () => this.exit(parent, { code: 0 }, cause));
       }
     });
   }
@@ -157,7 +157,7 @@ export class Envoys {
     if (envoy.frozen === "no") return;
     envoy.frozen = "no";
     envoy.thawedAtMs = this.scheduler.nowMs;
-    for (const act of envoy.postponed.splice(0)) this.#schedule(envoy, 1, act);
+    for (const act of envoy.postponed.splice(0)) this.#scheduleWhileRunning(envoy, 1, act);
   }
 
   exit(envoy: Envoy, exit: Exit, cause: ExitCause): void {
@@ -196,7 +196,7 @@ export class Envoys {
    * "terminate".
    */
   #pollDeadParent(orphan: Envoy): void {
-    this.#schedule(orphan, this.random.between(0, FLUSH_MS), () => {
+    this.#scheduleWhileRunning(orphan, this.random.between(0, FLUSH_MS), () => {
       if (orphan.orphanOf !== undefined) this.#sendToDeadParent(orphan, () => this.#pollDeadParent(orphan));
     });
   }
@@ -208,10 +208,10 @@ export class Envoys {
   #sendToDeadParent(orphan: Envoy, onResponse: () => void, tries = 0): void {
     if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return onResponse();
     if (tries >= MAX_SEND_RETRIES) return this.exit(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
-    this.#schedule(orphan, 1_000, () => this.#sendToDeadParent(orphan, onResponse, tries + 1));
+    this.#scheduleWhileRunning(orphan, 1_000, () => this.#sendToDeadParent(orphan, onResponse, tries + 1));
   }
 
-  #schedule(envoy: Envoy, afterMs: number, act: () => void): void {
+  #scheduleWhileRunning(envoy: Envoy, afterMs: number, act: () => void): void {
     this.scheduler.schedule(afterMs, () => {
       if (envoy.state === "dead") return;
       if (envoy.frozen !== "no") envoy.postponed.push(act);
@@ -219,7 +219,7 @@ export class Envoys {
     });
   }
 
-  #boot(envoy: Envoy): void {
+  #simulateEnvoyStartup(envoy: Envoy): void {
     const { random } = this;
     const others = this.living.filter((other) => other !== envoy);
     if (envoy.epoch === 0) {
@@ -238,9 +238,9 @@ export class Envoys {
     if (parent !== undefined) this.#attachToParent(envoy, parent);
     else if (this.standIns.isUp(envoy.epoch - 1)) envoy.orphanOf = envoy.epoch - 1;
     if (envoy.behaviour === "dies_early") {
-      return this.#schedule(envoy, random.between(0, 80), () => this.exit(envoy, { code: 1 }, "content"));
+      return this.#scheduleWhileRunning(envoy, random.between(0, 80), () => this.exit(envoy, { code: 1 }, "content"));
     }
-    this.#schedule(
+    this.#scheduleWhileRunning(
       envoy,
       random.between(5, 60),
       () => this.#requestFromParent(envoy, () => this.#takeOverAdminAddress(envoy)),
@@ -261,21 +261,25 @@ export class Envoys {
     const { parent } = envoy;
     if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, onResponse);
     if (parent === undefined || parent.frozen === "no") return onResponse();
-    parent.postponed.push(() => this.#schedule(envoy, 1, onResponse));
+    parent.postponed.push(() => this.#scheduleWhileRunning(envoy, 1, onResponse));
   }
 
   #takeOverAdminAddress(envoy: Envoy): void {
     const { random } = this;
     if (this.adminHolder === envoy.parent) this.adminHolder = undefined;
     // The admin address is briefly unbound while it passes from the parent to the child.
-    this.#schedule(envoy, random.between(1, 40), () => {
+    this.#scheduleWhileRunning(envoy, random.between(1, 40), () => {
       this.adminHolder = envoy;
       if (envoy.behaviour === "dies_late") {
-        return this.#schedule(envoy, random.between(0, 400), () => this.exit(envoy, { code: 1 }, "content"));
+        return this.#scheduleWhileRunning(
+          envoy,
+          random.between(0, 400),
+          () => this.exit(envoy, { code: 1 }, "content"),
+        );
       }
       if (envoy.behaviour === "stuck") return;
       const delayMs = envoy.behaviour === "slow" ? random.between(500, 4_000) : random.between(20, 200);
-      this.#schedule(envoy, delayMs, () => this.#requestFromParent(envoy, () => this.#becomeLive(envoy)));
+      this.#scheduleWhileRunning(envoy, delayMs, () => this.#requestFromParent(envoy, () => this.#becomeLive(envoy)));
     });
   }
 
@@ -287,14 +291,14 @@ export class Envoys {
     if (parent !== undefined) {
       parent.draining = true;
       parent.drainsSinceMs ??= this.scheduler.nowMs;
-      this.#schedule(envoy, this.parentShutdownTimeMs, () => {
+      this.#scheduleWhileRunning(envoy, this.parentShutdownTimeMs, () => {
         if (envoy.parent === parent) this.#terminateParent(envoy, parent, this.random.between(0, 300));
       });
     }
     if (envoy.orphanOf !== undefined) this.#pollDeadParent(envoy);
-    this.#schedule(envoy, this.parentShutdownTimeMs, () => this.#sendTerminateToParentStandIn(envoy));
+    this.#scheduleWhileRunning(envoy, this.parentShutdownTimeMs, () => this.#sendTerminateToParentStandIn(envoy));
     if (envoy.behaviour === "dies_after_live") {
-      this.#schedule(
+      this.#scheduleWhileRunning(
         envoy,
         this.random.between(0, 2_500),
         () => this.exit(envoy, { code: 139, signal: "SIGSEGV" }, "content"),
@@ -318,6 +322,6 @@ export class Envoys {
 
   #terminateParent(child: Envoy, parent: Envoy, afterMs: number): void {
     child.parent = undefined;
-    this.#schedule(parent, afterMs, () => this.exit(parent, { code: 0 }, "protocol"));
+    this.#scheduleWhileRunning(parent, afterMs, () => this.exit(parent, { code: 0 }, "protocol"));
   }
 }

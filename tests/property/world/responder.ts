@@ -55,7 +55,7 @@ export class Responder {
     const sentAtMs = this.#nowMs;
     switch (query.kind) {
       case "query_identity": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "identity",
           attempt,
           sentAtMs,
@@ -66,7 +66,7 @@ export class Responder {
       }
       case "query_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "inventory",
           attempt,
           sentAtMs,
@@ -77,21 +77,21 @@ export class Responder {
         const envoy = this.envoys.findByAttemptId(attempt);
         return this.respondAfter(1, 30, () => {
           const held = this.seesSockets && envoy?.draining
-            ? this.drains.countConnections(attempt, this.connections, this.#nowMs)
+            ? this.drains.simulateRemainingConnections(attempt, this.connections, this.#nowMs)
             : undefined;
           this.submit({ kind: "held", attempt, held });
         });
       }
       case "query_traffic": {
         const { slowRequestMs } = query;
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), () => {
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), () => {
           const { adminHolder: envoy } = this.envoys;
           const traffic = envoy?.attempt === attempt ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
           return { kind: "traffic", attempt, sentAtMs, traffic };
         });
       }
       case "query_connections": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "connections",
           attempt,
           connections: typeof result === "string" ? undefined : { active: this.connections, total: 10 },
@@ -107,7 +107,7 @@ export class Responder {
         });
       }
       case "drain": {
-        return this.#queryAdmin(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "drain_result",
           attempt,
           ok: typeof result !== "string",
@@ -117,7 +117,7 @@ export class Responder {
     }
   }
 
-  #queryAdmin<T>(read: () => T | "timeout", toEvent: (response: T | "timeout") => EventData): void {
+  #simulateAdminQuery<T>(read: () => T | "timeout", toEvent: (response: T | "timeout") => EventData): void {
     this.respondAfter(1, 30, () => {
       const response = read();
       const delayMs = response === "timeout"
@@ -132,13 +132,13 @@ export class Responder {
   /** Schedules a response after a random delay in the given range, and counts it as pending until then. */
   respondAfter(fromMs: number, toMs: number, respond: () => void): void {
     this.#pending++;
-    this.schedule(fromMs, toMs, () => {
+    this.scheduleAfterRandomDelay(fromMs, toMs, () => {
       this.#pending--;
       respond();
     });
   }
 
-  schedule(fromMs: number, toMs: number, act: () => void): void {
+  scheduleAfterRandomDelay(fromMs: number, toMs: number, act: () => void): void {
     this.envoys.scheduler.schedule(this.random.between(fromMs, toMs), act);
   }
 

@@ -275,7 +275,7 @@ function applyScenarioAction(
     case "reopen":
       return world.submitEvent({ kind: "reopen_logs" });
     case "finish_drain":
-      return world.finishDrain();
+      return world.requestEarlyEndOfDrain();
     case "stop":
       return world.requestStop();
   }

@@ -26,7 +26,7 @@ export class Scheduler {
   }
 
   /** Runs the next task. If none is due by `untilMs`, advances the clock to that time and returns false. */
-  runNext(untilMs: number): boolean {
+  runNextTaskDueBy(untilMs: number): boolean {
     const first = this.#entries[0];
     if (first === undefined || first.atMs > untilMs) {
       this.nowMs = Math.max(this.nowMs, untilMs);

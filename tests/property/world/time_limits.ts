@@ -41,7 +41,7 @@ export function maxHandoffMs(settings: Settings): number {
  * Returns the longest time after the last disturbance until all debounces, retries, recoveries and restarts have
  * finished.
  */
-export function maxSettleMs(settings: Settings): number {
+export function maxTimeToSteadyStateMs(settings: Settings): number {
   const waitsMs = settings.debounceMaxMs + settings.jitterMs + settings.watchdogMs;
   const retriesMs = settings.retryBackoffMs * 2 ** settings.retryLimit;
   return waitsMs + retriesMs + BACKOFF_MAX_MS + (settings.retryLimit + 6) * maxHandoffMs(settings);

@@ -109,7 +109,7 @@ export class SupervisorSimulation {
       this.#random,
       settings.parentShutdownTimeMs,
       ({ attempt }, exit) =>
-        this.responder.schedule(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit })),
+        this.responder.scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit })),
       (rule, detail) => this.#recordViolation(rule, detail),
       this.standIns,
     );
@@ -136,7 +136,7 @@ export class SupervisorSimulation {
 
   runFor(ms: number): void {
     const untilMs = this.scheduler.nowMs + ms;
-    while (this.scheduler.runNext(untilMs)) { /* run all tasks that are due */ }
+    while (this.scheduler.runNextTaskDueBy(untilMs)) { /* run all tasks that are due */ }
   }
 
   /** Simulates killing the supervisor: the simulation ignores all further events. */
@@ -155,7 +155,7 @@ export class SupervisorSimulation {
     this.#isStepping = false;
   }
 
-  finishDrain(): void {
+  requestEarlyEndOfDrain(): void {
     const { predecessor } = this.state.envoys;
     if (predecessor !== undefined) this.#finished.add(predecessor.epoch.attempt);
     this.submitEvent({ kind: "finish_drain" });
@@ -221,7 +221,7 @@ export class SupervisorSimulation {
   #performEffect(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
-        return this.#preflight(effect.attempt, effect.depth, effect.snapshot);
+        return this.#simulatePreflightEffect(effect.attempt, effect.depth, effect.snapshot);
       case "cancel_preflight":
         this.#cancelled.add(effect.attempt);
         return;
@@ -230,7 +230,7 @@ export class SupervisorSimulation {
       case "signal": {
         const envoy = this.envoys.findByAttemptId(effect.attempt);
         if (envoy === undefined) return this.#recordViolation("signal_to_no_envoy", `attempt ${effect.attempt}`);
-        this.#checkSignalAllowed(envoy, effect.signal);
+        this.#recordViolationIfSignalUnsafe(envoy, effect.signal);
         return this.envoys.signal(envoy, effect.signal, "core");
       }
       case "query_identity":
@@ -301,7 +301,7 @@ export class SupervisorSimulation {
   }
 
   /** Simulates a preflight. If `snapshot` is set, it checks that earlier bootstrap instead of the current file. */
-  #preflight(attempt: number, depth: "first" | "full", snapshot?: string): void {
+  #simulatePreflightEffect(attempt: number, depth: "first" | "full", snapshot?: string): void {
     const random = this.#random;
     // Read the files partway through the preflight. A later edit arrives as a separate event.
     this.responder.respondAfter(1, 150, () => {
@@ -336,7 +336,7 @@ export class SupervisorSimulation {
     this.submitEvent({ kind: "spawned", attempt, pid: envoy.pid });
   }
 
-  #checkSignalAllowed(envoy: Envoy, signal: string): void {
+  #recordViolationIfSignalUnsafe(envoy: Envoy, signal: string): void {
     const successor = this.envoys.successorOf(envoy);
     if (envoy.state === "dead" || successor === undefined || signal === "SIGCONT") return;
     const timeoutMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
@@ -354,7 +354,7 @@ export class SupervisorSimulation {
   }
 
   #notifyCoreOfFileContent(subject: WatchedFile): void {
-    this.responder.schedule(0, 60, () => {
+    this.responder.scheduleAfterRandomDelay(0, 60, () => {
       const { digest, usable } = this.contents.current[subject];
       const content = usable ? { kind: "usable" as const, digest } : { kind: "unusable" as const, problem: "ENOENT" };
       this.submitEvent({ kind: "content", subject, content, jitter: this.#random.next() });

@@ -32,7 +32,7 @@ export interface AsEnvoy extends AsyncDisposable {
   signal(signal: Deno.Signal): void;
 }
 
-export function startAsEnvoy({ program, args, environment = {}, baseId }: AsEnvoyOptions): AsEnvoy {
+export function startWithEnvoyCommandLine({ program, args, environment = {}, baseId }: AsEnvoyOptions): AsEnvoy {
   const directory = tempDir();
   const apiSocket = directory.at("api.sock");
   const command = program === "envoy"

@@ -21,14 +21,14 @@ export function freeLargeBaseId(): number {
 }
 
 /** Returns the number in the name of a hot restart socket. Envoy sign-extends it from 32 to 64 bits. */
-export function socketNumber(baseId: number, socketIndex: number): bigint {
+export function hotRestartSocketNumber(baseId: number, socketIndex: number): bigint {
   return BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId * 10 + socketIndex)));
 }
 
 function allocateBaseId(first: number, last: number): number {
   while (true) {
     const baseId = Math.floor(first + Math.random() * (last - first));
-    if (handedOut.has(baseId) || hasSharedMemory(baseId) || domainSockets(baseId).length > 0) continue;
+    if (handedOut.has(baseId) || hasSharedMemory(baseId) || listHotRestartSockets(baseId).length > 0) continue;
     if (handedOut.size === 0) globalThis.addEventListener("unload", () => handedOut.forEach(removeSharedMemory));
     handedOut.add(baseId);
     return baseId;
@@ -57,9 +57,9 @@ export function removeSharedMemory(baseId: number): void {
 }
 
 /** Lists the abstract sockets of a base id, without their NUL padding, such as `envoy_domain_socket_parent_70`. */
-export function domainSockets(baseId: number): string[] {
+export function listHotRestartSockets(baseId: number): string[] {
   const own = /@(envoy_domain_socket_(?:udp_)?(?:parent|child)_(\d+))/;
-  const numbers = new Set([0, 1, 2].map((socketIndex) => String(socketNumber(baseId, socketIndex))));
+  const numbers = new Set([0, 1, 2].map((socketIndex) => String(hotRestartSocketNumber(baseId, socketIndex))));
   // Deduplicate, because connections accepted by a fake Envoy are listed under the listener's name too.
   const names = new Set<string>();
   for (const line of Deno.readTextFileSync("/proc/net/unix").split("\n")) {
@@ -72,7 +72,7 @@ export function domainSockets(baseId: number): string[] {
 const FLAGS_OFFSET = 96;
 
 /** Reads the flags word of the shared memory segment. Bit 0 is Envoy's INITIALIZING flag. */
-export function segmentFlags(baseId: number): bigint {
+export function readSharedMemoryFlags(baseId: number): bigint {
   const bytes = Deno.readFileSync(sharedMemoryPath(baseId));
   return new DataView(bytes.buffer, bytes.byteOffset).getBigUint64(FLAGS_OFFSET, true);
 }

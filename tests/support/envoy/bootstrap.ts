@@ -5,7 +5,7 @@
  */
 import { stringify } from "yaml";
 import { buildListeners, type Json } from "./listeners.ts";
-import { adsCluster, dynamicResources, type Xds } from "../xds/xds.ts";
+import { dynamicResources, withHttp2ProtocolOptions, type Xds } from "../xds/xds.ts";
 
 export type { Xds };
 
@@ -78,7 +78,9 @@ function buildClusters(options: BootstrapOptions): Json[] {
   if (options.upstreamPort !== undefined) found.push(staticCluster("upstream", options.upstreamPort));
   const xds = options.xds;
   if (xds !== undefined && xds.kind !== "filesystem") {
-    found.push(xds.kind === "ads" ? adsCluster(staticCluster("xds", xds.port)) : staticCluster("xds", xds.port));
+    found.push(
+      xds.kind === "ads" ? withHttp2ProtocolOptions(staticCluster("xds", xds.port)) : staticCluster("xds", xds.port),
+    );
   }
   return found;
 }

@@ -96,7 +96,7 @@ export class FakeAdmin {
 
       const [method = "", target = ""] = head.split(" ", 2);
       const url = new URL(target, "http://admin");
-      const { status, body, type = "text/plain; charset=UTF-8" } = this.#route(method, url);
+      const { status, body, type = "text/plain; charset=UTF-8" } = this.#buildResponse(method, url);
       if (status === 200) this.setup.onRequest(method, url.pathname + url.search);
       const close = /^connection: *close/im.test(head);
       const payload = encoder.encode(body);
@@ -114,7 +114,7 @@ export class FakeAdmin {
     }
   }
 
-  #route(method: string, url: URL): { status: number; body: string; type?: string } {
+  #buildResponse(method: string, url: URL): { status: number; body: string; type?: string } {
     if (POST_ONLY.has(url.pathname) && method !== "POST") {
       return { status: 405, body: `Method ${method} not allowed, POST required.` };
     }

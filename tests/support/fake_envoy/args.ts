@@ -73,6 +73,6 @@ export function parseArguments(argv: readonly string[]): ParsedArguments {
   };
 }
 
-export function usageError({ argument, problem }: Extract<ParsedArguments, { kind: "usage" }>): string {
+export function formatUsageError({ argument, problem }: Extract<ParsedArguments, { kind: "usage" }>): string {
   return `PARSE ERROR: Argument: ${argument}\n             ${problem}\n\n${argument} -- ${problem}`;
 }

@@ -8,8 +8,8 @@
  */
 import type { ExitSpec, FakeBehaviour, FakeBehaviours, FakeRecord } from "./fake_envoy.ts";
 import { FakeAdmin } from "./admin.ts";
-import { parseArguments, usageError } from "./args.ts";
-import { bindSockets, ChildSide, ParentSide, Segment } from "./restart.ts";
+import { formatUsageError, parseArguments } from "./args.ts";
+import { bindHotRestartSockets, ChildSide, ParentSide, Segment } from "./restart.ts";
 
 const [wrapper = "", ...argv] = Deno.args;
 const encoder = new TextEncoder();
@@ -18,7 +18,7 @@ const epoch = parsed.kind === "ok" ? parsed.flags.epoch : 0;
 
 type Body<R> = R extends FakeRecord ? Omit<R, "atMs" | "pid" | "epoch"> : never;
 
-function record(body: Body<FakeRecord>): void {
+function appendToRecordFile(body: Body<FakeRecord>): void {
   const line = JSON.stringify({ atMs: Date.now(), pid: Deno.pid, epoch, ...body }) + "\n";
   // A single write to a file in append mode keeps lines from different processes from interleaving.
   using file = Deno.openSync(`${wrapper}.records.jsonl`, { append: true, create: true });
@@ -38,7 +38,7 @@ function log(text: string): void {
 
 function exit(ending: ExitSpec, why: string): never {
   log(`[fake envoy ${epoch}] ${why}`);
-  record({ kind: "end", ...ending, why });
+  appendToRecordFile({ kind: "end", ...ending, why });
   if ("signal" in ending) {
     Deno.kill(Deno.pid, ending.signal);
     // The signal is delivered before kill() returns. This exit is only a fallback in case it is blocked.
@@ -70,33 +70,33 @@ function readBootstrap(path: string | undefined): string {
 }
 
 /** Asks the kernel for SIGTERM when the thread that spawned this process exits, as Envoy does. */
-function dieWithParent(): void {
+function requestSigtermOnParentDeath(): void {
   const PR_SET_PDEATHSIG = 1;
   const libc = Deno.dlopen("libc.so.6", { prctl: { parameters: ["i32", "u64"], result: "i32" } });
   libc.symbols.prctl(PR_SET_PDEATHSIG, 15n);
 }
 
-async function serve(): Promise<void> {
+async function runFakeEnvoyServer(): Promise<void> {
   if (parsed.kind !== "ok") return;
   const { flags } = parsed;
   const bootstrap = readBootstrap(flags.configPath);
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGQUIT"] as const) {
     Deno.addSignalListener(signal, () => {
-      record({ kind: "signal", signal });
+      appendToRecordFile({ kind: "signal", signal });
       const ends = signal === "SIGTERM" || signal === "SIGINT";
       if (ends && readBehaviour().ignoreTerm !== true) exit({ code: 0 }, `caught ${signal}`);
     });
   }
-  dieWithParent();
+  requestSigtermOnParentDeath();
   // Record the start only now, because a test that sees the record may immediately signal this process or kill its
   // parent.
-  record({ kind: "start", argv, env: Deno.env.toObject(), bootstrap });
+  appendToRecordFile({ kind: "start", argv, env: Deno.env.toObject(), bootstrap });
   const { stderr } = readBehaviour();
   if (stderr !== undefined) log(stderr);
 
-  const sockets = bindSockets(flags.baseId, epoch);
+  const sockets = bindHotRestartSockets(flags.baseId, epoch);
   if (sockets === undefined) exit({ code: 1 }, "unable to bind domain socket, errno=98 (see --base-id option)");
-  const segment = Segment.attach(flags.baseId, epoch);
+  const segment = Segment.createOrOpen(flags.baseId, epoch);
   if (segment === undefined) exit({ signal: "SIGABRT" }, "cannot open shared memory region, errno=2");
   if (segment.initializing) exit({ code: 1 }, "previous envoy process is still initializing");
   segment.initializing = true;
@@ -113,13 +113,13 @@ async function serve(): Promise<void> {
     bootstrap,
     behaviour: readBehaviour,
     log,
-    onRequest: (method, path) => record({ kind: "admin", method, path }),
+    onRequest: (method, path) => appendToRecordFile({ kind: "admin", method, path }),
     onQuit: () => exit({ code: 0 }, "received /quitquitquit"),
   });
   if (admin === undefined) exit({ code: 1 }, "cannot bind the admin address: Address already in use");
-  record({ kind: "admin_up" });
+  appendToRecordFile({ kind: "admin_up" });
   ParentSide.serve(sockets.parent, async (what) => {
-    record({ kind: "asked_by_child", what });
+    appendToRecordFile({ kind: "asked_by_child", what });
     if (what === "shutdown_admin") {
       // As in Envoy, when epoch N+2 starts, epoch N is terminated immediately, even if it still has connections.
       await parent?.request("terminate");
@@ -132,7 +132,7 @@ async function serve(): Promise<void> {
   await delay(readBehaviour().liveAfterMs ?? 20);
   segment.initializing = false;
   admin.state = "LIVE";
-  record({ kind: "live" });
+  appendToRecordFile({ kind: "live" });
   await parent?.request("drain");
   await dieIfConfiguredAt("after_live");
   await delay(flags.parentShutdownTimeS * 1000);
@@ -141,11 +141,11 @@ async function serve(): Promise<void> {
 
 switch (parsed.kind) {
   case "usage":
-    log(usageError(parsed));
+    log(formatUsageError(parsed));
     Deno.exit(1);
     break;
   case "version": {
-    record({ kind: "version", argv });
+    appendToRecordFile({ kind: "version", argv });
     const { version = "1.40.0", hotRestartVersion = "11.104", versionAfterMs = 0 } = readBehaviour();
     await delay(versionAfterMs);
     const text = `\n${wrapper}  version: ${"0".repeat(40)}/${version}/Clean/RELEASE/BoringSSL\n\n`;
@@ -154,7 +154,7 @@ switch (parsed.kind) {
   }
   case "validate": {
     const bootstrap = readBootstrap(parsed.configPath);
-    record({ kind: "validate", argv, bootstrap });
+    appendToRecordFile({ kind: "validate", argv, bootstrap });
     const { code = 0, stderr, afterMs = 0 } = readBehaviour().validate ?? {};
     await delay(afterMs);
     if (stderr !== undefined) log(stderr);
@@ -163,5 +163,5 @@ switch (parsed.kind) {
     break;
   }
   case "ok":
-    await serve();
+    await runFakeEnvoyServer();
 }

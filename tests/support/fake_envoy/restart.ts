@@ -17,7 +17,7 @@ export class Segment {
    * Creates the hot restart shared memory segment for epoch 0, or opens it for a later epoch. Returns undefined if a
    * later epoch finds no segment.
    */
-  static attach(baseId: number, epoch: number): Segment | undefined {
+  static createOrOpen(baseId: number, epoch: number): Segment | undefined {
     const path = `/dev/shm/envoy_shared_memory_${baseId * 10}`;
     try {
       if (epoch > 0) {
@@ -50,7 +50,10 @@ export class Segment {
 }
 
 /** Binds this epoch's hot restart sockets until the process exits. Returns undefined if one of the names is in use. */
-export function bindSockets(baseId: number, epoch: number): { readonly parent: Deno.UnixListener } | undefined {
+export function bindHotRestartSockets(
+  baseId: number,
+  epoch: number,
+): { readonly parent: Deno.UnixListener } | undefined {
   try {
     for (const role of ["child", "udp_child", "udp_parent"]) {
       Deno.listen({ transport: "unix", path: socketName(role, baseId, epoch) });

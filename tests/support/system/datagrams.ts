@@ -35,7 +35,7 @@ export class DatagramSocket implements AsyncDisposable {
       stderr: "inherit",
     }).spawn();
     this.#writer = this.#child.stdin.getWriter();
-    this.#read = this.#collect();
+    this.#read = this.#readHelperOutput();
   }
 
   async untilBound(): Promise<this> {
@@ -50,7 +50,7 @@ export class DatagramSocket implements AsyncDisposable {
     await until("the datagram is sent", () => this.#acknowledged >= count, { everyMs: 2 });
   }
 
-  async #collect(): Promise<void> {
+  async #readHelperOutput(): Promise<void> {
     let rest = "";
     for await (const text of this.#child.stdout.pipeThrough(new TextDecoderStream())) {
       const lines = (rest + text).split("\n");

@@ -28,7 +28,7 @@ export async function runGo(args: readonly string[], { cwd = "/", env = {} }: Go
 }
 
 /** Runs `build` and returns the reason to skip the tests if it fails, or undefined if it succeeds. */
-export async function goSkipReason(build: () => Promise<unknown>): Promise<string | undefined> {
+export async function runGoBuildOrSkipReason(build: () => Promise<unknown>): Promise<string | undefined> {
   try {
     await build();
     return undefined;

@@ -21,7 +21,7 @@ if os.getuid() == 0:
 `;
 
 /** Runs a Python script as `nobody` without groups if the tests run as root, and as the current user otherwise. */
-export function runAsOtherUser(python: string, args: readonly string[]): OtherUser {
+export function spawnPythonAsOtherUser(python: string, args: readonly string[]): OtherUser {
   const child = new Deno.Command("python3", {
     args: ["-u", "-c", DROP_PRIVILEGES + python, ...args],
     cwd: "/",

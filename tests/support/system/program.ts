@@ -1,5 +1,5 @@
 /** Writes an executable script and returns its path. */
-export function writeProgram(path: string, text: string): string {
+export function writeExecutableScript(path: string, text: string): string {
   Deno.writeTextFileSync(path, text);
   Deno.chmodSync(path, 0o755);
   return path;

@@ -4,7 +4,7 @@
  * @module
  */
 import { type FailureKind, HttpConnection, HttpFailure, type Target } from "./http_client.ts";
-import { chunkLine, endStream } from "./upstream.ts";
+import { chunkLine, endStreamAfterNextChunk } from "./upstream.ts";
 
 export interface HeldStreamOptions {
   readonly target: Target;
@@ -87,7 +87,7 @@ export function holdStream(options: HeldStreamOptions): HeldStream {
     opened,
     outcome,
     finish() {
-      chunks = endStream(name) ?? chunks;
+      chunks = endStreamAfterNextChunk(name) ?? chunks;
       return outcome;
     },
     abandon() {

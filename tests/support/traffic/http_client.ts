@@ -185,7 +185,9 @@ export class HttpConnection implements Disposable {
   async #receive(request: HttpRequest, timeoutMs: number): Promise<HttpResponse> {
     let status: number;
     let headers: Map<string, string>;
-    do ({ status, headers } = parseHead(await this.#takeUntil(HEAD_END))); while (status >= 100 && status < 200);
+    do ({ status, headers } = parseHead(await this.#readUntilDelimiter(HEAD_END))); while (
+      status >= 100 && status < 200
+    );
     if (/\bclose\b/i.test(headers.get("connection") ?? "")) this.#reusable = false;
 
     const { onPiece } = request;
@@ -201,8 +203,8 @@ export class HttpConnection implements Disposable {
     };
     const length = headers.get("content-length");
     if (request.method === "HEAD" || status === 204 || status === 304) return { status, headers, body };
-    if (/\bchunked\b/i.test(headers.get("transfer-encoding") ?? "")) await this.#takeChunks(take);
-    else if (length !== undefined) await this.#takeBytes(Number(length), take);
+    if (/\bchunked\b/i.test(headers.get("transfer-encoding") ?? "")) await this.#readChunkedBody(take);
+    else if (length !== undefined) await this.#readBodyBytes(Number(length), take);
     else {
       this.#reusable = false;
       take(this.#buffer);
@@ -215,18 +217,18 @@ export class HttpConnection implements Disposable {
     return { status, headers, body };
   }
 
-  async #takeChunks(take: (piece: Uint8Array) => void): Promise<void> {
+  async #readChunkedBody(take: (piece: Uint8Array) => void): Promise<void> {
     while (true) {
-      const line = decoder.decode(await this.#takeUntil([13, 10]));
+      const line = decoder.decode(await this.#readUntilDelimiter([13, 10]));
       const size = Number.parseInt(line, 16);
       if (Number.isNaN(size)) throw new HttpFailure("malformed", `chunk size ${JSON.stringify(line.slice(0, 40))}`);
-      if (size > 0) await this.#takeBytes(size, take);
-      await this.#takeUntil([13, 10]);
+      if (size > 0) await this.#readBodyBytes(size, take);
+      await this.#readUntilDelimiter([13, 10]);
       if (size === 0) return;
     }
   }
 
-  async #takeBytes(count: number, take: (piece: Uint8Array) => void): Promise<void> {
+  async #readBodyBytes(count: number, take: (piece: Uint8Array) => void): Promise<void> {
     for (let left = count; left > 0;) {
       if (this.#buffer.length === 0) await this.#readMoreOrThrow(`${left} of ${count} body bytes missing`);
       const piece = this.#buffer.subarray(0, left);
@@ -237,7 +239,7 @@ export class HttpConnection implements Disposable {
   }
 
   /** Consumes the input up to and including the delimiter `mark`, and returns the bytes before the delimiter. */
-  async #takeUntil(mark: readonly number[]): Promise<Uint8Array> {
+  async #readUntilDelimiter(mark: readonly number[]): Promise<Uint8Array> {
     for (let from = 0;;) {
       const at = indexOf(this.#buffer, mark, from);
       if (at >= 0) {

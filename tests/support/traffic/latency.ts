@@ -33,7 +33,7 @@ export class LatencyHistogram {
       p90Ms: this.#percentile(0.9),
       p99Ms: this.#percentile(0.99),
       p999Ms: this.#percentile(0.999),
-      maxMs: round(this.#maxMs),
+      maxMs: roundToTwoDecimals(this.#maxMs),
     };
   }
 
@@ -42,12 +42,14 @@ export class LatencyHistogram {
     let left = Math.ceil(this.#count * share);
     for (const [index, count] of this.#buckets.entries()) {
       left -= count ?? 0;
-      if (left <= 0 && this.#count > 0) return round(Math.min(this.#maxMs, SMALLEST_MS * Math.exp(index * GROWTH)));
+      if (left <= 0 && this.#count > 0) {
+        return roundToTwoDecimals(Math.min(this.#maxMs, SMALLEST_MS * Math.exp(index * GROWTH)));
+      }
     }
     return 0;
   }
 }
 
-function round(ms: number): number {
+function roundToTwoDecimals(ms: number): number {
   return Math.round(ms * 100) / 100;
 }

@@ -89,7 +89,7 @@ export class Meter {
   }
 
   /** Ends the measurement, so that the reported duration and the longest time without a response stop growing. */
-  finish(): void {
+  stopClock(): void {
     if (this.#endMs !== undefined) return;
     this.#endMs = performance.now();
     this.#updateLongestResponseGap(this.#endMs);

@@ -163,7 +163,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
     stopped ??= (async () => {
       stopping.abort();
       for (const held of streams) held.abandon();
-      meter.finish();
+      meter.stopClock();
       await Promise.all(running);
       await Promise.all(outcomes);
       return meter.report();

@@ -16,7 +16,8 @@ export interface Upstream extends AsyncDisposable {
 /**
  * Starts the upstream server. Routes:
  * - `/` returns a short body.
- * - `/stream?chunks=100&everyMs=50&name=x` streams "chunk 0", "chunk 1" and so on. `endStream` can finish it early.
+ * - `/stream?chunks=100&everyMs=50&name=x` streams "chunk 0", "chunk 1" and so on.
+ *   `endStreamAfterNextChunk` can finish it early.
  * - `/slow?ms=500` responds after a delay.
  * - `/upload` returns the size of the request body.
  * - `/status?code=503` responds with that status.
@@ -37,7 +38,7 @@ export function startUpstream(port: number, hostname = "127.0.0.1"): Upstream {
       case "/slow":
         return pause(number("ms", 500)).then(() => new Response("slow\n"));
       case "/upload":
-        return countUpload(request, (bytes) => counts.uploadedBytes += bytes);
+        return respondWithUploadSize(request, (bytes) => counts.uploadedBytes += bytes);
       case "/status":
         return new Response("as asked\n", { status: number("code", 200) });
       case "/ws":
@@ -74,7 +75,7 @@ const endings = new Map<string, () => number>();
 /**
  * Makes the named stream finish after its next chunk. Returns its final chunk count, or undefined if it is not open.
  */
-export function endStream(name: string): number | undefined {
+export function endStreamAfterNextChunk(name: string): number | undefined {
   return endings.get(name)?.();
 }
 
@@ -132,7 +133,7 @@ function chunkStream(
   });
 }
 
-async function countUpload(request: Request, add: (bytes: number) => void): Promise<Response> {
+async function respondWithUploadSize(request: Request, add: (bytes: number) => void): Promise<Response> {
   let total = 0;
   try {
     for await (const piece of request.body ?? []) {

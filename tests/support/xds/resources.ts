@@ -34,15 +34,17 @@ export function encodeResources(type: TypeUrl, snapshot: Snapshot): ReadonlyMap<
     case CDS: {
       const names = ["dynamic", ...Array.from({ length: snapshot.extraClusters ?? 0 }, (_, index) => `extra-${index}`)];
       const policy = snapshot.broken === CDS ? INVALID_LB_POLICY : undefined;
-      return new Map(names.map((name): Named => [name, encodeAny(CDS, cluster(name, snapshot.upstreamPort, policy))]));
+      return new Map(
+        names.map((name): Named => [name, encodeAny(CDS, encodeCluster(name, snapshot.upstreamPort, policy))]),
+      );
     }
     case LDS:
       return new Map(snapshot.listenPorts.map((port): Named => [
         `dynamic-${port}`,
-        encodeAny(LDS, listener(port, snapshot.broken === LDS ? "Ruter" : "Router", snapshot.routesTimeoutS)),
+        encodeAny(LDS, encodeListener(port, snapshot.broken === LDS ? "Ruter" : "Router", snapshot.routesTimeoutS)),
       ]));
     case RDS:
-      return new Map([["routes", encodeAny(RDS, routes(snapshot))]]);
+      return new Map([["routes", encodeAny(RDS, encodeRouteConfiguration(snapshot))]]);
   }
 }
 
@@ -55,51 +57,60 @@ function encodeAny(type: string, value: Uint8Array): Uint8Array {
 }
 
 /** Encodes an envoy.config.core.v3.Address on 127.0.0.1. */
-function address(port: number): Uint8Array {
+function encodeLoopbackAddress(port: number): Uint8Array {
   return encodeMessage({ 1: encodeMessage({ 2: "127.0.0.1", 3: port }) });
 }
 
-function seconds(value: number): Uint8Array {
+function encodeDurationSeconds(value: number): Uint8Array {
   return encodeMessage({ 1: value });
 }
 
 /** A Cluster.LbPolicy value that is only valid for custom cluster types, so Envoy rejects it on a static cluster. */
 const INVALID_LB_POLICY = 6;
 
-function cluster(name: string, port: number, policy?: number): Uint8Array {
-  const endpoint = encodeMessage({ 1: encodeMessage({ 1: address(port) }) });
+function encodeCluster(name: string, port: number, policy?: number): Uint8Array {
+  const endpoint = encodeMessage({ 1: encodeMessage({ 1: encodeLoopbackAddress(port) }) });
   const assignment = encodeMessage({ 1: name, 2: encodeMessage({ 2: endpoint }) });
   const many = encodeMessage({
     2: encodeMessage({ 1: 10_000 }),
     3: encodeMessage({ 1: 10_000 }),
     4: encodeMessage({ 1: 10_000 }),
   });
-  return encodeMessage({ 1: name, 4: seconds(1), 6: policy, 10: encodeMessage({ 1: many }), 33: assignment });
+  return encodeMessage({
+    1: name,
+    4: encodeDurationSeconds(1),
+    6: policy,
+    10: encodeMessage({ 1: many }),
+    33: assignment,
+  });
 }
 
-function listener(port: number, filter: string, routesTimeoutS: number | undefined): Uint8Array {
+function encodeListener(port: number, filter: string, routesTimeoutS: number | undefined): Uint8Array {
   const filters = "type.googleapis.com/envoy.extensions.filters";
   const router = encodeMessage({
     1: "envoy.filters.http.router",
     4: encodeAny(`${filters}.http.router.v3.${filter}`, new Uint8Array(0)),
   });
   // ConfigSource fields: 3 is ads, 4 is initial_fetch_timeout, 6 is resource_api_version (V3).
-  const timeout = routesTimeoutS === undefined ? undefined : seconds(routesTimeoutS);
+  const timeout = routesTimeoutS === undefined ? undefined : encodeDurationSeconds(routesTimeoutS);
   const source = encodeMessage({ 3: new Uint8Array(0), 4: timeout, 6: 2 });
   const manager = encodeMessage({ 2: `dynamic_${port}`, 3: encodeMessage({ 1: source, 2: "routes" }), 5: router });
   const network = encodeMessage({
     1: "envoy.filters.network.http_connection_manager",
     4: encodeAny(`${filters}.network.http_connection_manager.v3.HttpConnectionManager`, manager),
   });
-  return encodeMessage({ 1: `dynamic-${port}`, 2: address(port), 3: encodeMessage({ 3: network }) });
+  return encodeMessage({ 1: `dynamic-${port}`, 2: encodeLoopbackAddress(port), 3: encodeMessage({ 3: network }) });
 }
 
-function routes({ generation, broken }: Snapshot): Uint8Array {
+function encodeRouteConfiguration({ generation, broken }: Snapshot): Uint8Array {
   const direct = encodeMessage({
     1: encodeMessage({ 1: "/direct" }),
     7: encodeMessage({ 1: 200, 2: encodeMessage({ 3: "direct\n" }) }),
   });
-  const forward = encodeMessage({ 1: encodeMessage({ 1: "/" }), 2: encodeMessage({ 1: "dynamic", 8: seconds(0) }) });
+  const forward = encodeMessage({
+    1: encodeMessage({ 1: "/" }),
+    2: encodeMessage({ 1: "dynamic", 8: encodeDurationSeconds(0) }),
+  });
   const host = encodeMessage({ 1: "all", 2: "*", 3: [direct, forward] });
   const headers = [["x-generation", generation], ["x-epoch", "%ENVIRONMENT(RESTART_EPOCH)%"]].map(([key, value]) =>
     encodeMessage({ 1: encodeMessage({ 1: key, 2: value }) })

@@ -62,13 +62,13 @@ class Server implements XdsServer {
 
   setResponseMode(mode: ResponseMode): void {
     this.#responseMode = mode;
-    if (mode !== "silent") { for (const stream of this.#open) stream.pushAll(); }
+    if (mode !== "silent") { for (const stream of this.#open) stream.pushSubscribedResources(); }
   }
 
   serve(snapshot: Snapshot): void {
     this.snapshot = snapshot;
     this.#version++;
-    for (const stream of this.#open) stream.pushAll();
+    for (const stream of this.#open) stream.pushSubscribedResources();
   }
 
   start(): Promise<void> {
@@ -92,7 +92,7 @@ class Server implements XdsServer {
       });
       this.#open.add(ads);
       stream.on("close", () => {
-        ads.close();
+        ads.cancelTimersAndSubscriptions();
         this.#open.delete(ads);
       });
     });
@@ -107,7 +107,7 @@ class Server implements XdsServer {
     if (server === undefined) return;
     this.#server = undefined;
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
-    for (const stream of this.#open) stream.close();
+    for (const stream of this.#open) stream.cancelTimersAndSubscriptions();
     this.#open.clear();
     for (const session of this.#sessions) session.destroy();
     await closed;
@@ -143,14 +143,14 @@ class AdsStream {
     stream.on("error", () => {});
   }
 
-  close(): void {
+  cancelTimersAndSubscriptions(): void {
     for (const timer of this.#timers) clearTimeout(timer);
     this.#timers.clear();
     this.#subscriptions.clear();
   }
 
-  pushAll(): void {
-    for (const type of this.#subscriptions.keys()) this.#push(type);
+  pushSubscribedResources(): void {
+    for (const type of this.#subscriptions.keys()) this.#scheduleResponse(type);
   }
 
   /** Handles an encoded envoy.service.discovery.v3.DiscoveryRequest. */
@@ -166,23 +166,23 @@ class AdsStream {
     const before = this.#subscriptions.get(type);
     if (before !== undefined && before.names.join() === names.join()) return;
     this.#subscriptions.set(type, { names, sent: "" });
-    this.#push(type);
+    this.#scheduleResponse(type);
   }
 
-  #push(type: TypeUrl): void {
+  #scheduleResponse(type: TypeUrl): void {
     const mode = this.backend.responseMode();
     if (mode === "silent" || ("silent" in mode && mode.silent === type)) return;
-    if ("silent" in mode) return this.#send(type);
-    if (mode.delayMs === 0) return this.#send(type);
+    if ("silent" in mode) return this.#sendResourcesIfChanged(type);
+    if (mode.delayMs === 0) return this.#sendResourcesIfChanged(type);
     const timer = setTimeout(() => {
       this.#timers.delete(timer);
-      this.#send(type);
+      this.#sendResourcesIfChanged(type);
     }, mode.delayMs);
     this.#timers.add(timer);
   }
 
   /** Sends an envoy.service.discovery.v3.DiscoveryResponse, unless Envoy already has the current version. */
-  #send(type: TypeUrl): void {
+  #sendResourcesIfChanged(type: TypeUrl): void {
     const subscription = this.#subscriptions.get(type);
     const { version, resources } = this.backend.currentResources(type);
     if (subscription === undefined || subscription.sent === version) return;

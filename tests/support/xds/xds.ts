@@ -44,7 +44,7 @@ export function dynamicResources(xds: Xds): Json {
   };
 }
 
-export function adsCluster(cluster: Json): Json {
+export function withHttp2ProtocolOptions(cluster: Json): Json {
   const options = {
     "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
     explicit_http_config: { http2_protocol_options: {} },

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
-import { type Flaw, formatStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
+import { type Flaw, formatOperatorStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
 
 const OLD = { images: { a: "envoy:1", b: "envoy:1" }, bootstrap: "one" };
 const NEW_IMAGES = { a: "envoy:2", b: "envoy:2" };
@@ -24,9 +24,9 @@ function runUntilIdle(world: SimulatedFleet, maxSteps = 500): string[] {
   for (let steps = 0; idleMs < 2 * SPEC.deadlineMs; steps++) {
     assert.ok(steps < maxSteps, `still not idle after ${maxSteps} steps: ${lines.slice(-5).join("; ")}`);
     const step = nextStep(world.fleet);
-    const text = formatStep(step);
+    const text = formatOperatorStep(step);
     if (text !== lines.at(-1)) lines.push(text);
-    world.apply(step);
+    world.applyOperatorStep(step);
     if (step.kind === "wait") {
       world.advanceTime(10_000);
       idleMs += 10_000;
@@ -177,7 +177,7 @@ Deno.test("recreating pods deletes them in waves, and a missing pod counts as in
       ...(pods[pod.name] === "ends" ? { terminating: true, deletionDeadlineMs: fleet.nowMs + 30_000 } : {}),
       differences: ["old", "ends"].includes(pods[pod.name]!) ? ["containers[ready].image"] : [],
     }));
-    return formatStep(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
+    return formatOperatorStep(nextStep({ ...fleet, goal, pods: all, nodesWithoutPod: 4 - all.length }));
   };
   const old = { "pod-node2": "old", "pod-node3": "old", "pod-node4": "old" } as const;
   assert.equal(reconcile({ "pod-node1": "old", ...old }), "pod-node1 delete");
@@ -217,7 +217,7 @@ Deno.test("a resume with the same timestamp as the failure takes effect", () => 
 Deno.test("a paused rollout finishes the nodes in progress and starts no others until it is resumed", () => {
   const world = createStableFleet(3);
   world.goal = { ...OLD, bootstrap: "two" };
-  world.apply(nextStep(world.fleet));
+  world.applyOperatorStep(nextStep(world.fleet));
   world.spec = { ...SPEC, paused: true };
   assert.deepEqual(runUntilIdle(world).slice(-2), ["pod-node1 arrive", "wait for a resume"]);
   world.spec = SPEC;
@@ -229,7 +229,7 @@ Deno.test("abort rolls back only the nodes in progress, and undo also rolls back
   world.goal = { ...OLD, images: NEW_IMAGES };
   while (world.nodes[1]!.serving === "a") {
     const step = nextStep(world.fleet);
-    world.apply(step);
+    world.applyOperatorStep(step);
     if (step.kind === "wait") world.advanceTime(10_000);
   }
   world.spec = { ...SPEC, abort: true };
@@ -249,7 +249,7 @@ Deno.test("an unresponsive node stops the rollout at the deadline only if it was
   assert.deepEqual(runUntilIdle(world).slice(0, 1), ["wait for epochd to load the bootstrap (pod-node3)"]);
   assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["two", "two", "two"]);
   world.goal = { ...OLD, bootstrap: "three" };
-  world.apply(nextStep(world.fleet));
+  world.applyOperatorStep(nextStep(world.fleet));
   world.nodes[0]!.unresponsive = true;
   const lines = runUntilIdle(world);
   assert.match(lines.find((line) => line.includes("failed")) ?? "", /pod-node1 failed: DeadlineExceeded/);
@@ -262,7 +262,7 @@ Deno.test("an unresponsive node stops the rollout at the deadline only if it was
 Deno.test("after a resume the rollout skips an unresponsive node, which catches up when it returns", () => {
   const world = createStableFleet(3);
   world.goal = { ...OLD, bootstrap: "two" };
-  world.apply(nextStep(world.fleet));
+  world.applyOperatorStep(nextStep(world.fleet));
   const [gone] = world.nodes as [typeof world.nodes[number]];
   gone.unresponsive = true;
   assert.ok(
@@ -291,7 +291,7 @@ Deno.test("the operator changes nothing while no epochd responds", () => {
 Deno.test("a bootstrap edited during an image rollout goes first, so no slot takes over with an unproven bootstrap", () => {
   const world = createStableFleet(2, { bad: "bad_traffic" });
   world.goal = { ...OLD, images: NEW_IMAGES };
-  world.apply(nextStep(world.fleet));
+  world.applyOperatorStep(nextStep(world.fleet));
   world.goal = { images: NEW_IMAGES, bootstrap: "bad" };
   assert.ok(!runUntilIdle(world).some((line) => line.includes("activate")));
   assert.equal(world.exposed.get("bad")?.size, 1);
@@ -308,7 +308,7 @@ Deno.test("all nodes of a wave start in one reconcile pass, and never more than 
     let fleet: ReturnType<typeof predictFleetAfter> = world.fleet;
     while (fleet !== undefined) {
       const step = nextStep(fleet);
-      world.apply(step);
+      world.applyOperatorStep(step);
       if (step.kind === "change" && step.mark?.arrived === false) begun.push(step.pod);
       fleet = predictFleetAfter(fleet, step);
     }
@@ -327,8 +327,8 @@ Deno.test("an unusable standby in an unchanged pod blocks the rollout only until
     ...fleet,
     pods: fleet.pods.map((pod) => ({ ...pod, slotStatuses: { ...pod.slotStatuses, b } })),
   });
-  assert.equal(formatStep(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
-  world.apply(step);
+  assert.equal(formatOperatorStep(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
+  world.applyOperatorStep(step);
   assert.deepEqual(runUntilIdle(world), ["wait for a change"]);
 });
 

@@ -33,11 +33,11 @@ Deno.test("an EnvoyFleet spec needs only a workload, and percentages, node names
 Deno.test("the fleet status persists the operator's state and stays the same while the fleet is unchanged", () => {
   const world = new SimulatedFleet(3, GOAL, new Map([["two", "refused" as const]]));
   world.nowMs = 1_700_000_000_000;
-  world.apply(nextStep(world.fleet));
+  world.applyOperatorStep(nextStep(world.fleet));
   world.goal = { ...GOAL, bootstrap: "two" };
   for (let pass = 0; world.memory.failures.length === 0; pass++) {
     assert.ok(pass < 50);
-    world.apply(nextStep(world.fleet));
+    world.applyOperatorStep(nextStep(world.fleet));
     world.advanceTime(1_000);
   }
   const status = buildFleetStatus(world.fleet, nextStep(world.fleet), 7, undefined);
@@ -86,7 +86,7 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
 
 Deno.test("an unresponsive node is shown in the fleet status and not counted as updated", () => {
   const world = new SimulatedFleet(3, GOAL, new Map());
-  for (let pass = 0; pass < 10; pass++) world.apply(nextStep(world.fleet));
+  for (let pass = 0; pass < 10; pass++) world.applyOperatorStep(nextStep(world.fleet));
   world.nodes[1]!.unresponsive = true;
   const { phase, updated, members } = buildFleetStatus(world.fleet, nextStep(world.fleet), 1, undefined);
   assert.deepEqual([phase, updated], ["Current", 2]);

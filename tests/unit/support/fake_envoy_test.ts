@@ -1,6 +1,11 @@
 import assert from "node:assert/strict";
 import { adminRequest, fetchStats, serverInfo } from "../../support/envoy/admin.ts";
-import { domainSockets, freeBaseId, removeSharedMemory, segmentFlags } from "../../support/envoy/base_ids.ts";
+import {
+  freeBaseId,
+  listHotRestartSockets,
+  readSharedMemoryFlags,
+  removeSharedMemory,
+} from "../../support/envoy/base_ids.ts";
 import { bootstrapText } from "../../support/envoy/bootstrap.ts";
 import { type BareEnvoy, spawnEnvoy } from "../../support/envoy/envoys.ts";
 import { type FakeBehaviours, type FakeEnvoy, fakeEnvoy } from "../../support/fake_envoy/fake_envoy.ts";
@@ -78,8 +83,8 @@ for (const format of ["yaml", "json"] as const) {
     await using fixture = createFixture({}, format);
     const parent = fixture.start(0);
     await parent.untilLive(fixture.admin);
-    assert.equal(segmentFlags(fixture.baseId), 0n);
-    assert.equal(domainSockets(fixture.baseId).length, 4);
+    assert.equal(readSharedMemoryFlags(fixture.baseId), 0n);
+    assert.equal(listHotRestartSockets(fixture.baseId).length, 4);
     using old = await HttpConnection.open(fixture.admin);
     await old.request({ path: "/ready" });
 
@@ -89,11 +94,11 @@ for (const format of ["yaml", "json"] as const) {
     // checks.
     child.kill("SIGSTOP");
     assert.equal(JSON.parse((await old.request({ path: "/server_info" })).body).command_line_options.restart_epoch, 0);
-    assert.equal(domainSockets(fixture.baseId).length, 8);
+    assert.equal(listHotRestartSockets(fixture.baseId).length, 8);
     child.kill("SIGCONT");
     await child.untilLive(fixture.admin);
     assert.equal((await parent.exit).code, 0);
-    assert.equal(domainSockets(fixture.baseId).length, 4);
+    assert.equal(listHotRestartSockets(fixture.baseId).length, 4);
     const requests = fixture.fake.recordsOf("asked_by_child", 0).map((record) => record.what);
     assert.deepEqual(requests, ["shutdown_admin", "drain", "terminate"]);
     assert.deepEqual(fixture.fake.recordsOf("signal"), []);
@@ -113,7 +118,7 @@ Deno.test("a fake Envoy child that dies before initialisation leaves INITIALIZIN
   await using fixture = createFixture({ epochs: { 1: { dieAt: { moment: "before_init", code: 1 } } } });
   await fixture.start(0).untilLive(fixture.admin);
   assert.equal((await fixture.start(1).exit).code, 1);
-  assert.equal(segmentFlags(fixture.baseId), 1n);
+  assert.equal(readSharedMemoryFlags(fixture.baseId), 1n);
   fixture.fake.setBehaviour({});
   const next = fixture.start(1);
   assert.equal((await next.exit).code, 1);
@@ -168,7 +173,7 @@ Deno.test("the fake Envoy fails without a parent or segment, or if its socket na
   zero.kill("SIGKILL");
   await zero.exit;
   assert.equal((await fixture.start(1).exit).signal, "SIGABRT");
-  assert.equal(segmentFlags(fixture.baseId), 1n);
+  assert.equal(readSharedMemoryFlags(fixture.baseId), 1n);
   await fixture.start(0).untilLive(fixture.admin);
 });
 

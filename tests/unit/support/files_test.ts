@@ -69,6 +69,6 @@ Deno.test("the log collector separates epochd's events from Envoy's lines howeve
     log.waitFor("a", { since: log.nextEventIndex(), timeoutMs: 20 }),
     /until epochd logs a[^]*envoy text/,
   );
-  log.end("epochd exited with 1");
+  log.markProcessExited("epochd exited with 1");
   await assert.rejects(log.waitFor("b"), /epochd did not log b: epochd exited with 1/);
 });

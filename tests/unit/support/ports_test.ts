@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import {
-  domainSockets,
   freeBaseId,
   hasSharedMemory,
+  listHotRestartSockets,
+  readSharedMemoryFlags,
   removeSharedMemory,
-  segmentFlags,
   sharedMemoryPath,
 } from "../../support/envoy/base_ids.ts";
 import { canBind, freePort, freePorts } from "../../support/ports.ts";
@@ -51,12 +51,12 @@ Deno.test("the base id helpers detect a segment, its flags and hot restart socke
   bytes[96] = 1;
   Deno.writeFileSync(sharedMemoryPath(baseId), bytes);
   assert.equal(hasSharedMemory(baseId), true);
-  assert.equal(segmentFlags(baseId), 1n);
+  assert.equal(readSharedMemoryFlags(baseId), 1n);
   removeSharedMemory(baseId);
   removeSharedMemory(baseId);
   assert.equal(hasSharedMemory(baseId), false);
 
   const name = `envoy_domain_socket_udp_child_${baseId * 10 + 2}`;
   using _socket = Deno.listen({ transport: "unix", path: `\0${name}`.padEnd(108, "\0") });
-  assert.deepEqual(domainSockets(baseId), [name]);
+  assert.deepEqual(listHotRestartSockets(baseId), [name]);
 });

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import { adminRequest } from "../../../support/envoy/admin.ts";
-import { domainSockets } from "../../../support/envoy/base_ids.ts";
+import { listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
@@ -28,7 +28,7 @@ async function assertExitCodeAndNoLeftovers(fixture: ScenarioFixture, code: numb
   assert.equal(fixture.hasReadyMarker(), false);
   await until(
     "no Envoy is left",
-    () => fixture.epochd.envoyPids().length === 0 && domainSockets(fixture.epochd.baseId).length === 0,
+    () => fixture.epochd.envoyPids().length === 0 && listHotRestartSockets(fixture.epochd.baseId).length === 0,
   );
 }
 

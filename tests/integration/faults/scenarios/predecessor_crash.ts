@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import { serverInfo } from "../../../support/envoy/admin.ts";
-import { domainSockets } from "../../../support/envoy/base_ids.ts";
+import { listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { until, within } from "../../../support/until.ts";
@@ -248,7 +248,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
       assert.deepEqual(killed, []);
       await until(
         "the stand-in and the hot restart sockets are gone",
-        () => !isAlive(pid) && domainSockets(fixture.epochd.baseId).length === 0,
+        () => !isAlive(pid) && listHotRestartSockets(fixture.epochd.baseId).length === 0,
       );
     });
     return "exit 0; the serving epoch terminated the stand-in and exited on SIGTERM";
@@ -262,7 +262,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     Deno.kill(fixture.epochd.pid, "SIGKILL");
     await until("the stand-in has exited", () => !isAlive(pid));
     // This is slow: before it exits, Envoy tries ten times to send Terminate to its missing parent.
-    await until("the hot restart sockets are gone", () => domainSockets(fixture.epochd.baseId).length === 0);
+    await until("the hot restart sockets are gone", () => listHotRestartSockets(fixture.epochd.baseId).length === 0);
     return "the stand-in exited with epochd, and Envoy after its retries";
   },
 }, {
@@ -302,7 +302,7 @@ export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
     Deno.kill(fixture.epochd.pid, "SIGKILL");
     await until("the stand-in has exited", () => !isAlive(standIn));
     resumePredecessor();
-    await until("the hot restart sockets are gone", () => domainSockets(fixture.epochd.baseId).length === 0);
+    await until("the hot restart sockets are gone", () => listHotRestartSockets(fixture.epochd.baseId).length === 0);
     return "both Envoys and the stand-in exited with epochd";
   },
 }, {

@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { freeBaseId, segmentFlags, sharedMemoryPath } from "../../../support/envoy/base_ids.ts";
+import { freeBaseId, readSharedMemoryFlags, sharedMemoryPath } from "../../../support/envoy/base_ids.ts";
 import { writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath, spawnEnvoy } from "../../../support/envoy/envoys.ts";
 import { epochdCommand } from "../../../support/epochd.ts";
@@ -114,7 +114,7 @@ export const scenarios: readonly Scenario[] = [
         mode: 0o600,
       });
       const fixture = await context.startServing({ baseId });
-      assert.equal(segmentFlags(baseId) & 1n, 0n);
+      assert.equal(readSharedMemoryFlags(baseId) & 1n, 0n);
       assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       await fixture.assertHealthy(1);
       return "segment recreated; handoffs work";
@@ -137,7 +137,7 @@ export const scenarios: readonly Scenario[] = [
         xds: { kind: "ads", port, initialFetchTimeoutMs: 0 },
       });
       const child = context.use(spawnEnvoy({ baseId, bootstrapPath: waiting, epoch: 1 }));
-      await until("the child has set INITIALIZING", () => (segmentFlags(baseId) & 1n) === 1n, { everyMs: 1 });
+      await until("the child has set INITIALIZING", () => (readSharedMemoryFlags(baseId) & 1n) === 1n, { everyMs: 1 });
       for (const envoy of [child, parent]) envoy.kill("SIGKILL");
       await Promise.all([child.exit, parent.exit]);
       const fixture = await context.startServing({ baseId });

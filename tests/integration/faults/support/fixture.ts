@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { segmentFlags } from "../../../support/envoy/base_ids.ts";
+import { readSharedMemoryFlags } from "../../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText, writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import type { Epochd } from "../../../support/epochd.ts";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
@@ -144,7 +144,7 @@ export class ScenarioFixture {
       this.assertReadyMarker(epoch);
       return true;
     });
-    assert.equal(segmentFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
+    assert.equal(readSharedMemoryFlags(this.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
     await this.waitForMoreRequests();
     return status;
   }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { domainSockets, removeSharedMemory } from "../../../support/envoy/base_ids.ts";
+import { listHotRestartSockets, removeSharedMemory } from "../../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { type CommandResult, epochdCommand, type Program, runEpochd } from "../../../support/epochd.ts";
 import type { LogEvent } from "../../../support/log_lines.ts";
@@ -173,7 +173,7 @@ export async function cleanUpPods(pods: readonly Pod[], baseId: number): Promise
   const findLeftovers = () => processesWithArgument("--base-id", String(baseId));
   await until(`no process of base id ${baseId} is left`, () => {
     for (const pid of findLeftovers()) Deno.kill(pid, "SIGKILL");
-    return findLeftovers().length === 0 && domainSockets(baseId).length === 0;
+    return findLeftovers().length === 0 && listHotRestartSockets(baseId).length === 0;
   });
   removeSharedMemory(baseId);
 }

@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import { freeBaseId, segmentFlags } from "../../../support/envoy/base_ids.ts";
+import { freeBaseId, readSharedMemoryFlags } from "../../../support/envoy/base_ids.ts";
 import { bootstrapText } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath, spawnEnvoy } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -60,7 +60,7 @@ async function assertCleanShutdownUnderTraffic(
   });
   await sendSigtermAndAssertCleanExit(fixture);
   assert.ok(fixture.countEvents("drain_began", since) > 0);
-  assert.equal(segmentFlags(fixture.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
+  assert.equal(readSharedMemoryFlags(fixture.epochd.baseId) & 1n, 0n, "INITIALIZING is still set");
 }
 
 export const scenarios: readonly Scenario[] = [

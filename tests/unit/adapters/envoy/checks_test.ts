@@ -2,7 +2,7 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import type { EpochFlags } from "../../../../lib/adapters/envoy/argv.ts";
 import { EnvoyChecks } from "../../../../lib/adapters/envoy/checks.ts";
 import type { Plan } from "../../../../lib/core/model/epoch.ts";
-import { writeProgram } from "../../../support/system/program.ts";
+import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
@@ -16,7 +16,7 @@ const LONG_TIMEOUT = { versionTimeoutMs: 60_000 };
  * runs `text`.
  */
 function makeLaunchPlanForScript(dir: TempDir, text: string, digest = "d"): Plan {
-  const binaryPath = writeProgram(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
+  const binaryPath = writeExecutableScript(dir.at("envoy"), `#!/bin/sh\necho "$@" >> ${dir.at("runs")}\n${text}\n`);
   const admin = { kind: "tcp", host: "127.0.0.1", port: 1 } as const;
   return {
     key: "k",

@@ -1,7 +1,7 @@
 import { deepStrictEqual, match, ok, strictEqual } from "node:assert/strict";
 import { getSocketPathPrefix, readHotRestartSockets } from "../../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { SocketNames } from "../../../../lib/adapters/envoy/socket_names.ts";
-import { domainSockets, freeBaseId } from "../../../support/envoy/base_ids.ts";
+import { freeBaseId, listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
 import { DatagramSocket } from "../../../support/system/datagrams.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
@@ -30,12 +30,12 @@ Deno.test("an Envoy with socket files also reserves its abstract socket name unt
   const own = makeSocketNames(baseId, dir.path);
   const first = own.startWithReservedName(0, "/x/envoy", spawnSleep);
   ok("started" in first);
-  deepStrictEqual(domainSockets(baseId), [`envoy_domain_socket_child_${baseId * 10}`]);
+  deepStrictEqual(listHotRestartSockets(baseId), [`envoy_domain_socket_child_${baseId * 10}`]);
   const second = own.startWithReservedName(0, "/x/envoy", spawnSleep);
   ok("refusal" in second);
   strictEqual(second.refusal.name, "base_id_held");
   await killAndWait(first.started);
-  await until("the abstract socket name is released", () => domainSockets(baseId).length === 0);
+  await until("the abstract socket name is released", () => listHotRestartSockets(baseId).length === 0);
 });
 
 Deno.test("a later epoch starts even if its abstract name is taken, but not if another Envoy holds its socket files", async () => {

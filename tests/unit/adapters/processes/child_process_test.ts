@@ -7,7 +7,7 @@ import {
 } from "../../../../lib/adapters/processes/child_process.ts";
 import type { Plan } from "../../../../lib/core/model/epoch.ts";
 import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service/ports.ts";
-import { writeProgram } from "../../../support/system/program.ts";
+import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { signalName } from "../../../../lib/adapters/system/signals.ts";
@@ -32,7 +32,7 @@ function makeEnvoyLaunchPlan(binaryPath: string): Plan {
 }
 
 function writeEnvoyScript(dir: TempDir, text: string): string {
-  return writeProgram(dir.at("envoy"), `#!/bin/sh\n${text}\n`);
+  return writeExecutableScript(dir.at("envoy"), `#!/bin/sh\n${text}\n`);
 }
 
 function spawnOrThrow(request: SpawnRequest, isBinaryUnchanged = true): ChildProcess {
@@ -124,12 +124,12 @@ Deno.test("each reason why Envoy cannot be spawned has its own refusal", async (
     detail: `cannot run ${plain}: permission denied`,
   });
   strictEqual(expectSpawnRefusal(dir.path).name, "binary_not_executable");
-  const text = writeProgram(dir.at("text"), "just some text, executable by its mode");
+  const text = writeExecutableScript(dir.at("text"), "just some text, executable by its mode");
   deepStrictEqual(expectSpawnRefusal(text), {
     name: "binary_not_elf",
     detail: `cannot run ${text}: not an ELF executable`,
   });
-  const loaderless = writeProgram(dir.at("loaderless"), "#!/nowhere/sh\n");
+  const loaderless = writeExecutableScript(dir.at("loaderless"), "#!/nowhere/sh\n");
   deepStrictEqual(expectSpawnRefusal(loaderless), {
     name: "spawn_failed",
     detail: `cannot run ${loaderless}: the loader or interpreter that it names is missing`,

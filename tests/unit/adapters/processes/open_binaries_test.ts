@@ -1,10 +1,10 @@
 import { match, ok, strictEqual } from "node:assert/strict";
 import { OpenBinaries } from "../../../../lib/adapters/processes/open_binaries.ts";
-import { writeProgram } from "../../../support/system/program.ts";
+import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 function writeEchoScript(dir: TempDir, name: string, output: string): string {
-  return writeProgram(dir.at(name), `#!/bin/sh\necho ${output}\n`);
+  return writeExecutableScript(dir.at(name), `#!/bin/sh\necho ${output}\n`);
 }
 
 function runAndCapture(path: string | undefined): string {
