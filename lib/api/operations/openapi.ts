@@ -80,7 +80,7 @@ function describeOperation(
       },
     }),
     ...(stream === undefined ? {} : { requestBody: { required: true, content: { [stream.type]: {} } } }),
-    describedResponses: Object.fromEntries(describedResponses),
+    responses: Object.fromEntries(describedResponses),
   };
 }
 

@@ -155,7 +155,7 @@ function buildBinarySwitchResponse(
   if (restartOutcome.kind === "refused") return refusalResponse(restartOutcome.refusal, service, requestId);
   const { kind, ...values } = restartOutcome;
   return jsonResponse(
-    { service, ...switchDetails, restartOutcome: kind, ...values, ...queueStatus },
+    { service, ...switchDetails, outcome: kind, ...values, ...queueStatus },
     kind === "accepted" ? 202 : 200,
   );
 }
