@@ -58,7 +58,7 @@ export interface ApiOptions {
 
 export interface RunningApi {
   /** Applies the API settings that can change at runtime, which are the client certificate roles. */
-  applyConfig(config: RunConfig): void;
+  updateClientCertificateRoles(config: RunConfig): void;
   /**
    * Stops listening immediately, then closes streams and waiting requests, allowing a short time for their final
    * responses.
@@ -101,23 +101,23 @@ export async function startApi(
   if ("problem" in socket) log({ kind: "api_failed", path, problem: socket.problem });
   const { config } = configuration.running;
   const bounds = { ...limits, connections };
-  const remote = await startTcp(config, bounds, dispatch, log);
+  const remote = await startTcpListenerIfConfigured(config, bounds, dispatch, log);
   const metrics = config.metricsListen === undefined
     ? undefined
     : (await import("./listeners/metrics_listener.ts")).listenForMetrics(config.metricsListen, telemetry, bounds, log);
   return {
-    applyConfig: (config) => remote?.credentials.setRoleRules(config.apiClientRoles),
+    updateClientCertificateRoles: (config) => remote?.credentials.setRoleRules(config.apiClientRoles),
     async close() {
       if (!("problem" in socket)) socket.close();
       remote?.close();
       await Promise.all([local.close(), remote?.gate.close(), metrics?.close()]);
-      denials.flush();
+      denials.logSuppressedCountsAndReset();
     },
   };
 }
 
 /** Starts the TCP listener if one is configured, loading its modules only then. */
-async function startTcp(
+async function startTcpListenerIfConfigured(
   { apiListen, apiClientRoles }: RunConfig,
   limits: ApiLimits,
   dispatch: (request: Request, client: RequestBindings) => Response | Promise<Response>,
@@ -127,7 +127,7 @@ async function startTcp(
   const [
     { Credentials },
     { listenOnTcp },
-    { listenWithKeys },
+    { listenOnTlsForApiKeyClients },
     { adaptNodeSocket },
     { ActiveRequests },
   ] = await Promise
@@ -144,9 +144,9 @@ async function startTcp(
     apiListen.keysPath,
     apiClientRoles,
     log,
-    () => activeRequests.recheckIdentities(),
+    () => activeRequests.abortRequestsWithChangedIdentity(),
   );
-  credentials.start();
+  credentials.loadAndWatchKeysFile();
   const { connections, eventStreams } = limits;
   const quota = new Quota({
     requestsPerClient: Math.ceil(connections / 2),
@@ -159,7 +159,7 @@ async function startTcp(
   const serve = (connection: Connection, identify: Identify, from: string | undefined) => {
     const handler: Handler = (request, clientDisconnected) =>
       dispatch(request, {
-        clientDisconnected: activeRequests.track(request, identify, clientDisconnected),
+        clientDisconnected: activeRequests.abortOnDisconnectOrRevocation(request, identify, clientDisconnected),
         identify,
         quota,
         checkHost,
@@ -169,22 +169,22 @@ async function startTcp(
   const isFull = () => gate.isFull || gate.isClosing;
   const { address, tls } = apiListen;
   const onConnection = (connection: Connection, remoteAddress: string) =>
-    serve(connection, credentials.createIdentifier(remoteAddress), remoteAddress);
+    serve(connection, credentials.createRequestAuthenticator(remoteAddress), remoteAddress);
   const listen = async () => {
     const options = { limits: computePerPortDescriptorLimits(connections), isFull, onConnection };
     if (tls === undefined) return listenOnTcp(address, log, options);
     const { clientCaPath } = tls;
-    if (clientCaPath === undefined) return listenWithKeys(address, tls, log, options);
+    if (clientCaPath === undefined) return listenOnTlsForApiKeyClients(address, tls, log, options);
     const { listenWithClientCertificates } = await import("./listeners/mutual_tls_listener.ts");
     return listenWithClientCertificates(address, { ...tls, clientCaPath }, log, {
       isFull,
       handshakeMs: limits.requestMs,
       maxHandshakes: connections,
-      onCertificatesChanged: () => activeRequests.recheckIdentities(),
+      onCertificatesChanged: () => activeRequests.abortRequestsWithChangedIdentity(),
       onConnection: (socket, certificate) =>
         serve(
           adaptNodeSocket(socket),
-          credentials.createIdentifier(socket.remoteAddress, certificate),
+          credentials.createRequestAuthenticator(socket.remoteAddress, certificate),
           socket.remoteAddress,
         ),
     });
@@ -192,8 +192,8 @@ async function startTcp(
   const listening = await listen();
   const close = () => {
     listening.close();
-    credentials.close();
-    activeRequests.close();
+    credentials.stopWatchingKeysFile();
+    activeRequests.stopRecheckTimer();
   };
   return { gate, credentials, close };
 }

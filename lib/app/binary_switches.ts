@@ -62,7 +62,7 @@ export class ServiceBinaries implements Binaries {
   }
 
   async push(name: string, upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined> {
-    return await this.#withBinarySwitch(name, (change) => change.push(upload, options));
+    return await this.#withBinarySwitch(name, (change) => change.storeUploadAndSwitchToIt(upload, options));
   }
 
   async rollBack(

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { checkSocketUsable } from "../api/listeners/socket_path.ts";
+import { checkSocketCanBeCreated } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
@@ -120,7 +120,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     bootId: await readBootId() ?? "unknown",
     version,
   }, succeeds);
-  const apiSocketProblem = config.apiOptional ? undefined : checkSocketUsable(config.apiSocket);
+  const apiSocketProblem = config.apiOptional ? undefined : checkSocketCanBeCreated(config.apiSocket);
   if (apiSocketProblem !== undefined) {
     const problem = `API socket ${config.apiSocket}: ${apiSocketProblem}; --api-optional starts without the API`;
     log.supervisor({ kind: "start_refused", problem });
@@ -172,7 +172,9 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   };
   const reload = () => {
     if (config.configPath === undefined) return supervisor.hotRestartAll("signal");
-    configuration.reload({ who: "SIGHUP", source: "signal" }).catch((error) => bug("reload on SIGHUP", error));
+    configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }).catch((error) =>
+      bug("reload on SIGHUP", error)
+    );
   };
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
@@ -195,7 +197,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
       log,
       apiTakeover,
     );
-    useApi = (next) => api?.applyConfig(next);
+    useApi = (next) => api?.updateClientCertificateRoles(next);
     await configuration.recordInitialConfig();
     return { close: () => close?.(), api };
   });

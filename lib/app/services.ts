@@ -233,7 +233,7 @@ export class Services implements RunningServices {
     if (entry === undefined) return;
     entry.config = config;
     entry.adapters.applyConfig(config);
-    entry.service.applySettings(toSettings(config));
+    entry.service.enqueueSettingsChange(toSettings(config));
     entry.watches.applyConfig(config);
   }
 

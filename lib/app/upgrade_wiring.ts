@@ -75,7 +75,11 @@ async function precheckSuccessorConfig(
   runningServices: RunningServices,
   configuration: Configuration,
 ): Promise<UpgradeRefusal | undefined> {
-  const outcome = await configuration.reload({ who: "upgrade", source: "reload", dryRun: true });
+  const outcome = await configuration.rereadFileAndRestartAllServices({
+    who: "upgrade",
+    source: "reload",
+    dryRun: true,
+  });
   if (outcome.kind === "refused") {
     const { name, detail } = outcome.refusal;
     return {

@@ -101,7 +101,7 @@ export class Watches {
       );
     this.#open.set(target, () => {
       watch.close();
-      early.cancel();
+      early.cancelRunningPreflight();
     });
   }
 }

@@ -65,7 +65,7 @@ export class Telemetry implements TelemetrySource {
       onTraceError,
     } = options;
     const onWritten = (entry: HandoffRecord) => {
-      this.#countForciblyClosedConnections(entry);
+      this.#addToForciblyClosedConnectionsTotal(entry);
       if (typeof otel === "object") void this.#exportTrace(otel, entry);
     };
     this.#history = new HandoffHistory({
@@ -81,12 +81,12 @@ export class Telemetry implements TelemetrySource {
       const { kind } = record.fact;
       if (kind === "predecessor_found") this.#peerHandoffs.add(record.service);
       else if (kind.startsWith("peer_")) this.#peerHandoffs.delete(record.service);
-      if (record.seq === LOAD_METRICS_AFTER) void this.#loadMetrics();
+      if (record.seq === LOAD_METRICS_AFTER) void this.#lazyLoadMetricsModule();
     });
   }
 
   async metrics(): Promise<{ readonly text: string; readonly type: string }> {
-    return await (await this.#loadMetrics()).render();
+    return await (await this.#lazyLoadMetricsModule()).render();
   }
 
   get services(): readonly string[] {
@@ -98,9 +98,9 @@ export class Telemetry implements TelemetrySource {
   }
 
   countRequest(request: ApiRequest): void {
-    if (this.#metrics !== undefined) return this.#metrics.countRequest(request);
+    if (this.#metrics !== undefined) return this.#metrics.countApiRequest(request);
     this.#earlyRequests.push(request);
-    if (this.#earlyRequests.length >= LOAD_METRICS_AFTER) void this.#loadMetrics();
+    if (this.#earlyRequests.length >= LOAD_METRICS_AFTER) void this.#lazyLoadMetricsModule();
   }
 
   handoffs(limit: number): Promise<readonly HandoffRecord[]> {
@@ -121,12 +121,12 @@ export class Telemetry implements TelemetrySource {
 
   /** Resolves when the handoff history is written and pending traces are sent. */
   async close(): Promise<void> {
-    await this.#history.close();
-    await (await this.#exporter)?.close();
+    await this.#history.finishOpenEntriesAndFlush();
+    await (await this.#exporter)?.flushWithoutRetry();
   }
 
   /** Counts the connections that were still open when a completed handoff terminated the predecessor. */
-  #countForciblyClosedConnections({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
+  #addToForciblyClosedConnectionsTotal({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
     if (outcome === "done") {
       this.#connectionsCut.set(service, (this.#connectionsCut.get(service) ?? 0) + connectionsAtEnd);
     }
@@ -148,7 +148,7 @@ export class Telemetry implements TelemetrySource {
     this.#exporter ??= import("./tracing/otlp.ts").then(({ OtlpExporter }) =>
       new OtlpExporter({ ...otel, onError: (problem) => this.options.onTraceError?.(problem) })
     );
-    (await this.#exporter).send(entry);
+    (await this.#exporter).enqueueHandoffTrace(entry);
   }
 
   async #countConnections(): Promise<Readonly<Record<string, ConnectionCount>>> {
@@ -164,7 +164,7 @@ export class Telemetry implements TelemetrySource {
     return Object.fromEntries(found.flat());
   }
 
-  #loadMetrics(): Promise<Metrics> {
+  #lazyLoadMetricsModule(): Promise<Metrics> {
     return this.#loading ??= import("./metrics/metrics.ts").then(({ Metrics }) => {
       const { control, droppedLogLines } = this.options;
       const metrics = new Metrics({
@@ -174,7 +174,7 @@ export class Telemetry implements TelemetrySource {
         connectionsDraining: () => this.#countDrainingConnections(),
       });
       control.subscribe(metrics.observe, 0);
-      for (const request of this.#earlyRequests.splice(0)) metrics.countRequest(request);
+      for (const request of this.#earlyRequests.splice(0)) metrics.countApiRequest(request);
       return this.#metrics = metrics;
     });
   }

@@ -37,7 +37,7 @@ export interface RestartOptions {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly gated?: boolean;
-  /** Make this container (slot) take over serving from the pod's other epochd container. */
+  /** In a pod with two Envoy containers (slots), make this standby container take over from the one that is serving. */
   readonly takeover?: boolean;
 }
 

@@ -46,7 +46,10 @@ export class Supervisor implements Control {
   #requests = 0;
   #stopping = false;
   #running = false;
-  /** Exit code of the first service that stopped, or of the first later failure if that code was 0. */
+  /**
+   * Exit code of the first service that stopped, or of the first later failure if that code was 0. It becomes epochd's
+   * exit code.
+   */
   #code: ExitCode | undefined;
   readonly #finished: Promise<ExitCode>;
   #finish!: (code: ExitCode) => void;
@@ -116,8 +119,8 @@ export class Supervisor implements Control {
   }
 
   /**
-   * Returns a service's state. `leaving` means removed but still draining. `ended` means that it never became LIVE or
-   * the supervisor is exiting.
+   * Returns a service's state. `leaving` means removed from the configuration but still draining. `ended` means
+   * stopped, because the service never became LIVE or the supervisor is exiting.
    */
   getServiceState(name: string): "absent" | "running" | "leaving" | "ended" {
     const member = this.#members.get(name);

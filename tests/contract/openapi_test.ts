@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { isOlderVersion, minDenoForClientCerts } from "../../lib/config/rules/api_rules.ts";
-import { createKey, formatEntry } from "../../lib/api/auth/keys.ts";
+import { createKey, formatKeysFileLine } from "../../lib/api/auth/keys.ts";
 import { createConfigFixture } from "../integration/config/config_fixture.ts";
 import { findEvents } from "../integration/fixture.ts";
 import { freePorts } from "../support/ports.ts";
@@ -24,7 +24,7 @@ Deno.test({
     await using stage = createConfigFixture();
     const [port] = freePorts(1) as [number];
     const { key, entry } = createKey("schemathesis", "admin", "");
-    const keys = stage.directory.write("keys", `${formatEntry(entry)}\n`);
+    const keys = stage.directory.write("keys", `${formatKeysFileLine(entry)}\n`);
     const epochd = await stage.start(["--api-listen", `127.0.0.1:${port}`, "--api-keys-file", keys]);
     await epochd.waitForEvent("api_listening", ({ path }) => String(path).endsWith(`:${port}`));
     await epochd.waitForEvent("api_credentials_read");

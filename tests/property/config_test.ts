@@ -48,7 +48,7 @@ async function applyConfigAction({ configuration, path }: ConfigFixture, action:
         { ...options, source: "patch", persist: action.persist },
       );
     case "reload":
-      return await configuration.reload({ ...options, source: "reload" });
+      return await configuration.rereadFileAndRestartAllServices({ ...options, source: "reload" });
     case "rollback": {
       const id = (await configuration.history())[action.back]?.id;
       return await configuration.rollback(id === undefined ? "999" : String(id), { ...options, source: "rollback" });

@@ -10,8 +10,8 @@ import fc from "fast-check";
 import { parseExposition } from "../../bench/continuity/exposition.ts";
 import {
   ContinuedScrape,
-  createFinalScrapeParser,
-  createFirstScrapeParser,
+  createParserThatSavesFinalTotals,
+  createParserThatSubtractsInheritedCounts,
 } from "../../lib/observe/metrics/continued_scrape.ts";
 import type { ExpositionParser } from "../../lib/observe/metrics/exposition.ts";
 import { CounterOffsets } from "../../lib/observe/metrics/counter_offsets.ts";
@@ -100,7 +100,10 @@ class EpochChain {
     const scrape = new ContinuedScrape(this.offsets);
     const decoder = new TextDecoder();
     let text = "";
-    this.#readMetricsInChunks(this.newest, (piece) => text += decoder.decode(scrape.push(piece), { stream: true }));
+    this.#readMetricsInChunks(
+      this.newest,
+      (piece) => text += decoder.decode(scrape.addOffsetsToChunk(piece), { stream: true }),
+    );
     assert.ok(scrape.isComplete);
     return parseExposition(text);
   }
@@ -110,10 +113,10 @@ class EpochChain {
     // The child merges its parent's stats when it becomes LIVE, before it has served any traffic.
     child.mergeFrom(this.newest);
     const feed = (process: SimulatedEnvoyStats, exposition: ExpositionParser) =>
-      this.#readMetricsInChunks(process, (piece) => exposition.push(piece));
-    feed(this.newest, createFinalScrapeParser(this.offsets));
-    this.offsets.startNextEpoch();
-    feed(child, createFirstScrapeParser(this.offsets));
+      this.#readMetricsInChunks(process, (piece) => exposition.parseChunk(piece));
+    feed(this.newest, createParserThatSavesFinalTotals(this.offsets));
+    this.offsets.foldLastValuesIntoOffsets();
+    feed(child, createParserThatSubtractsInheritedCounts(this.offsets));
     [this.parent, this.newest] = [this.newest, child];
   }
 

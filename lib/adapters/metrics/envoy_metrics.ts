@@ -12,8 +12,8 @@ import { describeError } from "../../base/errors.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
 import {
   ContinuedScrape,
-  createFinalScrapeParser,
-  createFirstScrapeParser,
+  createParserThatSavesFinalTotals,
+  createParserThatSubtractsInheritedCounts,
 } from "../../observe/metrics/continued_scrape.ts";
 import type { ExpositionParser } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/telemetry_source.ts";
@@ -166,9 +166,9 @@ export class EnvoyMetrics {
         httpGetStream(connection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
         httpGetStream(finalScrapeConnection, PROMETHEUS_PATH, IDLE_TIMEOUT_MS),
       ];
-      await feedStreamToParser(last, createFinalScrapeParser(offsets));
-      offsets.startNextEpoch();
-      await feedStreamToParser(first, createFirstScrapeParser(offsets));
+      await feedStreamToParser(last, createParserThatSavesFinalTotals(offsets));
+      offsets.foldLastValuesIntoOffsets();
+      await feedStreamToParser(first, createParserThatSubtractsInheritedCounts(offsets));
     } catch (error) {
       connection.close();
       throw error;
@@ -191,7 +191,7 @@ async function* streamMetricsWithOffsets(
   const isPartial = parameters.length > 0;
   const scrape = new ContinuedScrape(offsets, { isPartial });
   const target = isPartial ? `${PROMETHEUS_PATH}?${parameters.join("&")}` : PROMETHEUS_PATH;
-  for await (const piece of httpGetStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.push(piece);
+  for await (const piece of httpGetStream(connection, target, IDLE_TIMEOUT_MS)) yield scrape.addOffsetsToChunk(piece);
   if (!scrape.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }
 
@@ -214,6 +214,6 @@ function closeConnections({ connection, finalScrapeConnection }: ScrapedEpoch): 
 }
 
 async function feedStreamToParser(text: AsyncIterable<Uint8Array>, parser: ExpositionParser): Promise<void> {
-  for await (const piece of text) parser.push(piece);
+  for await (const piece of text) parser.parseChunk(piece);
   if (!parser.isComplete) throw new Error("Envoy's response ends in the middle of a line");
 }

@@ -12,7 +12,7 @@ const RECHECK_MS = 60_000;
 /** Tracks requests in progress, and aborts those whose client has lost its credentials or changed its role. */
 export class ActiveRequests {
   readonly #open = new Set<ActiveRequest>();
-  readonly #timer = setInterval(() => this.recheckIdentities(), RECHECK_MS);
+  readonly #timer = setInterval(() => this.abortRequestsWithChangedIdentity(), RECHECK_MS);
 
   constructor() {
     Deno.unrefTimer(this.#timer as unknown as number);
@@ -21,7 +21,7 @@ export class ActiveRequests {
   /**
    * Tracks a request. Returns a signal that aborts when the client disconnects, or when its identity or role changes.
    */
-  track(request: Request, identify: Identify, clientDisconnected: AbortSignal): AbortSignal {
+  abortOnDisconnectOrRevocation(request: Request, identify: Identify, clientDisconnected: AbortSignal): AbortSignal {
     const revoked = new AbortController();
     // Copy only the headers. They identify the client, and the body is left for the route handler.
     const headersOnly = new Request(request.url, { headers: request.headers });
@@ -37,7 +37,7 @@ export class ActiveRequests {
   }
 
   /** Rechecks the identity of every open request. Call it when keys, roles or the client CA change. */
-  recheckIdentities(): void {
+  abortRequestsWithChangedIdentity(): void {
     for (const active of this.#open) {
       const { who, role } = active.reidentify();
       if (who === active.identity.who && role === active.identity.role) continue;
@@ -46,7 +46,7 @@ export class ActiveRequests {
     }
   }
 
-  close(): void {
+  stopRecheckTimer(): void {
     clearInterval(this.#timer);
   }
 }

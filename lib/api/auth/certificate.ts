@@ -43,7 +43,7 @@ export function readCertificateNames(der: Uint8Array): CertificateNames | undefi
       .map(({ type, value }) => `${attributeNames[type]}=${decodeAttribute(value)}`);
     // The parser falls back to Latin-1 for invalid UTF-8, which would let two byte strings read as the same name.
     const isAscii = subject.every((name) => printableAscii.test(name));
-    if (!isAscii && !isSubjectEncodedExactly(certificate, der)) return undefined;
+    if (!isAscii && !doesSubjectReencodeToSameBytes(certificate, der)) return undefined;
     const alternatives = [...extensions]
       .filter(({ extnID }) => extnID === id_ce_subjectAltName)
       .flatMap(({ extnValue }) => [...AsnConvert.parse(extnValue, SubjectAlternativeName)])
@@ -58,7 +58,7 @@ export function readCertificateNames(der: Uint8Array): CertificateNames | undefi
  * Whether the parsed subject serialises to the bytes that `der` has for it, which end where the public key begins. The
  * whole certificate cannot be compared, because the parser does not preserve very large OIDs in extensions.
  */
-function isSubjectEncodedExactly({ tbsCertificate }: Certificate, der: Uint8Array): boolean {
+function doesSubjectReencodeToSameBytes({ tbsCertificate }: Certificate, der: Uint8Array): boolean {
   const subject = Buffer.from(AsnConvert.serialize(tbsCertificate.subject));
   const end = Buffer.from(der).indexOf(Buffer.from(AsnConvert.serialize(tbsCertificate.subjectPublicKeyInfo)));
   return end >= subject.length && subject.equals(der.subarray(end - subject.length, end));

@@ -3,7 +3,7 @@ import { ContentWatch } from "../../adapters/files/file_watch.ts";
 import { type CertificateNames, type ClientRole, findCertificateRole, type Role } from "../../settings/client_role.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Identify, Identity } from "./client_identity.ts";
-import { findKey, type KeyEntry, parseKeys } from "./keys.ts";
+import { findKey, type KeyEntry, parseKeysFile } from "./keys.ts";
 import { describeError } from "../../base/errors.ts";
 
 /** A client certificate that passed verification in the TLS handshake. */
@@ -31,7 +31,7 @@ export class Credentials {
   }
 
   /** Loads the keys file and reloads it on every change. No key is accepted until the first load. */
-  start(): void {
+  loadAndWatchKeysFile(): void {
     if (this.keysPath === undefined) return;
     this.#watch = new ContentWatch().watch(this.keysPath, (content) => {
       if (content.kind === "usable") return void this.#loadKeys();
@@ -46,7 +46,7 @@ export class Credentials {
     }, () => {});
   }
 
-  close(): void {
+  stopWatchingKeysFile(): void {
     this.#watch?.close();
   }
 
@@ -59,7 +59,7 @@ export class Credentials {
    * Returns the function that identifies each request on a connection. A certificate with a role takes precedence over
    * a key.
    */
-  createIdentifier(remoteAddress: string | undefined, certificate?: ClientCertificate): Identify {
+  createRequestAuthenticator(remoteAddress: string | undefined, certificate?: ClientCertificate): Identify {
     const from = `from ${remoteAddress ?? "an unknown address"}`;
     const names = certificate?.names;
     const identity = (subject: string, role?: Role): Identity => ({ who: `${subject} ${from}`, subject, role });
@@ -86,7 +86,7 @@ export class Credentials {
   async #loadKeys(): Promise<void> {
     const logFailure = (problem: string) => this.log({ kind: "api_credentials_failed", what: "keys", problem });
     try {
-      const parsed = parseKeys(await readTextIfOnlyOwnerCanWrite(this.keysPath!));
+      const parsed = parseKeysFile(await readTextIfOnlyOwnerCanWrite(this.keysPath!));
       // Keep the previous keys if the edited file is invalid.
       if (parsed.kind === "refused") return logFailure(`read ${this.keysPath}: ${parsed.problem}`);
       this.#keys = parsed.entries;

@@ -21,7 +21,7 @@ export class DenialLog {
 
   constructor(readonly log: (fact: SupervisorFact) => void) {}
 
-  add(denial: Denial): void {
+  logUnlessRateLimited(denial: Denial): void {
     const isKnown = this.#counts.has(denial.who) || this.#counts.size < MAX_CLIENTS;
     const who = isKnown ? denial.who : "other clients";
     const count = this.#counts.get(who) ?? { lines: 0, suppressed: 0, last: denial };
@@ -32,12 +32,15 @@ export class DenialLog {
       this.log(denial);
     } else count.suppressed++;
     if (this.#timer !== undefined) return;
-    this.#timer = setTimeout(() => this.flush(), WINDOW_MS);
+    this.#timer = setTimeout(() => this.logSuppressedCountsAndReset(), WINDOW_MS);
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  /** Logs the summary lines and resets the counters. Called at the end of each window and when the API shuts down. */
-  flush(): void {
+  /**
+   * Logs one summary line per client whose denied requests were suppressed, and resets the counters. Called once a
+   * minute and when the API shuts down.
+   */
+  logSuppressedCountsAndReset(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     for (const [who, { suppressed, last }] of this.#counts) {

@@ -36,7 +36,7 @@ export function createKey(id: string, role: Role, note: string): { readonly key:
 }
 
 /** Formats one line of the keys file, for example `ci operate sha256:... deploys of the edge team`. */
-export function formatEntry({ id, role, hash, note }: KeyEntry): string {
+export function formatKeysFileLine({ id, role, hash, note }: KeyEntry): string {
   return `${id} ${role} sha256:${hash}${note === "" ? "" : ` ${note}`}`;
 }
 
@@ -48,7 +48,7 @@ export type ParsedKeys =
  * Parses the keys file: one entry per line, ignoring blank lines and `#` comments. One invalid line fails the whole
  * file.
  */
-export function parseKeys(text: string): ParsedKeys {
+export function parseKeysFile(text: string): ParsedKeys {
   const entries: KeyEntry[] = [];
   for (const [index, line] of text.split("\n").entries()) {
     if (/^\s*(#|$)/.test(line)) continue;

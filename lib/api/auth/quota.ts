@@ -17,7 +17,7 @@ export class Quota {
    */
   acquireRequest(clientName: string, requestEnded: AbortSignal): boolean {
     if ((this.#requests.get(clientName) ?? 0) >= this.limits.requestsPerClient) return false;
-    countUntilAborted(this.#requests, clientName, requestEnded);
+    incrementCountUntilAborted(this.#requests, clientName, requestEnded);
     return true;
   }
 
@@ -30,12 +30,12 @@ export class Quota {
     const own = this.#streams.get(clientName) ?? 0;
     if (all >= this.limits.streams) return `${all} event streams are open`;
     if (own >= this.limits.streamsPerClient) return `${own} event streams of ${clientName} are open`;
-    countUntilAborted(this.#streams, clientName, requestEnded);
+    incrementCountUntilAborted(this.#streams, clientName, requestEnded);
     return undefined;
   }
 }
 
-function countUntilAborted(counts: Map<string, number>, clientName: string, requestEnded: AbortSignal): void {
+function incrementCountUntilAborted(counts: Map<string, number>, clientName: string, requestEnded: AbortSignal): void {
   counts.set(clientName, (counts.get(clientName) ?? 0) + 1);
   const release = () => {
     const left = (counts.get(clientName) ?? 1) - 1;

@@ -31,7 +31,7 @@ export type ApiResult<T> =
   /** The supervisor is unreachable or its response is unusable. `why` is a message for the user. */
   | { readonly kind: "absent"; readonly why: string };
 
-/** The connections that a restart with `--drained` would close. */
+/** The result of a dry run of a cold restart (`--drained`): how many connections it would close. */
 export interface RestartPlan {
   readonly service: string;
   /** The number of open connections. Absent if Envoy did not report it. */
@@ -149,7 +149,7 @@ export interface Client {
   /** Releases this node's fleet lock for the service. The lock limits how many nodes restart at the same time. */
   releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
   /** Reports how many connections a drained restart would close, without restarting. */
-  planRestart(service: string): Promise<ApiResult<RestartPlan>>;
+  previewColdRestart(service: string): Promise<ApiResult<RestartPlan>>;
   /** Ends the drain early by terminating the draining predecessor. */
   finishDrain(service: string): Promise<ApiResult<{ readonly service: string; readonly epoch: number }>>;
   /** Uploads an Envoy binary and switches to it. Resolves after the checks, without waiting for the new epoch. */
@@ -163,7 +163,7 @@ export interface Client {
   reload(params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   putConfig(config: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   patchConfig(patch: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
-  rollback(to: string | undefined, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  rollBackConfig(to: string | undefined, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   history(): Promise<ApiResult<History>>;
   upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<ApiResult<UpgradeResponse>>;
   /**
@@ -204,7 +204,7 @@ export function createApiClient(
       const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
       return callApi(socket, { method: "POST", target, timeoutMs: 2 * timeoutMs });
     },
-    planRestart: (service) => {
+    previewColdRestart: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
       return callApi(socket, { method: "POST", target, timeoutMs });
     },
@@ -238,7 +238,7 @@ export function createApiClient(
     reload: (params) => requestConfigChange(socket, "POST", "/v1/config/reload", params),
     putConfig: (config, params) => requestConfigChange(socket, "PUT", "/v1/config", params, config),
     patchConfig: (patch, params) => requestConfigChange(socket, "PATCH", "/v1/config", params, patch),
-    rollback: (to, params) =>
+    rollBackConfig: (to, params) =>
       requestConfigChange(socket, "POST", "/v1/config/rollback", params, to === undefined ? undefined : { to }),
     history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs }),
     upgrade: (executable, { dryRun }) => {

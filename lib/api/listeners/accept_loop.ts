@@ -9,7 +9,7 @@ const CLIENT_GONE = [Deno.errors.NotConnected, Deno.errors.ConnectionAborted, De
 /**
  * Passes every accepted connection to `onConnection` until the listener is closed. Accept errors do not stop the loop.
  */
-export function acceptAll<C extends Deno.Conn>(
+export function startAcceptLoop<C extends Deno.Conn>(
   listener: { accept(): Promise<C>; close(): void },
   onConnection: (connection: C) => void,
 ): Listening {

@@ -33,7 +33,7 @@ export class AcceptWatchdog {
   #scheduleProbe(): void {
     if (this.#closed) return;
     this.#timer = setTimeout(async () => {
-      if (performance.now() - this.#acceptedMs >= PROBE_INTERVAL_MS) await this.#probe();
+      if (performance.now() - this.#acceptedMs >= PROBE_INTERVAL_MS) await this.#probeByConnectingToListener();
       if (this.#failed < MAX_FAILED_PROBES || this.#closed) return this.#scheduleProbe();
       this.close();
       this.onStalled(
@@ -43,7 +43,7 @@ export class AcceptWatchdog {
     Deno.unrefTimer(this.#timer as unknown as number);
   }
 
-  async #probe(): Promise<void> {
+  async #probeByConnectingToListener(): Promise<void> {
     const hostname = this.host === "0.0.0.0" ? "127.0.0.1" : this.host === "::" ? "::1" : this.host;
     const startMs = performance.now();
     let connection: Deno.Conn;

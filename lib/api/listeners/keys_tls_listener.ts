@@ -13,7 +13,7 @@ import { readTextIfOnlyOwnerCanWrite } from "../../adapters/files/owner_writable
 import type { ListenAddress } from "../../settings/address.ts";
 import { closeQuietly, type Connection, writeAll } from "../../http/connection.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { acceptAll, type Listening } from "./accept_loop.ts";
+import { type Listening, startAcceptLoop } from "./accept_loop.ts";
 import { listenOnTcp, type TcpListenerOptions } from "./tcp_listener.ts";
 import { type TlsFiles, watchTlsFiles } from "./tls_files.ts";
 
@@ -29,12 +29,12 @@ const BUFFER_BYTES = 16_384;
 /** The relay between one client and the loopback TLS listener. */
 interface Relay {
   readonly remoteAddress: string;
-  /** Closes the relay after `ms`, unless all data is delivered earlier. */
+  /** Closes the relay after `ms` at the latest. It closes earlier once all data has reached the client. */
   closeWithin(ms: number): void;
 }
 
 /** Listens for TLS connections on `address`, and reloads the certificate and key when their files change. */
-export function listenWithKeys(
+export function listenOnTlsForApiKeyClients(
   address: ListenAddress,
   files: TlsFiles,
   log: (fact: SupervisorFact) => void,
@@ -54,7 +54,7 @@ export function listenWithKeys(
       if (closed) return;
       const fresh = Deno.listenTls({ hostname: LOOPBACK, port: 0, cert, key });
       inner?.close();
-      inner = { ...acceptAll(fresh, (connection) => void take(connection)), port: fresh.addr.port };
+      inner = { ...startAcceptLoop(fresh, (connection) => void take(connection)), port: fresh.addr.port };
       if (outer !== undefined) log({ kind: "api_credentials_read", what: "certificates", count: 1 });
       outer ??= listenOnTcp(address, log, {
         ...options,
@@ -90,7 +90,7 @@ export function listenWithKeys(
     if (!relays.has(port)) await Promise.all(connecting);
     const relay = relays.get(port);
     if (relay === undefined) closeQuietly(connection);
-    else options.onConnection(closeRelayWithConnection(connection, relay), relay.remoteAddress);
+    else options.onConnection(wrapConnectionToAlsoCloseRelay(connection, relay), relay.remoteAddress);
   };
   const watches = watchTlsFiles(files, () => void reloadCertificate());
   void reloadCertificate();
@@ -110,7 +110,7 @@ async function copyUntilClosed(from: Connection, to: Connection): Promise<void> 
   } catch { /* The caller closes the other side. */ }
 }
 
-function closeRelayWithConnection(connection: Deno.TlsConn, relay: Relay): Connection {
+function wrapConnectionToAlsoCloseRelay(connection: Deno.TlsConn, relay: Relay): Connection {
   let hasWritten = false;
   return {
     read: (buffer) => connection.read(buffer),

@@ -90,7 +90,7 @@ async function createTlsServer(
     rejectUnauthorized: true,
     handshakeTimeout: handshakeMs,
   }, (socket) => {
-    const generation = halfOpen.remove(socket);
+    const generation = halfOpen.untrackAndGetCaBundleVersion(socket);
     const certificate = socket.getPeerCertificate()?.raw as Uint8Array | undefined;
     // Check again, in case the runtime does not enforce `rejectUnauthorized`.
     if (!socket.authorized || certificate === undefined || generation === undefined) return void socket.destroy();

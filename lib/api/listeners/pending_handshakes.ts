@@ -27,7 +27,7 @@ export class PendingHandshakes {
       const oldest = findLargestClientGroup(this.#open.values())[0];
       // Stop tracking the evicted connection now. Its `close` event comes later, and until then it would be picked as
       // the oldest again.
-      if (oldest !== undefined) this.remove(oldest.socket);
+      if (oldest !== undefined) this.untrackAndGetCaBundleVersion(oldest.socket);
       oldest?.socket.destroy();
     }
     const key = connectionKey(socket);
@@ -50,7 +50,7 @@ export class PendingHandshakes {
    * Stops tracking a connection. Returns the version of the client CA bundle that it was added with, or undefined if it
    * is not tracked.
    */
-  remove(socket: Socket): number | undefined {
+  untrackAndGetCaBundleVersion(socket: Socket): number | undefined {
     const key = connectionKey(socket);
     const known = this.#open.get(key);
     this.#open.delete(key);

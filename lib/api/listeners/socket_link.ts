@@ -38,7 +38,7 @@ export class ApiSocketSymlink {
    * Points the API socket symlink at this supervisor unless another running one owns it, then keeps polling until
    * closed. Resolves to an error message if the symlink cannot be read or created.
    */
-  async start(): Promise<string | undefined> {
+  async claimAndStartPolling(): Promise<string | undefined> {
     const problem = await this.#claimSymlinkIfAllowed();
     if (problem !== undefined) return problem;
     this.#schedulePoll();
@@ -53,7 +53,7 @@ export class ApiSocketSymlink {
    * Stops polling and leaves the API socket symlink in place. Another supervisor may own it by now, and checking before
    * removal would race.
    */
-  close(): void {
+  stopPolling(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
   }

@@ -17,7 +17,7 @@ import { describeError } from "../../base/errors.ts";
  * Creates the socket directory with mode 0700 if it is missing. Returns an error message unless it belongs to this user
  * and is not writable by others, who could otherwise replace the socket and impersonate epochd.
  */
-export function prepareDirectory(location: SocketLocation): string | undefined {
+export function ensurePrivateSocketDirectory(location: SocketLocation): string | undefined {
   const above = findUntrustedParent(location.directory, currentTrustContext());
   if (above !== undefined) return above;
   try {
@@ -44,15 +44,15 @@ export function prepareDirectory(location: SocketLocation): string | undefined {
  * Checks at startup that the API socket can be created, by binding and removing one. Returns an error message on
  * failure.
  */
-export function checkSocketUsable(path: string): string | undefined {
+export function checkSocketCanBeCreated(path: string): string | undefined {
   const location = parseSocketLocation(path);
-  const problem = checkSocketPath(path) ?? prepareDirectory(location) ?? checkLinkReplaceable(location);
+  const problem = checkSocketPath(path) ?? ensurePrivateSocketDirectory(location) ?? checkLinkReplaceable(location);
   if (problem !== undefined) return problem;
   const socket = supervisorSocketPath(location, Deno.pid, 0);
   try {
     Deno.listen({ transport: "unix", path: socket }).close();
     // Deno 2.9.8 removes the socket file on close, but 2.6.10 does not.
-    if (lstat(socket) !== undefined) Deno.removeSync(socket);
+    if (lstatIfExists(socket) !== undefined) Deno.removeSync(socket);
     return undefined;
   } catch (error) {
     // AddrInUse means that a supervisor in another PID namespace has the same PID. The listener will pick another name.
@@ -61,7 +61,7 @@ export function checkSocketUsable(path: string): string | undefined {
 }
 
 function checkLinkReplaceable(location: SocketLocation): string | undefined {
-  const info = lstat(location.link);
+  const info = lstatIfExists(location.link);
   if (info === undefined || info.isSymlink) return undefined;
   return `${location.link} exists and is not a symlink created by epochd: remove it or choose another path`;
 }
@@ -86,7 +86,7 @@ export function repointSymlink(location: SocketLocation, target: string): string
     const problem = checkLinkReplaceable(location);
     if (problem !== undefined) return problem;
     const fresh = `${target}.link`;
-    if (lstat(fresh) !== undefined) Deno.removeSync(fresh);
+    if (lstatIfExists(fresh) !== undefined) Deno.removeSync(fresh);
     Deno.symlinkSync(target.slice(target.lastIndexOf("/") + 1), fresh);
     Deno.renameSync(fresh, location.link);
     return undefined;
@@ -106,7 +106,7 @@ export async function removeStaleSockets(location: SocketLocation): Promise<read
       continue;
     }
     const path = `${location.directory}/${name}`;
-    const modifiedAtMs = lstat(path)?.mtime?.getTime() ?? Date.now();
+    const modifiedAtMs = lstatIfExists(path)?.mtime?.getTime() ?? Date.now();
     if (Date.now() - modifiedAtMs < MIN_STALE_AGE_MS || await mayAcceptConnections(path)) continue;
     try {
       Deno.removeSync(path);
@@ -145,11 +145,11 @@ function readLinkTarget(path: string): string | undefined {
     return Deno.readLinkSync(path);
   } catch {
     // Another supervisor may have created the symlink in the meantime.
-    return lstat(path)?.isSymlink ? Deno.readLinkSync(path) : undefined;
+    return lstatIfExists(path)?.isSymlink ? Deno.readLinkSync(path) : undefined;
   }
 }
 
-function lstat(path: string): Deno.FileInfo | undefined {
+function lstatIfExists(path: string): Deno.FileInfo | undefined {
   try {
     return Deno.lstatSync(path);
   } catch (error) {

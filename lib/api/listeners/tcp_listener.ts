@@ -12,7 +12,7 @@ import type { Connection } from "../../http/connection.ts";
 import type { PortLimits } from "../../http/descriptors.ts";
 import { TcpConnections } from "../../http/tcp_connections.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { acceptAll, type Listening } from "./accept_loop.ts";
+import { type Listening, startAcceptLoop } from "./accept_loop.ts";
 
 /** Retry interval for binding. During a rolling update, the new pod gets the port only after the old pod exits. */
 const RETRY_MS = 1_000;
@@ -38,7 +38,7 @@ export function listenOnTcp(
     if (options.isFull() || !connections.isUnderStuckSocketLimit(from)) client.close();
     else options.onConnection(connections.wrapWithGracefulClose(client), from);
   };
-  const open = () => acceptAll(Deno.listen({ hostname: address.host, port: address.port }), take);
+  const open = () => startAcceptLoop(Deno.listen({ hostname: address.host, port: address.port }), take);
   return listenWithRetry(address, log, open, options.events);
 }
 

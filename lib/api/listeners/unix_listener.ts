@@ -2,10 +2,10 @@ import { type ClientCredentials, ClientCredentialsReader } from "../../adapters/
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Connection } from "../../http/connection.ts";
 import { ApiSocketSymlink } from "./socket_link.ts";
-import { prepareDirectory, removeStaleSockets } from "./socket_path.ts";
+import { ensurePrivateSocketDirectory, removeStaleSockets } from "./socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../config/api_socket.ts";
 import { describeError } from "../../base/errors.ts";
-import { acceptAll, type Listening } from "./accept_loop.ts";
+import { type Listening, startAcceptLoop } from "./accept_loop.ts";
 
 const NAME_ATTEMPTS = 10;
 
@@ -23,10 +23,10 @@ export async function listenOnSocket(
   if ("problem" in bound) return bound;
   const { listener, socket, link } = bound;
   const peers = new ClientCredentialsReader(listener.addr.transport === "unix" ? listener.addr.path : "");
-  const accepting = acceptAll(listener, (connection) => onConnection(connection, peers.readLastAccepted()));
+  const accepting = startAcceptLoop(listener, (connection) => onConnection(connection, peers.readLastAccepted()));
   return {
     close() {
-      link.close();
+      link.stopPolling();
       accepting.close();
       removeQuietly(socket);
     },
@@ -43,7 +43,7 @@ async function bindSocketAndSymlink(
   takeover: Promise<void> | undefined,
 ): Promise<BindResult> {
   const location = parseSocketLocation(path);
-  const directoryProblem = checkSocketPath(path) ?? prepareDirectory(location);
+  const directoryProblem = checkSocketPath(path) ?? ensurePrivateSocketDirectory(location);
   if (directoryProblem !== undefined) return { problem: directoryProblem };
   for (const stale of await removeStaleSockets(location)) log({ kind: "stale_socket_removed", path: stale });
   for (let attempt = 0; attempt < NAME_ATTEMPTS; attempt++) {
@@ -56,7 +56,7 @@ async function bindSocketAndSymlink(
       return { problem: `cannot bind ${socket}: ${describeError(error)}` };
     }
     const link = new ApiSocketSymlink({ location, socket, log, takeover });
-    const problem = restrictToOwner(socket) ?? await link.start();
+    const problem = restrictToOwner(socket) ?? await link.claimAndStartPolling();
     if (problem === undefined) return { listener, socket, link };
     listener.close();
     removeQuietly(socket);

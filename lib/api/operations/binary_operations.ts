@@ -7,8 +7,8 @@
 import {
   badParameter,
   booleanParameter,
-  describeJsonResponse,
-  describeProblem,
+  defineErrorResponse,
+  defineJsonResponse,
   notModified,
   type Operation,
   preconditionFailed,
@@ -29,13 +29,13 @@ const forceSwitch = booleanParameter(
   "false",
 );
 const switchResponses = {
-  200: describeJsonResponse(
+  200: defineJsonResponse(
     "the stage requested by `wait` was reached, or this binary is already running (unchanged)",
     "Switched",
   ),
-  202: describeJsonResponse("the binary was switched and a hot restart was requested", "Switched"),
+  202: defineJsonResponse("the binary was switched and a hot restart was requested", "Switched"),
   400: badParameter,
-  404: describeProblem("no such service or binary"),
+  404: defineErrorResponse("no such service or binary"),
   409: refusedByState,
   412: preconditionFailed,
   503: unavailable,
@@ -51,10 +51,10 @@ export const binaryOperations: readonly Operation[] = [
     role: "read",
     headers: ["if-none-match"],
     responses: {
-      200: describeJsonResponse("the stored binaries", "Binaries"),
+      200: defineJsonResponse("the stored binaries", "Binaries"),
       304: notModified,
       404: unknownService,
-      409: describeProblem("the service has no binary_dir"),
+      409: defineErrorResponse("the service has no binary_dir"),
     },
   },
   {
@@ -79,9 +79,9 @@ export const binaryOperations: readonly Operation[] = [
     stream: { type: "application/octet-stream" },
     responses: {
       ...switchResponses,
-      413: describeProblem("the binary is larger than 1 GiB"),
-      422: describeProblem("the size, digest or signature is wrong"),
-      507: describeProblem("not enough disk space"),
+      413: defineErrorResponse("the binary is larger than 1 GiB"),
+      422: defineErrorResponse("the size, digest or signature is wrong"),
+      507: defineErrorResponse("not enough disk space"),
     },
   },
   {

@@ -11,7 +11,7 @@ export function buildOpenApi(): Json {
   const paths: Record<string, Json> = {};
   for (const operation of operations) {
     paths[operation.path] ??= {};
-    paths[operation.path]![operation.method.toLowerCase()] = describeOperation(operation);
+    paths[operation.path]![operation.method.toLowerCase()] = toOpenApiOperation(operation);
   }
   return {
     openapi: "3.1.0",
@@ -45,7 +45,7 @@ function toJsonSchema(schema: z.core.$ZodType): Json {
   return json;
 }
 
-function describeOperation(
+function toOpenApiOperation(
   { id, summary, role, query = {}, headers = [], path, body, stream, responses }: Operation,
 ): Json {
   const parameters = [
@@ -67,7 +67,7 @@ function describeOperation(
   ];
   const describedResponses = Object.entries({ ...responses, ...commonResponses }).map((
     [status, response],
-  ) => [status, describeResponse(response)]);
+  ) => [status, toOpenApiResponse(response)]);
   return {
     operationId: id,
     summary,
@@ -122,7 +122,7 @@ const headerDefinitions: Readonly<Record<NonNullable<Operation["headers"]>[numbe
   "last-event-id": { description: "resume the stream after this event", schema: { type: "string" } },
 };
 
-function describeResponse({ description, schema, type }: ResponseSpec): Json {
+function toOpenApiResponse({ description, schema, type }: ResponseSpec): Json {
   if (type === undefined) return { description };
   const shape = schema === undefined
     ? (type.includes("json") ? { type: "object" } : { type: "string" })

@@ -70,22 +70,22 @@ export interface Operation {
 }
 
 /** Defines a JSON response with the given schema, for the table of operations. */
-export const describeJsonResponse = (description: string, schema: SchemaName): ResponseSpec => ({
+export const defineJsonResponse = (description: string, schema: SchemaName): ResponseSpec => ({
   description,
   schema,
   type: "application/json",
 });
 export const problemType = "application/problem+json";
 /** Defines an application/problem+json error response, for the table of operations. */
-export const describeProblem = (description: string): ResponseSpec => ({
+export const defineErrorResponse = (description: string): ResponseSpec => ({
   description,
   schema: "Problem",
   type: problemType,
 });
 
 /** Defines a query parameter that is `true` or `false`. `value` is its default. */
-export const booleanParameter = (description: string, value: "true" | "false"): Parameter => {
-  return { description, choices: ["true", "false"], default: value };
+export const booleanParameter = (description: string, defaultValue: "true" | "false"): Parameter => {
+  return { description, choices: ["true", "false"], default: defaultValue };
 };
 export const wait: Parameter = {
   description:
@@ -127,22 +127,22 @@ export const scrapeParameters: Readonly<Record<string, Parameter>> = {
   },
 };
 
-export const badParameter = describeProblem("invalid parameter, header or body");
-export const unknownService = describeProblem("no such service");
-export const refusedByState = describeProblem(
+export const badParameter = defineErrorResponse("invalid parameter, header or body");
+export const unknownService = defineErrorResponse("no such service");
+export const refusedByState = defineErrorResponse(
   "refused in the current state, nothing was changed; `type` gives the reason",
 );
-export const preconditionFailed = describeProblem("If-Match does not match the current state");
-export const invalidConfig = describeProblem("invalid configuration; `problems` lists the errors");
-export const waitTimedOut = describeProblem("timed out waiting for the outcome; the operation continues");
-export const unavailable = describeProblem("the API is shutting down or overloaded");
+export const preconditionFailed = defineErrorResponse("If-Match does not match the current state");
+export const invalidConfig = defineErrorResponse("invalid configuration; `problems` lists the errors");
+export const waitTimedOut = defineErrorResponse("timed out waiting for the outcome; the operation continues");
+export const unavailable = defineErrorResponse("the API is shutting down or overloaded");
 export const notModified: ResponseSpec = { description: "not modified: If-None-Match matches the current state" };
 export const configChangeResponses = {
-  200: describeJsonResponse(
+  200: defineJsonResponse(
     "the change was applied and the stage requested by `wait` was reached, or the result of a dry run",
     "Change",
   ),
-  202: describeJsonResponse("the change was applied; `request` identifies each requested hot restart", "Change"),
+  202: defineJsonResponse("the change was applied; `request` identifies each requested hot restart", "Change"),
   400: badParameter,
   409: refusedByState,
   412: preconditionFailed,

@@ -10,8 +10,8 @@ import {
   badParameter,
   booleanParameter,
   configChangeResponses,
-  describeJsonResponse,
-  describeProblem,
+  defineErrorResponse,
+  defineJsonResponse,
   dryRun,
   force,
   jsonBody,
@@ -40,7 +40,7 @@ export const operations: readonly Operation[] = [
     role: "read",
     query: { connections: booleanParameter("include connection counts from Envoy, cached for one second", "false") },
     headers: ["if-none-match"],
-    responses: { 200: describeJsonResponse("the current status", "Status"), 304: notModified, 400: badParameter },
+    responses: { 200: defineJsonResponse("the current status", "Status"), 304: notModified, 400: badParameter },
   },
   {
     id: "epochs",
@@ -49,7 +49,7 @@ export const operations: readonly Operation[] = [
     summary: "List the running epochs of a service, newest first",
     role: "read",
     headers: ["if-none-match"],
-    responses: { 200: describeJsonResponse("the running epochs", "Epochs"), 304: notModified, 404: unknownService },
+    responses: { 200: defineJsonResponse("the running epochs", "Epochs"), 304: notModified, 404: unknownService },
   },
   {
     id: "restart",
@@ -74,12 +74,12 @@ export const operations: readonly Operation[] = [
     },
     headers: ["idempotency-key"],
     responses: {
-      200: describeJsonResponse("the stage requested by `wait` was reached, or the result of a dry run", "Restarted"),
-      202: describeJsonResponse("accepted", "Restarted"),
+      200: defineJsonResponse("the stage requested by `wait` was reached, or the result of a dry run", "Restarted"),
+      202: defineJsonResponse("accepted", "Restarted"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,
-      422: describeProblem("Idempotency-Key was already used for a different request"),
+      422: defineErrorResponse("Idempotency-Key was already used for a different request"),
       503: unavailable,
       504: waitTimedOut,
     },
@@ -92,7 +92,7 @@ export const operations: readonly Operation[] = [
     role: "operate",
     query: { reason },
     responses: {
-      202: describeJsonResponse("the epoch is being terminated", "Finished"),
+      202: defineJsonResponse("the epoch is being terminated", "Finished"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,
@@ -106,11 +106,11 @@ export const operations: readonly Operation[] = [
     role: "operate",
     query: { reason },
     responses: {
-      200: describeJsonResponse("the lock was released or was not held", "Released"),
+      200: defineJsonResponse("the lock was released or was not held", "Released"),
       400: badParameter,
       404: unknownService,
-      409: describeProblem("the service has no fleet gate"),
-      503: describeProblem("the fleet gate is unreachable, or the API is shutting down"),
+      409: defineErrorResponse("the service has no fleet gate"),
+      503: defineErrorResponse("the fleet gate is unreachable, or the API is shutting down"),
       504: waitTimedOut,
     },
   },
@@ -123,7 +123,7 @@ export const operations: readonly Operation[] = [
     role: "read",
     headers: ["if-none-match"],
     responses: {
-      200: describeJsonResponse("the configuration, in a form that PUT accepts unchanged", "Config"),
+      200: defineJsonResponse("the configuration, in a form that PUT accepts unchanged", "Config"),
       304: notModified,
     },
   },
@@ -136,7 +136,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "Config", types: jsonBody, required: true },
-    responses: { ...configChangeResponses, 415: describeProblem("unsupported content type") },
+    responses: { ...configChangeResponses, 415: defineErrorResponse("unsupported content type") },
   },
   {
     id: "patchConfig",
@@ -147,7 +147,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    responses: { ...configChangeResponses, 415: describeProblem("unsupported content type") },
+    responses: { ...configChangeResponses, 415: defineErrorResponse("unsupported content type") },
   },
   {
     id: "getServices",
@@ -156,7 +156,7 @@ export const operations: readonly Operation[] = [
     summary: "Get the configuration of all services",
     role: "read",
     headers: ["if-none-match"],
-    responses: { 200: describeJsonResponse("the services' configurations by name", "Services"), 304: notModified },
+    responses: { 200: defineJsonResponse("the services' configurations by name", "Services"), 304: notModified },
   },
   {
     id: "getService",
@@ -166,7 +166,7 @@ export const operations: readonly Operation[] = [
     role: "read",
     headers: ["if-none-match"],
     responses: {
-      200: describeJsonResponse("the service's running configuration", "Service"),
+      200: defineJsonResponse("the service's running configuration", "Service"),
       304: notModified,
       404: unknownService,
     },
@@ -180,7 +180,7 @@ export const operations: readonly Operation[] = [
     query: { dry_run: dryRun, wait, force, persist, reason },
     headers: ["if-match"],
     body: { schema: "MergePatch", types: mergeBody, required: true },
-    responses: { ...configChangeResponses, 404: unknownService, 415: describeProblem("unsupported content type") },
+    responses: { ...configChangeResponses, 404: unknownService, 415: defineErrorResponse("unsupported content type") },
   },
   {
     id: "reload",
@@ -204,8 +204,8 @@ export const operations: readonly Operation[] = [
     body: { schema: "Rollback", types: jsonBody, required: false },
     responses: {
       ...configChangeResponses,
-      404: describeProblem("no such configuration in the history"),
-      415: describeProblem("unsupported content type"),
+      404: defineErrorResponse("no such configuration in the history"),
+      415: defineErrorResponse("unsupported content type"),
     },
   },
   {
@@ -217,11 +217,11 @@ export const operations: readonly Operation[] = [
     query: { dry_run: booleanParameter("run all checks without starting the new supervisor", "false"), reason },
     body: { schema: "Upgrade", types: jsonBody, required: true },
     responses: {
-      200: describeJsonResponse("all checks passed (dry_run)", "Upgraded"),
-      202: describeJsonResponse("the new supervisor was started with this pid", "Upgraded"),
+      200: defineJsonResponse("all checks passed (dry_run)", "Upgraded"),
+      202: defineJsonResponse("the new supervisor was started with this pid", "Upgraded"),
       400: badParameter,
       409: refusedByState,
-      415: describeProblem("unsupported content type"),
+      415: defineErrorResponse("unsupported content type"),
       503: unavailable,
     },
   },
@@ -249,7 +249,7 @@ export const operations: readonly Operation[] = [
     },
     headers: ["if-none-match"],
     responses: {
-      200: describeJsonResponse(
+      200: defineJsonResponse(
         "up to 100 handoffs, 20 configurations, and 20 refusals since this supervisor started",
         "History",
       ),
@@ -297,7 +297,7 @@ export const operations: readonly Operation[] = [
       },
       400: badParameter,
       404: unknownService,
-      503: describeProblem("Envoy is not responding"),
+      503: defineErrorResponse("Envoy is not responding"),
     },
   },
   {
@@ -316,7 +316,7 @@ export const operations: readonly Operation[] = [
     role: "read",
     responses: {
       200: { description: "all services are ready", type: "text/plain" },
-      503: describeProblem("at least one service is not ready"),
+      503: defineErrorResponse("at least one service is not ready"),
     },
   },
   {

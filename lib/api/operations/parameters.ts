@@ -14,7 +14,7 @@ import { getErrorMessage } from "../../base/errors.ts";
 export type Query = Readonly<Record<string, string>>;
 
 /** Parses the query string. Returns a 400 response for an unknown, repeated or invalid parameter. */
-export function readQuery(operation: Pick<Operation, "query">, request: Request): Query | Response {
+export function parseAndValidateQuery(operation: Pick<Operation, "query">, request: Request): Query | Response {
   const known = operation.query ?? {};
   const given = new Map<string, string>();
   for (const [name, value] of new URL(request.url).searchParams) {
@@ -44,7 +44,7 @@ export function readQuery(operation: Pick<Operation, "query">, request: Request)
  * Parses the body as a JSON object, or returns an error response. `value` is undefined if the operation takes no JSON
  * body or an optional one is omitted.
  */
-export async function readBody(
+export async function parseJsonObjectBody(
   operation: Operation,
   request: Request,
 ): Promise<{ readonly value: unknown } | Response> {
@@ -58,7 +58,7 @@ export async function readBody(
     const detail = `content-type ${type === "" ? "is missing" : type}: expected ${body.types.join(" or ")}`;
     return problemResponse({ status: 415, name: "content_type", detail });
   }
-  if (isTooDeep(text)) return badRequest(`the body is nested deeper than ${MAX_JSON_DEPTH}`);
+  if (isJsonNestedTooDeep(text)) return badRequest(`the body is nested deeper than ${MAX_JSON_DEPTH}`);
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -79,7 +79,10 @@ export function parseIfMatch(request: Request): ((etags: readonly string[]) => b
   return (etags) => wanted.includes("*") || wanted.some((tag) => etags.includes(tag));
 }
 
-/** Parses an If-Match header. Weak tags (`W/"..."`) become empty strings, since they never match (RFC 9110, 13.1.1). */
+/**
+ * Returns the ETags in an If-Match header, without quotes. Weak tags (`W/"..."`) become empty strings, since they never
+ * match (RFC 9110, 13.1.1).
+ */
 function parseStrongEtags(header: string): readonly string[] {
   return header.split(",").map((tag) => tag.trim()).map((tag) =>
     /^"([^"]*)"$/.exec(tag)?.[1] ?? (tag === "*" ? "*" : "")
@@ -87,7 +90,7 @@ function parseStrongEtags(header: string): readonly string[] {
 }
 
 /** Sets the response's ETag, or returns 304 instead if it matches the request's If-None-Match. */
-export function withEtag(request: Request, etag: string, response: Response): Response {
+export function addEtagOrRespondNotModified(request: Request, etag: string, response: Response): Response {
   const wanted = request.headers.get("if-none-match");
   const tags = wanted?.split(",").map((tag) => tag.trim().replace(/^W\//, "")) ?? [];
   if (tags.includes(`"${etag}"`) || tags.includes("*")) {
@@ -100,7 +103,7 @@ export function withEtag(request: Request, etag: string, response: Response): Re
 const MAX_JSON_DEPTH = 32;
 
 /** Checks the nesting depth before parsing, because the code that processes the body is recursive. */
-function isTooDeep(text: string): boolean {
+function isJsonNestedTooDeep(text: string): boolean {
   let depth = 0;
   let inString = false;
   for (let at = 0; at < text.length; at++) {

@@ -5,7 +5,10 @@ export interface RouteLimits {
   readonly backlogEvents: number;
   /** How long to wait for the supervisor to accept a restart request. */
   readonly acceptMs: number;
-  /** How long to wait for the outcome of a request with `wait=live` or `wait=drained`. */
+  /**
+   * How long an API request with `wait=live` or `wait=drained` waits for the hot restart to reach that stage before it
+   * returns 504.
+   */
   readonly waitMs: number;
 }
 

@@ -4,7 +4,7 @@ import type { BinarySwitchRequestOptions, SwitchResult, Upload } from "../../run
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
-import { parseIfMatch, withEtag } from "../operations/parameters.ts";
+import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter } from "./wait.ts";
@@ -31,7 +31,7 @@ export function binaryHandlers(context: ApiContext): Readonly<Record<string, Rou
       if (listed === undefined) return unknown(name);
       if (listed.kind === "refused") return buildRefusalResponse(listed.refusal, name);
       const body = { service: name, ...listed.list };
-      return withEtag(request, digestJson(body), jsonResponse(body));
+      return addEtagOrRespondNotModified(request, digestJson(body), jsonResponse(body));
     },
     push: async (call) => {
       const upload = parseUpload(call);

@@ -10,7 +10,7 @@ import type { ChangeOptions } from "../../runtime/configuration/configuration.ts
 import type { ApiContext, RouteHandler, ValidatedRequest } from "./context.ts";
 import { jsonResponse } from "../../http/json.ts";
 import type { WaitStage } from "./outcome.ts";
-import { parseIfMatch, withEtag } from "../operations/parameters.ts";
+import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, type OutcomeWaiter } from "./wait.ts";
@@ -23,17 +23,18 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
   const { configuration } = context;
   const written = () => configuration.running.written;
   return {
-    getConfig: ({ request }) => withEtag(request, configuration.digest, jsonResponse(written())),
-    getServices: ({ request }) => withEtag(request, digestJson(written().services), jsonResponse(written().services)),
+    getConfig: ({ request }) => addEtagOrRespondNotModified(request, configuration.digest, jsonResponse(written())),
+    getServices: ({ request }) =>
+      addEtagOrRespondNotModified(request, digestJson(written().services), jsonResponse(written().services)),
     getService: ({ request, name }) => {
       const { services } = written();
       if (!Object.hasOwn(services, name)) return unknownServiceResponse(name, Object.keys(services));
-      return withEtag(request, digestJson(services[name]), jsonResponse(services[name]));
+      return addEtagOrRespondNotModified(request, digestJson(services[name]), jsonResponse(services[name]));
     },
     putConfig: (call) =>
       handleConfigChange(context, call, (options) =>
         configuration.edit((document, now) => {
-          return { kind: "asked", sections: removeEchoedDefaults(call.body as Sections, document, now) };
+          return { kind: "asked", sections: removeUnchangedDefaultsFromPutBody(call.body as Sections, document, now) };
         }, { ...options, source: "put" })),
     patchConfig: (call) =>
       handleConfigChange(context, call, (options) =>
@@ -54,7 +55,11 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
         }, { ...options, source: "patch" }), name);
     },
     reload: (call) =>
-      handleConfigChange(context, call, (options) => configuration.reload({ ...options, source: "reload" })),
+      handleConfigChange(
+        context,
+        call,
+        (options) => configuration.rereadFileAndRestartAllServices({ ...options, source: "reload" }),
+      ),
     rollback: (call) => {
       const { to, ...others } = (call.body ?? {}) as Readonly<Record<string, unknown>>;
       const isName = to === undefined || typeof to === "string" || (typeof to === "number" && Number.isInteger(to));
@@ -86,7 +91,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
         })),
         refusals: kind === "handoff" ? [] : configuration.refusals.map((entry) => ({ kind: "refusal", ...entry })),
       };
-      return withEtag(request, digestJson(body), jsonResponse(body));
+      return addEtagOrRespondNotModified(request, digestJson(body), jsonResponse(body));
     },
   };
 }
@@ -215,7 +220,7 @@ function responseWithDigestEtag(
  * Removes the defaults that a client read with GET and sent back unchanged with PUT, so that they are not written to
  * the file.
  */
-function removeEchoedDefaults(
+function removeUnchangedDefaultsFromPutBody(
   requested: Sections,
   runningDocument: Sections,
   runningWithDefaults: SerializedConfig,

@@ -1,6 +1,6 @@
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
 import type { RouteHandler } from "./context.ts";
-import { withEtag } from "../operations/parameters.ts";
+import { addEtagOrRespondNotModified } from "../operations/parameters.ts";
 
 /**
  * Returns the handlers for the JSON Schema, the OpenAPI document and the reference page. Each is loaded on first use.
@@ -28,7 +28,7 @@ function cachedDocumentHandler(type: string, make: () => Promise<string>): Route
   return async ({ request }) => {
     cached ??= make().then((text) => ({ text, etag: digestJson(text) }));
     const { text, etag } = await cached;
-    return withEtag(request, etag, new Response(text, { headers: documentHeaders(type) }));
+    return addEtagOrRespondNotModified(request, etag, new Response(text, { headers: documentHeaders(type) }));
   };
 }
 

@@ -1,4 +1,4 @@
-import { describeFact } from "../../observe/log/describe.ts";
+import { factToLogEntry } from "../../observe/log/describe.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
 import { toJsonWithRoundedMs } from "../../http/json.ts";
@@ -19,8 +19,8 @@ const encoder = new TextEncoder();
  * Formats a supervisor event for server-sent events. Includes the log level and message for clients that do not
  * interpret the event's fields.
  */
-export function formatEvent(record: RecordedFact): string {
-  const { level, message } = describeFact(record.fact);
+export function formatServerSentEvent(record: RecordedFact): string {
+  const { level, message } = factToLogEntry(record.fact);
   return `id: ${record.seq}\nevent: ${record.fact.kind}\ndata: ${
     toJsonWithRoundedMs({ ...record, level, message })
   }\n\n`;
@@ -48,7 +48,7 @@ export function createEventStream(control: Control, options: EventStreamOptions)
       };
       // Send a comment immediately, so that the client knows that it is subscribed.
       put(": epochd events\n\n");
-      const unsubscribe = control.subscribe((record) => put(formatEvent(record)), options.afterSeq);
+      const unsubscribe = control.subscribe((record) => put(formatServerSentEvent(record)), options.afterSeq);
       const heartbeat = setInterval(() => put(": alive\n\n"), options.heartbeatMs);
       stop = () => {
         unsubscribe();

@@ -27,8 +27,8 @@ export class IdempotencyKeys {
     if (this.#keys.size > MAX_KEYS) this.#keys.delete(this.#keys.keys().next().value!);
   }
 
-  /** Returns an error message if the key is invalid. */
-  static check(key: string | null): string | undefined {
+  /** Returns an error message if the Idempotency-Key header is empty or too long. */
+  static validateKeyLength(key: string | null): string | undefined {
     if (key === null || (key.length > 0 && key.length <= MAX_KEY_LENGTH)) return undefined;
     return `Idempotency-Key: expected 1 to ${MAX_KEY_LENGTH} characters`;
   }

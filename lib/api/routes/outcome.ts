@@ -38,7 +38,7 @@ export type Outcome =
  * Returns a function to call with every supervisor event in order. It returns the request's outcome once the `until`
  * stage is reached or the request fails, and undefined before that.
  */
-export function trackRequestOutcome(
+export function createRestartOutcomeMatcher(
   service: string,
   request: string,
   until: WaitStage,

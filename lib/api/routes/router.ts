@@ -9,7 +9,7 @@ import { checkSameOrigin } from "../auth/browser_guard.ts";
 import type { Identity } from "../auth/client_identity.ts";
 import { telemetryHandlers } from "./telemetry_routes.ts";
 import { allowedMethods, type Operation, operations, toHonoRoute } from "../operations/operations.ts";
-import { readBody, readQuery } from "../operations/parameters.ts";
+import { parseAndValidateQuery, parseJsonObjectBody } from "../operations/parameters.ts";
 import { getProblemName, type HttpProblem, problemResponse } from "../../http/problem_json.ts";
 import { gateHandlers } from "./gate_route.ts";
 import { serviceHandlers } from "./service_routes.ts";
@@ -48,15 +48,15 @@ export function createRouter(context: ApiContext, onBug: (error: Error) => void)
     if (handle === undefined) throw new Error(`operation ${operation.id} has no handler`);
     app.on(operation.method, toHonoRoute(operation), (c) => {
       routeOfRequest.set(c.req.raw, operation.path);
-      return handleRequest(c, operation, handle, context);
+      return authorizeHandleAndAuditRequest(c, operation, handle, context);
     });
   }
   app.notFound((c) => {
     // Authenticate first, so that an unknown client cannot discover which routes exist.
     const { role, who } = c.env.identify(c.req.raw);
     const browserProblem = c.env.checkHost?.(c.req.raw);
-    if (browserProblem !== undefined) return denyRequest(context, who, c, browserProblem);
-    if (role === undefined) return denyRequest(context, who, c, unknownClient);
+    if (browserProblem !== undefined) return logDenialAndBuildErrorResponse(context, who, c, browserProblem);
+    if (role === undefined) return logDenialAndBuildErrorResponse(context, who, c, unknownClient);
     const methods = allowedMethods(c.req.path);
     if (methods.length === 0) {
       return problemResponse({ status: 404, name: "not_found", detail: `there is no resource at ${c.req.path}` });
@@ -94,7 +94,7 @@ const tooMany: HttpProblem = {
   detail: "this client has too many requests in progress, try again",
 };
 
-async function handleRequest(
+async function authorizeHandleAndAuditRequest(
   c: Context<Env>,
   operation: Operation,
   handle: RouteHandler,
@@ -103,16 +103,16 @@ async function handleRequest(
   const { identify, checkHost, quota, clientDisconnected } = c.env;
   const identity = identify(c.req.raw);
   const browserProblem = checkHost?.(c.req.raw) ?? checkSameOrigin(c.req.raw);
-  if (browserProblem !== undefined) return denyRequest(context, identity.who, c, browserProblem);
+  if (browserProblem !== undefined) return logDenialAndBuildErrorResponse(context, identity.who, c, browserProblem);
   if (operation.role === "none") return await validateAndHandle(c, operation, handle, identity);
-  if (identity.role === undefined) return denyRequest(context, identity.who, c, unknownClient);
+  if (identity.role === undefined) return logDenialAndBuildErrorResponse(context, identity.who, c, unknownClient);
   if (!hasRole(identity.role, operation.role)) {
     const detail =
       `${operation.method} ${c.req.path} needs the role ${operation.role}, this client has ${identity.role}`;
-    return denyRequest(context, identity.who, c, { status: 403, name: "forbidden", detail });
+    return logDenialAndBuildErrorResponse(context, identity.who, c, { status: 403, name: "forbidden", detail });
   }
   if (!quota.acquireRequest(identity.subject, clientDisconnected)) {
-    return denyRequest(context, identity.who, c, tooMany);
+    return logDenialAndBuildErrorResponse(context, identity.who, c, tooMany);
   }
   const response = await validateAndHandle(c, operation, handle, identity);
   if (operation.method !== "GET") await auditRequest(context, identity, c, response);
@@ -125,9 +125,9 @@ async function validateAndHandle(
   handle: RouteHandler,
   identity: Identity,
 ): Promise<Response> {
-  const query = readQuery(operation, c.req.raw);
+  const query = parseAndValidateQuery(operation, c.req.raw);
   if (query instanceof Response) return query;
-  const body = await readBody(operation, c.req.raw);
+  const body = await parseJsonObjectBody(operation, c.req.raw);
   if (body instanceof Response) return body;
   return await handle({
     request: c.req.raw,
@@ -140,8 +140,13 @@ async function validateAndHandle(
   });
 }
 
-function denyRequest({ denials }: ApiContext, caller: string, c: Context<Env>, problem: HttpProblem): Response {
-  denials.add({
+function logDenialAndBuildErrorResponse(
+  { denials }: ApiContext,
+  caller: string,
+  c: Context<Env>,
+  problem: HttpProblem,
+): Response {
+  denials.logUnlessRateLimited({
     kind: "api_audit",
     who: caller,
     action: formatAuditAction(c),

@@ -5,7 +5,7 @@ import { createEventStream, parseLastEventId } from "./event_stream.ts";
 import { IdempotencyKeys } from "./idempotency.ts";
 import { jsonResponse, toJsonWithRoundedMs } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
-import { badRequest, withEtag } from "../operations/parameters.ts";
+import { addEtagOrRespondNotModified, badRequest } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { createOutcomeWaiter } from "./wait.ts";
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
@@ -27,13 +27,13 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
         upgrade,
         connections,
       };
-      return withEtag(request, digestJson(toJsonWithRoundedMs(status)), jsonResponse(status));
+      return addEtagOrRespondNotModified(request, digestJson(toJsonWithRoundedMs(status)), jsonResponse(status));
     },
     epochs: ({ request, name }) => {
       const { services } = control.status();
       if (!Object.hasOwn(services, name)) return unknownServiceResponse(name, Object.keys(services));
       const body = { service: name, epochs: services[name]!.epochs };
-      return withEtag(request, digestJson(toJsonWithRoundedMs(body)), jsonResponse(body));
+      return addEtagOrRespondNotModified(request, digestJson(toJsonWithRoundedMs(body)), jsonResponse(body));
     },
     restart: (call) => handleRestart(context, keys, call),
     finishDrain: ({ name: service }) => {
@@ -91,7 +91,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const gated = query.gated === "true";
   if (query.dry_run === "true") return await dryRunRestartResponse(context, service);
   const given = headers.get("idempotency-key");
-  const keyProblem = IdempotencyKeys.check(given);
+  const keyProblem = IdempotencyKeys.validateKeyLength(given);
   if (keyProblem !== undefined) return badRequest(keyProblem);
   const key = given === null ? null : `${identity.who}\n${given}`;
   const parameters = JSON.stringify([service, force, drained, takeover, gated]);

@@ -8,7 +8,7 @@ import type { ApiContext, RouteHandler } from "./context.ts";
 import type { ScrapeRequest, TelemetrySource } from "../../observe/telemetry_source.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { scrapeParameters } from "../operations/operation_parts.ts";
-import { badRequest, readQuery, withEtag } from "../operations/parameters.ts";
+import { addEtagOrRespondNotModified, badRequest, parseAndValidateQuery } from "../operations/parameters.ts";
 import { unknownServiceResponse } from "./service_routes.ts";
 
 /** Responds to a scrape of epochd's own metrics, for the API and for the metrics listener. */
@@ -29,7 +29,7 @@ export async function envoyMetricsResponse(
 ): Promise<Response> {
   const { services } = telemetry;
   if (!services.includes(service)) return unknownServiceResponse(service, services);
-  const query = readQuery({ query: scrapeParameters }, request);
+  const query = parseAndValidateQuery({ query: scrapeParameters }, request);
   if (query instanceof Response) return query;
   const filter = query.filter!;
   if (!isCheapFilter(filter)) {
@@ -97,7 +97,7 @@ export function telemetryHandlers({ telemetry }: ApiContext): Readonly<Record<st
     page: async ({ request }) => {
       const { statusPage } = await import("../page/page.ts");
       const { html, headers, etag } = await statusPage();
-      return withEtag(request, etag, new Response(html, { headers }));
+      return addEtagOrRespondNotModified(request, etag, new Response(html, { headers }));
     },
   };
 }

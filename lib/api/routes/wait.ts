@@ -1,7 +1,7 @@
 import { refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
-import { type Outcome, trackRequestOutcome, type WaitStage } from "./outcome.ts";
+import { createRestartOutcomeMatcher, type Outcome, type WaitStage } from "./outcome.ts";
 
 type OutcomeTracker = (record: RecordedFact) => Outcome | undefined;
 
@@ -50,8 +50,8 @@ export function createOutcomeWaiter(
     });
   return {
     waitForOutcome: (service, request, wanted, timeoutMs) =>
-      until(trackRequestOutcome(service, request, wanted), timeoutMs),
-    waitForStart: (service, timeoutMs) => until(trackStartOutcome(service), timeoutMs),
+      until(createRestartOutcomeMatcher(service, request, wanted), timeoutMs),
+    waitForStart: (service, timeoutMs) => until(createServiceStartOutcomeMatcher(service), timeoutMs),
     close: () => {
       watching.clear();
       unsubscribe();
@@ -59,7 +59,7 @@ export function createOutcomeWaiter(
   };
 }
 
-function trackStartOutcome(service: string): OutcomeTracker {
+function createServiceStartOutcomeMatcher(service: string): OutcomeTracker {
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if (fact.kind === "epoch_live") return { kind: "live", from: fact.epoch, to: fact.epoch, tookMs: fact.tookMs };

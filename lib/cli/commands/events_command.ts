@@ -1,5 +1,5 @@
 import { type Client, createApiClient } from "../../api/client/client.ts";
-import { describeFact } from "../../observe/log/describe.ts";
+import { factToLogEntry } from "../../observe/log/describe.ts";
 import { formatLine } from "../../observe/log/line.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import { exitCode } from "../exit_code.ts";
@@ -104,7 +104,7 @@ function formatEvent(
   { json }: EventsOptions,
   { colour }: Terminal,
 ): string {
-  const described = describeFact(fact);
+  const described = factToLogEntry(fact);
   if (!json) {
     // Omit the service label if the event has its own `service` field, because its message already names the service.
     const of = service === "" || "service" in fact ? {} : { service };

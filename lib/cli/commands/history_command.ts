@@ -60,7 +60,7 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
     return exitCode.refused;
   }
   const file = new HandoffHistoryFile({ directory: stateDir, onError: () => {} });
-  const entries = await file.read(options.last);
+  const entries = await file.readNewestEntries(options.last);
   return { handoffs: entries.map((entry) => ({ kind: "handoff", ...entry })), configurations: [], refusals: [] };
 }
 

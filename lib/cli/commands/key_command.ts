@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { createKey, formatEntry, isKeyId, type KeyEntry, parseKeys } from "../../api/auth/keys.ts";
+import { createKey, formatKeysFileLine, isKeyId, type KeyEntry, parseKeysFile } from "../../api/auth/keys.ts";
 import { readText, sha256 } from "../../base/content.ts";
 import { roles } from "../../settings/client_role.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
@@ -62,7 +62,7 @@ async function createKeyCommand(id: string, flags: KeyFlags, terminal: Terminal)
   }
   const note = sanitiseLine(flags.note ?? "").trim();
   const { key, entry } = createKey(id, role, note);
-  const line = formatEntry(entry);
+  const line = formatKeysFileLine(entry);
   if (flags.file !== undefined) {
     const problem = await appendKeyEntry(flags.file, entry, line);
     if (problem !== undefined) return reportError(problem, terminal);
@@ -138,7 +138,7 @@ async function rewriteKeysFile(file: string, { text }: KeysFile, newText: string
 async function readKeys(file: string): Promise<KeysFile | { readonly problem: string; readonly isMissing: boolean }> {
   try {
     const text = await readText(file);
-    const parsed = parseKeys(text);
+    const parsed = parseKeysFile(text);
     if (parsed.kind === "refused") return { problem: `read ${file}: ${parsed.problem}`, isMissing: false };
     return { text, entries: parsed.entries };
   } catch (error) {

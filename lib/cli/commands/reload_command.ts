@@ -52,7 +52,7 @@ export function addRollbackOptions(command: Command, terminal: Terminal, setExit
       if (flags.list === true) return setExitCode(await listConfigurations(flags, terminal));
       setExitCode(
         reportChange(
-          await connectWithReason(flags).rollback(to, toChangeRequest(flags)),
+          await connectWithReason(flags).rollBackConfig(to, toChangeRequest(flags)),
           flags.json === true,
           terminal,
         ),

@@ -75,7 +75,7 @@ export async function printDrainedRestartImpact(
   options: { readonly json: boolean; readonly dryRun?: boolean },
   terminal: Terminal,
 ): Promise<number | undefined> {
-  const plan = await client.planRestart(service);
+  const plan = await client.previewColdRestart(service);
   if (plan.kind !== "ok") return reportFailure(plan, terminal, options.json);
   if (options.json) {
     if (options.dryRun) terminal.out(`${JSON.stringify(plan.value)}\n`);

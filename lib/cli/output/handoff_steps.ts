@@ -5,7 +5,7 @@
  */
 
 import type { RecordedFact } from "../../observe/record.ts";
-import { describeFact } from "../../observe/log/describe.ts";
+import { factToLogEntry } from "../../observe/log/describe.ts";
 
 export interface ProgressStep {
   /** The label of the activity that starts now. Undefined after the last step. */
@@ -38,7 +38,9 @@ export function createStepTracker(
       stage = getStageAfter(fact.kind);
     }
     const next = steps[stage][fact.kind];
-    return next === undefined ? undefined : { done: describeFact(fact).message, next: next === "" ? undefined : next };
+    return next === undefined
+      ? undefined
+      : { done: factToLogEntry(fact).message, next: next === "" ? undefined : next };
   };
 }
 

@@ -5,7 +5,7 @@
  */
 
 import type { EventStream } from "../../api/client/client.ts";
-import { type Outcome, trackRequestOutcome, type WaitFlagValue } from "../../api/routes/outcome.ts";
+import { createRestartOutcomeMatcher, type Outcome, type WaitFlagValue } from "../../api/routes/outcome.ts";
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
@@ -38,7 +38,7 @@ export async function waitForRestarts(
 ): Promise<number> {
   const followed = accepted.map(({ service, request }) => ({
     label: accepted.length === 1 ? "" : `${service}: `,
-    outcomeOf: trackRequestOutcome(service, request, wait),
+    outcomeOf: createRestartOutcomeMatcher(service, request, wait),
     phaseOf: createStepTracker(service, request),
   }));
   const outcomes = new Map<typeof followed[number], Outcome>();

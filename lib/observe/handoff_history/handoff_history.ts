@@ -60,7 +60,7 @@ export class HandoffHistory {
   readonly observe = (record: RecordedFact): void => {
     for (const { kind, entry } of this.#tracker.apply(record)) {
       if (kind === "live") this.#startPollingConnections(entry);
-      else if (kind === "ended") this.#trackWrite(this.#write(entry));
+      else if (kind === "ended") this.#trackWrite(this.#finalizeAndAppendEntry(entry));
     }
   };
 
@@ -71,34 +71,38 @@ export class HandoffHistory {
 
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
   async recent(services: readonly string[], limit: number): Promise<readonly HandoffRecord[]> {
-    const kept = await Promise.all(services.map((service) => this.#getFile(service)?.read(limit) ?? []));
+    const kept = await Promise.all(
+      services.map((service) => this.#getOrCreateHistoryFile(service)?.readNewestEntries(limit) ?? []),
+    );
     const past = kept.flat().sort((a, b) => a.beganAt < b.beganAt ? 1 : a.beganAt > b.beganAt ? -1 : 0);
     return [...this.#tracker.inProgress().map((entry) => this.#withRequester(entry)), ...past].slice(0, limit);
   }
 
   /** Records handoffs that are still in progress as `cut_short`, and resolves when all entries are written. */
-  async close(): Promise<void> {
-    for (const entry of this.#tracker.closeAll()) this.#trackWrite(this.#write(entry));
+  async finishOpenEntriesAndFlush(): Promise<void> {
+    for (const entry of this.#tracker.closeOpenEntriesAsCutShort()) {
+      this.#trackWrite(this.#finalizeAndAppendEntry(entry));
+    }
     await Promise.all(this.#writing);
   }
 
   #startPollingConnections(entry: OpenHandoffRecord): void {
-    void this.#pollConnections(entry).then((draining) => {
+    void this.#sampleDrainingConnectionCount(entry).then((draining) => {
       if (draining !== undefined) entry.connectionsAtDrain = draining;
     });
     this.#polls.set(
       entry,
-      setInterval(() => void this.#pollConnections(entry), this.options.pollMs ?? DEFAULT_POLL_MS),
+      setInterval(() => void this.#sampleDrainingConnectionCount(entry), this.options.pollMs ?? DEFAULT_POLL_MS),
     );
   }
 
-  async #pollConnections(entry: OpenHandoffRecord): Promise<number | undefined> {
+  async #sampleDrainingConnectionCount(entry: OpenHandoffRecord): Promise<number | undefined> {
     const draining = (await this.options.connectionCount(entry.service).catch(() => undefined))?.draining;
     if (draining !== undefined && entry.outcome === "in_progress") entry.connectionsAtEnd = draining;
     return draining;
   }
 
-  async #write(entry: HandoffRecord): Promise<void> {
+  async #finalizeAndAppendEntry(entry: HandoffRecord): Promise<void> {
     const { connectionsAtEnd } = entry;
     const polls = this.#polls.get(entry);
     clearInterval(polls);
@@ -112,7 +116,7 @@ export class HandoffHistory {
     const { pid, onWritten } = this.options;
     const completed = { ...this.#withRequester(entry), connectionsAtEnd: atEnd, pid };
     onWritten?.(completed);
-    await this.#getFile(entry.service)?.append(completed);
+    await this.#getOrCreateHistoryFile(entry.service)?.append(completed);
   }
 
   #withRequester(entry: HandoffRecord): HandoffRecord {
@@ -131,7 +135,7 @@ export class HandoffHistory {
     };
   }
 
-  #getFile(service: string): HandoffHistoryFile | undefined {
+  #getOrCreateHistoryFile(service: string): HandoffHistoryFile | undefined {
     const directory = this.options.getDirectory(service);
     if (directory === undefined) return undefined;
     const known = this.#files.get(directory);

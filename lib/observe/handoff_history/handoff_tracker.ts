@@ -18,7 +18,7 @@ export interface HandoffRecord {
   readonly handoff?: number;
   readonly from: number;
   readonly to: number;
-  /** Which of the pod's two epochd containers (slots) took over or tried to. */
+  /** In a pod with two Envoy containers (slots a and b), the container that took over serving or tried to. */
   readonly slot?: PodSlot;
   /**
    * What triggered the handoff. `join` means that this supervisor started by taking over from another supervisor's
@@ -76,7 +76,10 @@ export class HandoffTracker {
    */
   readonly #verdicts = new Map<string, string>();
 
-  /** Applies one fact and returns the entries that it opened, marked LIVE or closed. */
+  /**
+   * Updates the handoff history from one state machine event. Returns the entries that the event opened, marked LIVE or
+   * closed.
+   */
   apply(record: RecordedFact): readonly RecordUpdate[] {
     const { service, fact } = record;
     switch (fact.kind) {
@@ -120,7 +123,7 @@ export class HandoffTracker {
   }
 
   /** Closes all open entries as `cut_short` and returns them. Called when the supervisor exits. */
-  closeAll(): readonly HandoffRecord[] {
+  closeOpenEntriesAsCutShort(): readonly HandoffRecord[] {
     const all = [...this.#open.values()];
     return all.flatMap((entry) => this.#closeEntry(entry, { outcome: "cut_short" })).map(({ entry }) => entry);
   }

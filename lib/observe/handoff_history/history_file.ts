@@ -31,16 +31,16 @@ export class HandoffHistoryFile {
   }
 
   append(entry: HandoffRecord): Promise<void> {
-    return this.#queue.run(() => this.#write(entry));
+    return this.#queue.run(() => this.#rotateIfFullAndAppend(entry));
   }
 
   /** Returns up to `limit` entries, newest first. Skips lines that a crash truncated. */
-  async read(limit: number): Promise<readonly HandoffRecord[]> {
+  async readNewestEntries(limit: number): Promise<readonly HandoffRecord[]> {
     const texts = await Promise.all([this.#rotatedPath, this.#path].map((path) => readText(path).catch(() => "")));
     return texts.flatMap((text) => text.split("\n")).flatMap(parseLine).slice(-limit).reverse();
   }
 
-  async #write(entry: HandoffRecord): Promise<void> {
+  async #rotateIfFullAndAppend(entry: HandoffRecord): Promise<void> {
     try {
       const { size, isFile } = await Deno.stat(this.#path).catch(() => ({ size: 0, isFile: true }));
       if (!isFile) throw new Error("is not a regular file");

@@ -22,7 +22,7 @@ const rows = { ...supervisorCatalogue, ...catalogue } as unknown as Readonly<
 >;
 
 /** Returns the log level, message and fields for a core or supervisor fact. */
-export function describeFact(fact: Fact | SupervisorFact): LogEntry {
+export function factToLogEntry(fact: Fact | SupervisorFact): LogEntry {
   const row = rows[fact.kind];
   return {
     level: typeof row.level === "function" ? row.level(fact) : row.level,

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { describeFact } from "./describe.ts";
+import { factToLogEntry } from "./describe.ts";
 import { formatLine, type LineOptions } from "./line.ts";
 import type { RecordedFact } from "../record.ts";
 import type { Level } from "./log_definition.ts";
@@ -54,12 +54,12 @@ export function openLog(options: LogOptions): Log {
     options.queueBytes ?? DEFAULT_QUEUE_BYTES,
     (lines) => {
       const kind = "log_lines_dropped";
-      return formatLine({ wallMs: wallMs(), event: kind, entry: describeFact({ kind, lines }) }, { form, colour });
+      return formatLine({ wallMs: wallMs(), event: kind, entry: factToLogEntry({ kind, lines }) }, { form, colour });
     },
   );
 
   function enqueue(fact: RecordedFact["fact"] | SupervisorFact, atMs: number, service?: string): void {
-    const entry = describeFact(fact);
+    const entry = factToLogEntry(fact);
     if (ranks[entry.level] < ranks[level]) return;
     const line = { wallMs: atMs, event: fact.kind, entry, service };
     queue.enqueue(formatLine(line, { form, colour }));
@@ -109,7 +109,7 @@ class WriteQueue {
     }
     this.#waiting.push(bytes);
     this.#waitingBytes += bytes.length;
-    this.#idle ??= this.#drain();
+    this.#idle ??= this.#writeQueuedLines();
   }
 
   async flush(timeoutMs: number): Promise<void> {
@@ -120,7 +120,7 @@ class WriteQueue {
     clearTimeout(timer);
   }
 
-  async #drain(): Promise<void> {
+  async #writeQueuedLines(): Promise<void> {
     let ok = true;
     while (this.#waiting.length > 0 || (ok && this.#dropped > 0)) {
       const lines = this.#waiting;

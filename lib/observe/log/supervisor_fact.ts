@@ -98,7 +98,10 @@ export type SupervisorFact =
   | { readonly kind: "orphans_terminated"; readonly baseId: number; readonly pids: readonly string[] }
   /** Envoy failed to start with the last bootstrap that the fleet gate approved, so another bootstrap is used. */
   | { readonly kind: "approved_bootstrap_abandoned"; readonly service: string; readonly bootstrap: string }
-  /** This node has no approved bootstrap of its own, so the first epoch uses the fleet's. */
+  /**
+   * The fleet gate has not approved a bootstrap for this node yet, so Envoy starts with the last one rolled out to the
+   * whole fleet.
+   */
   | { readonly kind: "fleet_bootstrap_used"; readonly service: string; readonly bootstrap: string }
   /** The configured bootstrap (`refused`) was rolled back on this node earlier, so the first epoch uses `bootstrap`. */
   | {

@@ -6,7 +6,12 @@
  */
 
 import { ExpositionParser, type SampleLine } from "./exposition.ts";
-import { type CounterOffsets, duplicateKey, type SeriesKey, seriesKey } from "./counter_offsets.ts";
+import {
+  type CounterOffsets,
+  hashSeriesNameAndLabels,
+  keyForNthDuplicateSeries,
+  type SeriesKey,
+} from "./counter_offsets.ts";
 
 /** Rewrites the text of one scrape, chunk by chunk, adding to each series what earlier epochs counted. */
 export class ContinuedScrape {
@@ -19,22 +24,22 @@ export class ContinuedScrape {
   constructor(offsets: CounterOffsets, { isPartial = false } = {}) {
     const findIndex = createOffsetIndexLookup(offsets, isPartial);
     this.#parser = new ExpositionParser((bytes, lines) => {
-      const added = resolveOffsets(offsets, lines.map((line) => findIndex(bytes, line)), lines);
+      const added = getOffsetsAndRecordValues(offsets, lines.map((line) => findIndex(bytes, line)), lines);
       for (const [at, { valueAt, end, value }] of lines.entries()) {
         const sum = added[at]!;
         if (sum === 0 || !Number.isFinite(value)) continue;
         this.#output.add(bytes.subarray(this.#copiedUpTo, valueAt));
-        this.#output.addNumber(value + sum);
+        this.#output.appendNumberAsText(value + sum);
         this.#copiedUpTo = end;
       }
     });
   }
 
-  push(chunk: Uint8Array): Uint8Array<ArrayBuffer> {
+  addOffsetsToChunk(chunk: Uint8Array): Uint8Array<ArrayBuffer> {
     this.#copiedUpTo = 0;
-    const complete = this.#parser.push(chunk);
+    const complete = this.#parser.parseChunk(chunk);
     this.#output.add(complete.subarray(this.#copiedUpTo));
-    return this.#output.flush();
+    return this.#output.takeBytes();
   }
 
   get isComplete(): boolean {
@@ -46,14 +51,14 @@ export class ContinuedScrape {
  * Returns a parser for an epoch's final scrape, which stores each series' total in `offsets` for the next epoch.
  * Updates the table in place, because a second table for 50,000 series would take 3 MB.
  */
-export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionParser {
+export function createParserThatSavesFinalTotals(offsets: CounterOffsets): ExpositionParser {
   const numberDuplicate = createDuplicateSeriesCounter();
   return new ExpositionParser((bytes, lines) => {
-    const keys = lines.map(({ start, valueAt }) => seriesKey(bytes, start, valueAt));
+    const keys = lines.map(({ start, valueAt }) => hashSeriesNameAndLabels(bytes, start, valueAt));
     const occurrences = keys.map(numberDuplicate);
-    const ownKeys = keys.map((key, at) => duplicateKey(key, occurrences[at]!));
-    const indexes = ownKeys.map((key) => offsets.find(key));
-    const added = resolveOffsets(offsets, indexes, lines);
+    const ownKeys = keys.map((key, at) => keyForNthDuplicateSeries(key, occurrences[at]!));
+    const indexes = ownKeys.map((key) => offsets.findIndex(key));
+    const added = getOffsetsAndRecordValues(offsets, indexes, lines);
     for (const [at, { value }] of lines.entries()) {
       const sum = value + added[at]!;
       // Most series are 0 and need no entry in the offsets table. A series that repeats an earlier one's name and
@@ -65,8 +70,9 @@ export function createFinalScrapeParser(offsets: CounterOffsets): ExpositionPars
 }
 
 /**
- * Returns a function that counts how often it has seen a key before. Envoy can print different statistics with the same
- * name and labels, such as those of the clusters `x.v-1` and `x.v_1`, and always does so in the same order (1.40.0).
+ * Returns a function that counts how often it has seen a series key before. Envoy can print different statistics with
+ * the same name and labels, such as those of the clusters `x.v-1` and `x.v_1`, and always does so in the same order
+ * (1.40.0).
  */
 function createDuplicateSeriesCounter(): (key: SeriesKey) => number {
   const counts = new Map<number, number>();
@@ -86,12 +92,12 @@ function createOffsetIndexLookup(
   const numberDuplicate = createDuplicateSeriesCounter();
   return (bytes, { start, valueAt }) => {
     if (offsets.size === 0) return -1;
-    const key = seriesKey(bytes, start, valueAt);
-    const isAmbiguous = offsets.find(duplicateKey(key, 1)) >= 0;
+    const key = hashSeriesNameAndLabels(bytes, start, valueAt);
+    const isAmbiguous = offsets.findIndex(keyForNthDuplicateSeries(key, 1)) >= 0;
     // In a filtered scrape, series with the same name and labels cannot be told apart by their order, so they keep
     // Envoy's own values.
-    if (isAmbiguous ? isPartial : offsets.find(key) < 0) return -1;
-    return offsets.find(duplicateKey(key, numberDuplicate(key)));
+    if (isAmbiguous ? isPartial : offsets.findIndex(key) < 0) return -1;
+    return offsets.findIndex(keyForNthDuplicateSeries(key, numberDuplicate(key)));
   };
 }
 
@@ -100,7 +106,7 @@ function createOffsetIndexLookup(
  * passes the successor what the predecessor counted since its last stats flush, and the final scrape already included
  * that. Envoy does not pass on histograms.
  */
-export function createFirstScrapeParser(offsets: CounterOffsets): ExpositionParser {
+export function createParserThatSubtractsInheritedCounts(offsets: CounterOffsets): ExpositionParser {
   const findIndex = createOffsetIndexLookup(offsets, false);
   return new ExpositionParser((bytes, lines, type) => {
     if (type !== "counter") return;
@@ -118,7 +124,7 @@ export function createFirstScrapeParser(offsets: CounterOffsets): ExpositionPars
  * A value lower than the last one seen means that the metric was reset, as when a cluster is removed and added again.
  * Its offset is then dropped, because Prometheus treats the whole value after a decrease as new increments.
  */
-function resolveOffsets(
+function getOffsetsAndRecordValues(
   offsets: CounterOffsets,
   indexes: readonly number[],
   lines: readonly SampleLine[],
@@ -150,13 +156,13 @@ class OutputBuffer {
   /**
    * Writes the digits directly, since encoding each number separately would allocate 50,000 buffers for a large scrape.
    */
-  addNumber(value: number): void {
+  appendNumberAsText(value: number): void {
     const text = String(value);
     this.#reserve(text.length);
     for (let at = 0; at < text.length; at++) this.#bytes[this.#length++] = text.charCodeAt(at);
   }
 
-  flush(): Uint8Array<ArrayBuffer> {
+  takeBytes(): Uint8Array<ArrayBuffer> {
     const bytes = this.#bytes.slice(0, this.#length);
     this.#length = 0;
     return bytes;

@@ -20,12 +20,15 @@ export interface SeriesKey {
 }
 
 /** Hashes a series' name and labels, which are `bytes` from `start` to `end`. */
-export function seriesKey(bytes: Uint8Array, start: number, end: number): SeriesKey {
+export function hashSeriesNameAndLabels(bytes: Uint8Array, start: number, end: number): SeriesKey {
   return { high: highHash(bytes, start, end), low: lowHash(bytes, start, end) };
 }
 
-/** Returns the key of a later series with the same name and labels. Occurrence 0 is the first such series. */
-export function duplicateKey({ high, low }: SeriesKey, occurrence: number): SeriesKey {
+/**
+ * Derives a distinct hash key for a series that repeats an earlier series' name and labels in one scrape. Occurrence 0
+ * is the first such series and keeps its key.
+ */
+export function keyForNthDuplicateSeries({ high, low }: SeriesKey, occurrence: number): SeriesKey {
   return { high: (high + occurrence) >>> 0, low };
 }
 
@@ -42,8 +45,8 @@ export class CounterOffsets {
   }
 
   /** Returns the table index of a series, or -1 if it has no entry. */
-  find({ high, low }: SeriesKey): number {
-    const index = this.#probe(high, low);
+  findIndex({ high, low }: SeriesKey): number {
+    const index = this.#findMatchingOrEmptyIndex(high, low);
     return this.#isEmpty(index) ? -1 : index;
   }
 
@@ -63,7 +66,7 @@ export class CounterOffsets {
 
   /** Records a series' total over all epochs, including the current one, which is being replaced. */
   setFinalTotal(key: SeriesKey, offset: number): void {
-    const index = this.find(key);
+    const index = this.findIndex(key);
     if (index >= 0) this.setAt(index, offset, FINALISED);
     else this.#add(key.high, key.low, offset, FINALISED);
   }
@@ -74,7 +77,7 @@ export class CounterOffsets {
    * Series missing from that scrape are kept, because Envoy creates some lazily (the 503 counter, for example) and they
    * may reappear. To limit growth, they are dropped once they outnumber both the other series and `MIN_CAPACITY`.
    */
-  startNextEpoch(): void {
+  foldLastValuesIntoOffsets(): void {
     let ended = 0;
     for (const lastValue of this.#lastValues) if (Number.isNaN(lastValue)) ended++;
     if (this.#size - ended > Math.max(ended, MIN_CAPACITY)) this.#rebuild(this.#offsets.length, Number.isNaN);
@@ -114,7 +117,7 @@ export class CounterOffsets {
 
   #add(high: number, low: number, offset: number, lastValue: number): void {
     if (2 * (this.#size + 1) > this.#offsets.length) this.#rebuild(2 * this.#offsets.length);
-    const index = this.#probe(high, low);
+    const index = this.#findMatchingOrEmptyIndex(high, low);
     if (this.#isEmpty(index)) this.#size++;
     this.#keys[2 * index] = high;
     this.#keys[2 * index + 1] = low;
@@ -122,7 +125,7 @@ export class CounterOffsets {
   }
 
   /** Returns the index of the key's entry, or of the empty entry where it would be inserted. */
-  #probe(high: number, low: number): number {
+  #findMatchingOrEmptyIndex(high: number, low: number): number {
     const mask = this.#offsets.length - 1;
     let index = low & mask;
     while (!this.#isEmpty(index) && (this.#keys[2 * index] !== high || this.#keys[2 * index + 1] !== low)) {

@@ -44,13 +44,13 @@ export class ExpositionParser {
    *
    * @throws {Error} If a single metric exceeds 1 MiB.
    */
-  push(chunk: Uint8Array): Uint8Array {
+  parseChunk(chunk: Uint8Array): Uint8Array {
     const bytes = this.#append(chunk);
     let [done, lines]: [number, SampleLine[]] = [0, []];
     let start = 0;
     for (let end = bytes.indexOf(NEW_LINE); end >= 0; start = end + 1, end = bytes.indexOf(NEW_LINE, start)) {
       if (bytes[start] === HASH) {
-        this.#readComment(bytes.subarray(start, end));
+        this.#updateMetricTypeFromComment(bytes.subarray(start, end));
         lines = [];
       } else if (this.#type !== undefined && start < end) {
         const line = parseSampleLine(bytes, start, end);
@@ -80,7 +80,7 @@ export class ExpositionParser {
     return this.#done === this.#filled;
   }
 
-  #readComment(bytes: Uint8Array): void {
+  #updateMetricTypeFromComment(bytes: Uint8Array): void {
     const [, what, , type] = decoder.decode(bytes).split(" ");
     if (what === "TYPE") this.#type = type === "counter" || type === "histogram" ? type : undefined;
   }

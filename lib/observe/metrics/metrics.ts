@@ -187,7 +187,7 @@ export class Metrics {
     return { text: await this.registry.metrics(), type: this.registry.contentType };
   }
 
-  countRequest({ route, method, code }: ApiRequest): void {
+  countApiRequest({ route, method, code }: ApiRequest): void {
     this.#requests.inc({ route, method, code: String(code) });
   }
 

@@ -21,7 +21,9 @@ const MAX_LENGTH = 400;
  */
 export function formatStatusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
   const services = Object.entries(status.services);
-  const texts = services.map(([name, service]) => `${services.length > 1 ? `${name}: ` : ""}${formatService(service)}`);
+  const texts = services.map(([name, service]) =>
+    `${services.length > 1 ? `${name}: ` : ""}${formatServiceStatus(service)}`
+  );
   const { getUpgradeStatus: upgrade } = status;
   const upgrading = upgrade === undefined || upgrade.phase === "failed"
     ? []
@@ -31,7 +33,7 @@ export function formatStatusLine(status: ManagedStatus, lastRefusal: string | un
   return sanitiseLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, MAX_LENGTH);
 }
 
-function formatService({ phase, step, ready, note, epochs }: ServiceStatus): string {
+function formatServiceStatus({ phase, step, ready, note, epochs }: ServiceStatus): string {
   const newest = epochs.find(({ role }) => role === "newest");
   const child = epochs.find(({ role }) => role === "child");
   const drains = epochs.filter(({ role }) => role === "predecessor").map(({ epoch }) => `epoch ${epoch} draining`);

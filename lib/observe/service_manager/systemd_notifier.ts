@@ -42,7 +42,10 @@ export class SystemdNotifier {
   #reloadPending = false;
   #isStopping = false;
   #isHandedOver = false;
-  /** Whether the service manager treats this process as the unit's main process. */
+  /**
+   * Whether systemd treats this process as the unit's main process. False during an upgrade of epochd, until the
+   * previous supervisor has exited.
+   */
   #isMainProcess = true;
   #lastRefusal: string | undefined;
   #lastSentStatus = "";
@@ -53,13 +56,13 @@ export class SystemdNotifier {
     this.#startingServices = new Set(Object.keys(options.status().services));
     this.#isMainProcess = options.isMain();
     const { watchdogMs } = options;
-    this.#startInterval(EXTEND_EVERY_MS, () => this.#extendTimeout());
+    this.#startInterval(EXTEND_EVERY_MS, () => this.#extendStartOrStopTimeout());
     if (!this.#isMainProcess) this.#startInterval(MAIN_PROCESS_POLL_MS, () => this.#claimMainPidIfPredecessorExited());
     if (watchdogMs !== undefined) {
-      this.#pingWatchdog();
-      this.#startInterval(Math.max(1, watchdogMs / 2), () => this.#pingWatchdog());
+      this.#pingWatchdogOnceQueuesRespond();
+      this.#startInterval(Math.max(1, watchdogMs / 2), () => this.#pingWatchdogOnceQueuesRespond());
     }
-    this.#extendTimeout();
+    this.#extendStartOrStopTimeout();
     this.#scheduleUpdate();
   }
 
@@ -70,7 +73,7 @@ export class SystemdNotifier {
         this.#startingServices.delete(service);
         break;
       case "handoff_began":
-        this.#beginReload();
+        this.#notifyReloading();
         break;
       case "trigger_accepted":
       case "trigger_coalesced":
@@ -78,7 +81,7 @@ export class SystemdNotifier {
         this.#reloadPending = false;
         break;
       case "stop_requested":
-        this.#beginStop();
+        this.#notifyStopping();
         break;
     }
     this.#scheduleUpdate();
@@ -86,7 +89,7 @@ export class SystemdNotifier {
 
   onSupervisorFact(fact: SupervisorFact): void {
     if (fact.kind === "signal_received" && fact.signal === "SIGHUP") {
-      this.#beginReload();
+      this.#notifyReloading();
       this.#reloadPending = this.#isReloading;
     } else if (fact.kind === "config_refused") {
       this.#lastRefusal = `${fact.refusal}: ${fact.detail}`;
@@ -99,12 +102,12 @@ export class SystemdNotifier {
       this.#send(`MAINPID=${fact.pid}`);
       this.#isHandedOver = true;
     } else if (fact.kind === "supervisor_exited") {
-      this.#beginStop();
+      this.#notifyStopping();
     }
     this.#scheduleUpdate();
   }
 
-  close(): void {
+  stopTimers(): void {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
   }
 
@@ -120,11 +123,11 @@ export class SystemdNotifier {
     this.#isUpdateScheduled = true;
     queueMicrotask(() => {
       this.#isUpdateScheduled = false;
-      this.#sendUpdate();
+      this.#sendReadyAndStatusIfChanged();
     });
   }
 
-  #sendUpdate(): void {
+  #sendReadyAndStatusIfChanged(): void {
     if (!this.#isMainProcess || this.#isHandedOver) return;
     const status = this.options.status();
     const lines: string[] = [];
@@ -157,21 +160,21 @@ export class SystemdNotifier {
     }
   }
 
-  #beginReload(): void {
+  #notifyReloading(): void {
     if (!this.#isReady || this.#isReloading || this.#isStopping) return;
     this.#isReloading = true;
     this.#send(`RELOADING=1\nMONOTONIC_USEC=${this.options.monotonicUsec()}`);
   }
 
-  #beginStop(): void {
+  #notifyStopping(): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#isReloading = false;
     this.#send("STOPPING=1");
-    this.#extendTimeout();
+    this.#extendStartOrStopTimeout();
   }
 
-  #pingWatchdog(): void {
+  #pingWatchdogOnceQueuesRespond(): void {
     this.options.checkEventQueues(() => this.#send("WATCHDOG=1"));
   }
 
@@ -179,7 +182,7 @@ export class SystemdNotifier {
    * Extends systemd's start or stop timeout. Startup waits for predecessors and control planes, and shutdown for open
    * streams. epochd applies its own timeouts to both.
    */
-  #extendTimeout(): void {
+  #extendStartOrStopTimeout(): void {
     if (!this.#isReady || this.#isStopping) this.#send(`EXTEND_TIMEOUT_USEC=${EXTEND_BY_USEC}`);
   }
 
@@ -193,7 +196,7 @@ export class SystemdNotifier {
     this.#send(`MAINPID=${this.options.pid}`);
     this.#lastSentStatus = "";
     if (this.#isReady) this.#send("READY=1");
-    if (this.options.watchdogMs !== undefined) this.#pingWatchdog();
+    if (this.options.watchdogMs !== undefined) this.#pingWatchdogOnceQueuesRespond();
     this.#scheduleUpdate();
   }
 

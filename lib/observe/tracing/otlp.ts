@@ -26,22 +26,22 @@ export class OtlpExporter {
 
   constructor(private readonly options: OtlpOptions) {}
 
-  send(entry: HandoffRecord): void {
+  enqueueHandoffTrace(entry: HandoffRecord): void {
     this.#waiting.push(buildHandoffSpans(entry));
     if (this.#waiting.length > MAX_QUEUED_TRACES) this.#waiting.shift();
     clearTimeout(this.#retry);
-    this.#sending ??= this.#drain();
+    this.#sending ??= this.#sendQueuedTraces();
   }
 
   /** Makes a last attempt to send the queued traces, and resolves whether or not it succeeds. */
-  async close(): Promise<void> {
+  async flushWithoutRetry(): Promise<void> {
     clearTimeout(this.#retry);
-    if (this.#waiting.length > 0) this.#sending ??= this.#drain();
+    if (this.#waiting.length > 0) this.#sending ??= this.#sendQueuedTraces();
     await this.#sending;
     clearTimeout(this.#retry);
   }
 
-  async #drain(): Promise<void> {
+  async #sendQueuedTraces(): Promise<void> {
     while (this.#waiting.length > 0) {
       const traces = this.#waiting;
       this.#waiting = [];
@@ -54,7 +54,10 @@ export class OtlpExporter {
       if (!this.#hasReportedError) this.options.onError(`send traces to ${this.options.endpoint}: ${failed.reason}`);
       this.#hasReportedError = true;
       if (failed.isRetryable) {
-        this.#retry = setTimeout(() => this.#sending ??= this.#drain(), this.options.retryMs ?? DEFAULT_RETRY_MS);
+        this.#retry = setTimeout(
+          () => this.#sending ??= this.#sendQueuedTraces(),
+          this.options.retryMs ?? DEFAULT_RETRY_MS,
+        );
       }
       break;
     }
@@ -71,7 +74,7 @@ export class OtlpExporter {
     });
     const all = { ...headers, "content-type": "application/json" };
     try {
-      const status = isLoopback(endpoint)
+      const status = isPlainHttpLoopbackUrl(endpoint)
         ? await postWithoutProxy(endpoint, all, body, timeoutMs)
         : await postWithFetch(endpoint, all, body, timeoutMs);
       if (status < 300) return undefined;
@@ -138,7 +141,7 @@ function postWithoutProxy(
   });
 }
 
-function isLoopback(url: string): boolean {
+function isPlainHttpLoopbackUrl(url: string): boolean {
   const { protocol, hostname } = new URL(url);
   return protocol === "http:" && (hostname === "localhost" || hostname === "[::1]" || hostname.startsWith("127."));
 }

@@ -16,7 +16,7 @@ export type ReceivedBinary =
   | {
     readonly kind: "received";
     readonly digest: string;
-    /** Temporary path of the upload, which is not in the store yet. */
+    /** Temporary path of the uploaded Envoy binary, which is not in the binary store yet. */
     readonly path: string;
     readonly discard: () => Promise<undefined>;
   }

@@ -39,7 +39,7 @@ export class EnvoyBinarySwitcher {
 
   constructor(private readonly options: EnvoyBinarySwitcherOptions) {}
 
-  async push(upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
+  async storeUploadAndSwitchToIt(upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
     const { force } = options;
     const receiving = new AbortController();
     const ends = AbortSignal.any([receiving.signal, options.clientDisconnected]);
@@ -63,10 +63,12 @@ export class EnvoyBinarySwitcher {
       if ("detail" in checked) {
         await received.discard();
         // Hide the temporary path, which no longer exists and means nothing to the client.
-        return refuseSwitch(refusal(checked.name, checked.detail.replaceAll(path, "the pushed executable")));
+        return buildRefusedSwitchResult(
+          refusal(checked.name, checked.detail.replaceAll(path, "the pushed executable")),
+        );
       }
       const problem = await store.add(received, checked.version);
-      if (problem !== undefined) return refuseSwitch(problem);
+      if (problem !== undefined) return buildRefusedSwitchResult(problem);
       return await this.#repointSymlinksAndRestart(digest, "push", options, checked.version);
     }, receiving);
   }
@@ -77,14 +79,14 @@ export class EnvoyBinarySwitcher {
     return await this.#runWithStoreLock(async () => {
       const { store } = this.options;
       const target = await this.#resolveRollbackTarget(targetBinary);
-      if ("detail" in target) return refuseSwitch(target);
+      if ("detail" in target) return buildRefusedSwitchResult(target);
       const { digest } = target;
       if (!force && await this.#isBinarySelectedAndServing(digest)) return { kind: "unchanged", digest };
       const problem = digest === undefined ? undefined : await store.verify(digest);
-      if (problem !== undefined) return refuseSwitch(problem);
+      if (problem !== undefined) return buildRefusedSwitchResult(problem);
       const checked = this.#findReasonToRefuseSwitch() ??
         await this.options.check(store.getBinaryPath(digest), options);
-      if ("detail" in checked) return refuseSwitch(checked);
+      if ("detail" in checked) return buildRefusedSwitchResult(checked);
       return await this.#repointSymlinksAndRestart(digest, "rollback", options, checked.version);
     });
   }
@@ -110,14 +112,16 @@ export class EnvoyBinarySwitcher {
   async #runWithStoreLock(switchBinary: () => Promise<SwitchResult>, upload?: AbortController): Promise<SwitchResult> {
     const { links, service, getSwitchState } = this.options;
     const busy = (reason: string) =>
-      refuseSwitch(refusal("push_busy", `cannot switch the executable of ${service}: ${reason}`));
+      buildRefusedSwitchResult(refusal("push_busy", `cannot switch the executable of ${service}: ${reason}`));
     if (this.#inProgress !== undefined || getSwitchState() === "settling") {
       return busy("another push or rollback is in progress");
     }
     if (getSwitchState() === "asked") return busy("the previously pushed executable is not LIVE yet");
     const blocker = this.options.findRestartBlocker();
     if (blocker !== undefined) {
-      return refuseSwitch(refusal("push_not_now", `cannot switch the executable of ${service}: ${blocker}`));
+      return buildRefusedSwitchResult(
+        refusal("push_not_now", `cannot switch the executable of ${service}: ${blocker}`),
+      );
     }
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#inProgress = { done: promise, upload };
@@ -126,7 +130,7 @@ export class EnvoyBinarySwitcher {
       return held === undefined ? await switchBinary() : busy(held);
     } finally {
       this.#inProgress = undefined;
-      links.releaseStoreLock();
+      links.releaseStoreLockOnceIdle();
       resolve();
     }
   }
@@ -146,8 +150,8 @@ export class EnvoyBinarySwitcher {
   ): Promise<SwitchResult> {
     const { links, service, store, log, trigger } = this.options;
     const blocker = this.#findReasonToRefuseSwitch();
-    if (blocker !== undefined) return refuseSwitch(blocker);
-    const request = await links.switchTo(digest, () => {
+    if (blocker !== undefined) return buildRefusedSwitchResult(blocker);
+    const request = await links.repointSymlinksAndRequestRestart(digest, () => {
       // The service's state may have changed while the binary store's symlinks were being updated.
       const late = this.#findReasonToRefuseSwitch();
       if (late !== undefined) return late;
@@ -155,7 +159,7 @@ export class EnvoyBinarySwitcher {
       return trigger(source, { force, drained, gated: source === "push" }) ??
         refusal("push_not_now", `service ${service} no longer exists`);
     });
-    if (typeof request !== "string") return refuseSwitch(request);
+    if (typeof request !== "string") return buildRefusedSwitchResult(request);
     return { kind: "switched", digest, version, request };
   }
 
@@ -218,6 +222,6 @@ async function* untilAborted(chunks: AsyncIterable<Uint8Array>, signal: AbortSig
   }
 }
 
-function refuseSwitch(reason: Refusal): Extract<SwitchResult, { kind: "refused" }> {
+function buildRefusedSwitchResult(reason: Refusal): Extract<SwitchResult, { kind: "refused" }> {
   return { kind: "refused", refusal: reason };
 }

@@ -45,7 +45,7 @@ export class BinarySymlinkManager implements BinarySymlinks {
     return this.#trial === undefined ? await this.store.lock() : undefined;
   }
 
-  releaseStoreLock(): void {
+  releaseStoreLockOnceIdle(): void {
     this.#isReserved = false;
     this.#unlockStoreIfIdle();
   }
@@ -54,7 +54,10 @@ export class BinarySymlinkManager implements BinarySymlinks {
    * Points the store's `current` symlink at an Envoy binary, then calls `requestRestart`. Restores the symlinks if the
    * restart is refused.
    */
-  switchTo(digest: string | undefined, requestRestart: () => string | Refusal): Promise<string | Refusal> {
+  repointSymlinksAndRequestRestart(
+    digest: string | undefined,
+    requestRestart: () => string | Refusal,
+  ): Promise<string | Refusal> {
     return this.#enqueueSymlinkUpdate(async () => {
       const trial = await this.store.switchTo(digest);
       if ("detail" in trial) return trial;

@@ -45,7 +45,7 @@ export type CheckedChange =
  * @param isApiEdit True for PUT, PATCH and rollback, which also may not change overridden settings or weaken signature
  *   checks.
  */
-export function checkChange(
+export function validateAndDiffConfigChange(
   running: RunningConfig,
   sections: Sections,
   origin: ConfigOrigin,

@@ -53,7 +53,7 @@ export function buildChangeResult(
 }
 
 /** Returns the services that the change hot restarts or removes. */
-export function listInterruptedServices(
+export function listServicesToRestartOrRemove(
   diff: ConfigDiff,
   { services }: RunConfig,
   restartAll: boolean,
@@ -65,7 +65,7 @@ export function listInterruptedServices(
 }
 
 /** Adds each service's number of open connections to the result of a change. */
-export function withConnections(done: ChangeDone, counts: ReadonlyMap<string, number>): ChangeDone {
+export function withOpenConnectionCounts(done: ChangeDone, counts: ReadonlyMap<string, number>): ChangeDone {
   const services = Object.entries(done.services).map(([name, outcome]): [string, ServiceOutcome] => {
     const connections = counts.get(name);
     return [name, connections === undefined ? outcome : { ...outcome, connections }];

@@ -65,23 +65,23 @@ export async function writeBack(
     return refuseChange("config_read_only", `cannot read ${path}: ${now.problems[0]?.expected}`);
   }
   const edited = editYaml(now.text, computeEdits(diff, requested.document));
-  if ("why" in edited) return refuseEdit(path, edited.why);
+  if ("why" in edited) return buildCannotEditFileRefusal(path, edited.why);
   // Parse the result again, because YAML anchors and merge keys can make an edit affect other fields.
   const parsed = parseConfig(edited.text, path);
   const checked = parsed.kind === "parsed" ? validateConfigSections(parsed.sections, origin) : undefined;
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
-    return refuseEdit(path, "the result would not be a valid configuration");
+    return buildCannotEditFileRefusal(path, "the result would not be a valid configuration");
   }
   const written = serializeConfig(checked.fields);
   if (!isUnchanged(diffConfigs(written, requested.written))) {
-    return refuseEdit(path, "its YAML anchors or merge keys would change the result");
+    return buildCannotEditFileRefusal(path, "its YAML anchors or merge keys would change the result");
   }
   const done = await replaceConfigFile(path, edited.text, now.digest);
   if (done.kind === "refused") return refuseChange(done.name, done.detail);
   return { kind: "written", file: { digest: done.digest, written }, document: parsed.sections };
 }
 
-function refuseEdit(path: string, reason: string): Refused {
+function buildCannotEditFileRefusal(path: string, reason: string): Refused {
   return refuseChange(
     "config_read_only",
     `cannot edit ${path} (${reason}): edit it by hand and reload, or use --no-persist (API: persist=false)`,

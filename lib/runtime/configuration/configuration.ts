@@ -5,8 +5,8 @@ import type { ConfigOrigin, LoadedConfig, Sections } from "../../config/load.ts"
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
-import { buildChangeResult, listInterruptedServices, withConnections } from "./change_result.ts";
-import { checkChange, preflightChange, type RunningConfig } from "./change_check.ts";
+import { buildChangeResult, listServicesToRestartOrRemove, withOpenConnectionCounts } from "./change_result.ts";
+import { preflightChange, type RunningConfig, validateAndDiffConfigChange } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, diffAgainstFile, digestJson, summariseDiff } from "./config_summary.ts";
 import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
@@ -34,7 +34,7 @@ export interface ConfigurationOptions {
   readonly runningServices: RunningServices;
   readonly history: ConfigHistory;
   readonly log: (fact: SupervisorFact) => void;
-  /** Applies a new log level and format immediately. */
+  /** Applies a new log level and format to epochd's own log immediately. */
   readonly applyLogConfig: (log: LogConfig) => void;
   readonly applyApiConfig: (config: RunConfig) => void;
   readonly isStopping: () => boolean;
@@ -95,7 +95,7 @@ export class Configuration {
   }
 
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
-  reload(options: ChangeOptions): Promise<ChangeOutcome> {
+  rereadFileAndRestartAllServices(options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#enqueueChange((running) => this.#readFile(running), options, true);
   }
 
@@ -121,7 +121,7 @@ export class Configuration {
   onFileUnusable(problem: string): void {
     const refused = refuseChange("config_invalid", `${problem}; keeping the running configuration`);
     const options = { who: "watched file", source: "file" } as const;
-    this.#logRefusal(this.#rememberRefusedFile("", refused, options), options);
+    this.#recordAndLogRefusal(this.#rememberRefusedFile("", refused, options), options);
   }
 
   /** Changes the running configuration to the one that `computeConfig` derives from it. */
@@ -162,14 +162,18 @@ export class Configuration {
   }
 
   #enqueueChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
-    const result = this.#queue.run(() => this.#runChange(request, options, restartAll));
+    const result = this.#queue.run(() => this.#validateAndApplyChange(request, options, restartAll));
     return result.then((outcome) => {
-      if (options.dryRun !== true && outcome.kind === "refused") this.#logRefusal(outcome, options);
+      if (options.dryRun !== true && outcome.kind === "refused") this.#recordAndLogRefusal(outcome, options);
       return outcome;
     });
   }
 
-  async #runChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
+  async #validateAndApplyChange(
+    request: ConfigRequest,
+    options: ChangeOptions,
+    restartAll: boolean,
+  ): Promise<ChangeOutcome> {
     const { runningServices, isStopping } = this.options;
     if (isStopping()) return refuseChange("stopping", "epochd is stopping and no longer accepts configuration changes");
     if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
@@ -179,7 +183,13 @@ export class Configuration {
     if (given.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, given, options);
     const isApiEdit = ["put", "patch", "rollback"].includes(options.source);
     const where = isApiEdit ? undefined : this.#origin.configPath;
-    const checked = checkChange(this.#running, given.sections, this.#origin, where ?? "the request", isApiEdit);
+    const checked = validateAndDiffConfigChange(
+      this.#running,
+      given.sections,
+      this.#origin,
+      where ?? "the request",
+      isApiEdit,
+    );
     if (checked.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, checked, options);
     const { diff, requested } = checked;
     const leaving = diff.added.find((name) => runningServices.getServiceState(name) === "leaving");
@@ -196,7 +206,7 @@ export class Configuration {
     if (refusal !== undefined) {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }
-    if (options.dryRun === true) return await this.#previewChange(diff, requested, restartAll);
+    if (options.dryRun === true) return await this.#buildDryRunResult(diff, requested, restartAll);
     const file = isApiEdit
       ? await this.#saveToConfigFile(requested, options.persist ?? requested.config.persist)
       : undefined;
@@ -277,21 +287,24 @@ export class Configuration {
       if (action !== "none") runningServices.updateSettings(name, service);
       if (!restartAll && action !== "hot_restart") continue;
       const { force = false, source } = options;
-      const triggered = runningServices.trigger(name, toTriggerSource(source), { force, gated: isGated(source) });
+      const triggered = runningServices.trigger(name, toTriggerSource(source), {
+        force,
+        gated: needsFleetGateApproval(source),
+      });
       if (triggered !== undefined) requests[name] = triggered.request;
     }
     return requests;
   }
 
-  async #previewChange(diff: ConfigDiff, requested: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
+  async #buildDryRunResult(diff: ConfigDiff, requested: RunningConfig, restartAll: boolean): Promise<ChangeDone> {
     const counts = new Map<string, number>();
     await Promise.all(
-      listInterruptedServices(diff, requested.config, restartAll).map(async (name) => {
+      listServicesToRestartOrRemove(diff, requested.config, restartAll).map(async (name) => {
         const count = await this.options.runningServices.countActiveConnections(name);
         if (count !== undefined) counts.set(name, count);
       }),
     );
-    return withConnections(this.#buildResult(diff, restartAll, {}, true, requested), counts);
+    return withOpenConnectionCounts(this.#buildResult(diff, restartAll, {}, true, requested), counts);
   }
 
   #buildResult(
@@ -314,7 +327,7 @@ export class Configuration {
     return this.#refusals.newestFirst;
   }
 
-  #logRefusal({ refusal }: Extract<ChangeOutcome, { kind: "refused" }>, options: ChangeOptions): void {
+  #recordAndLogRefusal({ refusal }: Extract<ChangeOutcome, { kind: "refused" }>, options: ChangeOptions): void {
     const { who, source, reason } = options;
     const { name, detail } = refusal;
     this.#refusals.add(this.#wallMs(), {
@@ -368,7 +381,7 @@ export class Configuration {
  * Returns whether a change from this source needs the fleet gate's approval. Reloads and rollbacks are explicit
  * operator commands, so they bypass the gate as SIGHUP does.
  */
-function isGated(source: ConfigSource): boolean {
+function needsFleetGateApproval(source: ConfigSource): boolean {
   return source === "file" || source === "put" || source === "patch";
 }
 

@@ -30,13 +30,13 @@ export class EarlyPreflight {
   onWatchedFileChanged(content: Content): void {
     const isFirst = !this.#hasSeenContent;
     this.#hasSeenContent = true;
-    if (isFirst || content.kind === "unusable") this.cancel();
+    if (isFirst || content.kind === "unusable") this.cancelRunningPreflight();
     else this.startPreflight();
   }
 
   /** Starts a preflight of the files as they are now. */
   startPreflight(): void {
-    this.cancel();
+    this.cancelRunningPreflight();
     const provenKey = this.provenKey();
     if (provenKey === undefined) return;
     const abort = new AbortController();
@@ -48,7 +48,7 @@ export class EarlyPreflight {
     }).catch(() => {});
   }
 
-  cancel(): void {
+  cancelRunningPreflight(): void {
     this.#current?.abort();
     this.#current = undefined;
   }

@@ -81,7 +81,7 @@ export class EffectRunner {
         return;
       case "query_identity": {
         const { attempt } = effect;
-        return this.#runOneQueryAtATime(`identity ${attempt}`, () => {
+        return this.#runQueryOrReplaceQueuedOne(`identity ${attempt}`, () => {
           const sentAtMs = this.clock.nowMs();
           return this.ports.admin.queryIdentity(effect.admin, this.#getEnvoyPid(attempt)).then((response) => {
             this.submit({ kind: "identity", attempt, sentAtMs, response });
@@ -92,7 +92,7 @@ export class EffectRunner {
         const { attempt, admin, controlPlaneClusters, ageMs } = effect;
         // Run one query for Envoy's listeners and clusters at a time. With thousands of listeners, the response is
         // large and slow.
-        return this.#runOneQueryAtATime(`inventory ${attempt}`, async () => {
+        return this.#runQueryOrReplaceQueuedOne(`inventory ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
           const inventory = await this.ports.admin.queryLoadedResources(
             admin,
@@ -105,7 +105,7 @@ export class EffectRunner {
       }
       case "query_remaining_connections": {
         const { attempt, admin, successor, successorAdmin, hasClosedListeners } = effect;
-        return this.#runOneQueryAtATime(`held ${attempt}`, async () => {
+        return this.#runQueryOrReplaceQueuedOne(`held ${attempt}`, async () => {
           const pid = this.#getEnvoyPid(attempt);
           const by = successor === undefined ? undefined : this.#getEnvoyPid(successor);
           if (pid === undefined || (successor !== undefined && by === undefined)) return;
@@ -122,7 +122,7 @@ export class EffectRunner {
       }
       case "query_traffic": {
         const { attempt, admin } = effect;
-        return this.#runOneQueryAtATime(`traffic ${attempt}`, async () => {
+        return this.#runQueryOrReplaceQueuedOne(`traffic ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
           const traffic = await this.ports.admin.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
           this.submit({ kind: "traffic", attempt, sentAtMs, traffic });
@@ -138,7 +138,7 @@ export class EffectRunner {
       }
       case "query_vitals": {
         const { attempt, epoch, admin } = effect;
-        return this.#runOneQueryAtATime(`vitals ${attempt}`, async () => {
+        return this.#runQueryOrReplaceQueuedOne(`vitals ${attempt}`, async () => {
           const pid = this.#getEnvoyPid(attempt);
           if (pid === undefined) return;
           this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkProcessHealth(pid, epoch, admin) });
@@ -282,13 +282,13 @@ export class EffectRunner {
    * Runs at most one query per key at a time, so that polling does not pile up requests on a slow Envoy. Of the queries
    * that arrive in the meantime, only the last one runs.
    */
-  #runOneQueryAtATime(queryKey: string, run: () => Promise<void>): void {
+  #runQueryOrReplaceQueuedOne(queryKey: string, run: () => Promise<void>): void {
     if (this.#queriesInFlight.has(queryKey)) return void this.#queriesInFlight.set(queryKey, run);
     this.#queriesInFlight.set(queryKey, undefined);
     run().catch((error) => this.onBug(queryKey, error)).finally(() => {
       const next = this.#queriesInFlight.get(queryKey);
       this.#queriesInFlight.delete(queryKey);
-      if (next !== undefined) this.#runOneQueryAtATime(queryKey, next);
+      if (next !== undefined) this.#runQueryOrReplaceQueuedOne(queryKey, next);
     });
   }
 

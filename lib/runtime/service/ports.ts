@@ -66,7 +66,7 @@ export interface ChildProcess {
 /** Starts Envoy processes. `spawn` is synchronous so that the PID is known before any other event is processed. */
 export interface Processes {
   spawn(request: SpawnRequest): SpawnResult;
-  /** Gives an Envoy that has become LIVE the same OOM kill priority as this supervisor. */
+  /** Sets the OOM score adjustment of an Envoy that has become LIVE to that of this supervisor. */
   markServing(pid: number): void;
   /**
    * Retains the binary that `pid` runs for a later rollback, and drops retained binaries not in `keepDigests`. Returns
@@ -165,7 +165,9 @@ export interface RefusedBootstraps {
   readAll(): Promise<readonly RefusedBootstrap[]>;
 }
 
-/** A process that answers an Envoy's hot restart RPCs in place of its exited parent. */
+/**
+ * A helper process (stand-in) that answers an Envoy's hot restart RPCs in place of its parent Envoy, which has exited.
+ */
 export interface StandIn {
   /**
    * Resolves to the stand-in process's PID once it answers hot restart RPCs in place of the exited Envoy, or to

@@ -5,7 +5,7 @@ import type { Settings } from "../../core/model/settings.ts";
 import { type BinarySwitch, initialState, type State } from "../../core/model/state.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { transition } from "../../core/transition.ts";
-import { mapFactDigests, mapStatusDigests } from "./shown_digests.ts";
+import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "./shown_digests.ts";
 import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import { drainingEpoch, finishDrainRefusal } from "../../core/drain/emptying.ts";
@@ -61,14 +61,14 @@ export class Service {
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#timers = new Timers(
       options.clock,
-      (name, ticket) => this.#enqueue({ event: { kind: "timer", name }, ticket }),
+      (name, ticket) => this.#enqueueAndProcessQueue({ event: { kind: "timer", name }, ticket }),
     );
     const submit = (event: EventData) => this.submit(event);
     this.#effects = new EffectRunner(options.ports, options.clock, this.#timers, submit, options.onBug);
   }
 
   submit(event: EventData): void {
-    this.#enqueue({ event });
+    this.#enqueueAndProcessQueue({ event });
   }
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
@@ -81,13 +81,13 @@ export class Service {
   }
 
   /** Queues new settings. Events that are already queued are still processed with the old settings. */
-  applySettings(settings: Settings): void {
-    this.#enqueue({ event: { kind: "settings" }, settings });
+  enqueueSettingsChange(settings: Settings): void {
+    this.#enqueueAndProcessQueue({ event: { kind: "settings" }, settings });
   }
 
   /** Calls back once all events queued so far have been processed, which shows that the queue is not stuck. */
   whenQueueProcessed(onProcessed: () => void): void {
-    this.#enqueue({ onProcessed });
+    this.#enqueueAndProcessQueue({ onProcessed });
   }
 
   get newest(): Epoch | undefined {
@@ -109,7 +109,10 @@ export class Service {
   }
 
   status(): ServiceStatus {
-    const status = mapStatusDigests(deriveStatus(this.#state, this.#options.clock.nowMs()), this.#options.shownDigest);
+    const status = replaceBinaryIdsInStatus(
+      deriveStatus(this.#state, this.#options.clock.nowMs()),
+      this.#options.shownDigest,
+    );
     const keptSockets = this.runningChildren.at(-1)?.keptSockets;
     return {
       ...status,
@@ -122,7 +125,7 @@ export class Service {
     return this.#effects.runningChildren;
   }
 
-  #enqueue(item: QueueItem): void {
+  #enqueueAndProcessQueue(item: QueueItem): void {
     this.#queue.push(item);
     // An effect that completes synchronously, such as spawn, only queues its event. Transitions never nest.
     if (this.#stepping) return;
@@ -153,7 +156,7 @@ export class Service {
     this.#state = step.state;
     const serving = this.newest?.pid;
     if (serving !== undefined && serving !== before) this.#options.ports.processes.markServing(serving);
-    for (const fact of step.facts) record(mapFactDigests(fact, this.#options.shownDigest));
+    for (const fact of step.facts) record(replaceBinaryIdInFact(fact, this.#options.shownDigest));
     for (const effect of step.effects) {
       try {
         this.#effects.startEffect(effect);

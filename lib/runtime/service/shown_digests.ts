@@ -11,7 +11,7 @@ import type { ServiceStatus } from "../../core/status/status.ts";
 type DigestMapper = ((digest: string) => string) | undefined;
 
 /** Returns the status with every binary digest mapped through `toDisplayDigest`. */
-export function mapStatusDigests(status: ServiceStatus, toDisplayDigest: DigestMapper): ServiceStatus {
+export function replaceBinaryIdsInStatus(status: ServiceStatus, toDisplayDigest: DigestMapper): ServiceStatus {
   if (toDisplayDigest === undefined) return status;
   return {
     ...status,
@@ -26,7 +26,7 @@ export function mapStatusDigests(status: ServiceStatus, toDisplayDigest: DigestM
 }
 
 /** Returns the fact with its binary digest, if it has one, mapped through `toDisplayDigest`. */
-export function mapFactDigests(fact: Fact, toDisplayDigest: DigestMapper): Fact {
+export function replaceBinaryIdInFact(fact: Fact, toDisplayDigest: DigestMapper): Fact {
   if (toDisplayDigest === undefined) return fact;
   if ("binaryDigest" in fact && fact.binaryDigest !== undefined) {
     return { ...fact, binaryDigest: toDisplayDigest(fact.binaryDigest) } as Fact;

@@ -142,7 +142,7 @@ export class Upgrade implements UpgradeControl {
     const { pid } = started;
     this.#successor = started;
     this.#status = { phase: "starting", executable, version, pid };
-    void this.#monitorSuccessor(started);
+    void this.#monitorNewSupervisorTakeover(started);
     return { kind: "started", executable, version, pid };
   }
 
@@ -154,7 +154,7 @@ export class Upgrade implements UpgradeControl {
     return findUpgradeBlocker(services(), now.services, environment);
   }
 
-  async #monitorSuccessor(successor: Successor): Promise<void> {
+  async #monitorNewSupervisorTakeover(successor: Successor): Promise<void> {
     const { clock, fetchSuccessorStatus, log } = this.ports;
     const timeoutMs = this.#takeoverTimeoutMs();
     const beganAtMs = clock.nowMs();
@@ -171,7 +171,7 @@ export class Upgrade implements UpgradeControl {
       if (this.#successor !== successor) return;
       if (exit !== undefined) return this.#markFailed(`the new supervisor exited ${describeExit(exit)}`);
       const services = await fetchSuccessorStatus(successor.pid);
-      if (services !== undefined) this.#recordSuccessorPhases(services);
+      if (services !== undefined) this.#recordNewSupervisorServicePhases(services);
       if (services !== undefined && this.#status?.phase === "starting") {
         const progress = assessTakeover(services);
         if (progress.kind === "serves") {
@@ -187,7 +187,7 @@ export class Upgrade implements UpgradeControl {
       }
       if (this.#status?.phase !== "starting" || this.#isStopping) continue;
       if (clock.nowMs() - beganAtMs < timeoutMs) continue;
-      await this.#terminate(successor, () => exit !== undefined);
+      await this.#terminateThenKillAfterGracePeriod(successor, () => exit !== undefined);
       return this.#markFailed(
         `the new supervisor was terminated because not all of its services were LIVE within ${
           Math.round(timeoutMs / 1000)
@@ -196,7 +196,7 @@ export class Upgrade implements UpgradeControl {
     }
   }
 
-  async #terminate(successor: Successor, hasEnded: () => boolean): Promise<void> {
+  async #terminateThenKillAfterGracePeriod(successor: Successor, hasEnded: () => boolean): Promise<void> {
     successor.signal("SIGTERM");
     const late = new Promise<void>((resolve) => void this.ports.clock.after(KILL_AFTER_MS, resolve));
     await Promise.race([successor.exit, late]);
@@ -211,7 +211,7 @@ export class Upgrade implements UpgradeControl {
     this.ports.log({ kind: "upgrade_failed", pid, version, problem: detail });
   }
 
-  #recordSuccessorPhases(services: Readonly<Record<string, ServiceStatus>>): void {
+  #recordNewSupervisorServicePhases(services: Readonly<Record<string, ServiceStatus>>): void {
     if (this.#status === undefined) return;
     const texts = Object.entries(services).map((
       [name, { phase, step }],

@@ -12,7 +12,7 @@ import { readLimited } from "../../../lib/base/limited_read.ts";
 import { readBody } from "../../../lib/adapters/http/http_body.ts";
 import { findEndOfHeaders, normalizeTarget, parseRequestHead } from "../../../lib/http/request_head.ts";
 import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
-import { parseKeys } from "../../../lib/api/auth/keys.ts";
+import { parseKeysFile } from "../../../lib/api/auth/keys.ts";
 import { fastCheckParameters, property } from "../check.ts";
 
 const encoder = new TextEncoder();
@@ -184,6 +184,6 @@ Deno.test("a request body is decoded the same however its bytes are split", asyn
 
 property("parsing arbitrary bytes as a keys file or certificate never throws", anyBytes, { runs: 2_000 }, (bytes) => {
   readCertificateNames(bytes);
-  const parsed = parseKeys(new TextDecoder().decode(bytes));
+  const parsed = parseKeysFile(new TextDecoder().decode(bytes));
   assert.ok(parsed.kind === "parsed" || parsed.problem !== "");
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createEventParser } from "../../../lib/api/client/event_reader.ts";
-import { formatEvent } from "../../../lib/api/routes/event_stream.ts";
+import { formatServerSentEvent } from "../../../lib/api/routes/event_stream.ts";
 import type { RecordedFact } from "../../../lib/observe/record.ts";
 
 const records: readonly RecordedFact[] = [
@@ -14,7 +14,7 @@ const records: readonly RecordedFact[] = [
 ];
 
 Deno.test("the event stream parser returns the same records however the stream is split into chunks", () => {
-  const text = `: hello\n\n${formatEvent(records[0]!)}: alive\n\n${formatEvent(records[1]!)}`;
+  const text = `: hello\n\n${formatServerSentEvent(records[0]!)}: alive\n\n${formatServerSentEvent(records[1]!)}`;
   for (let size = 1; size < text.length; size += 7) {
     const read = createEventParser();
     const found: RecordedFact[] = [];
@@ -29,7 +29,7 @@ Deno.test("the event stream parser returns the same records however the stream i
 
 Deno.test("a record is formatted as a server-sent event with id, event and data", () => {
   assert.equal(
-    formatEvent(records[1]!),
+    formatServerSentEvent(records[1]!),
     'id: 2\nevent: marker_restored\ndata: {"seq":2,"service":"edge","wallMs":0,"fact":{"kind":"marker_restored"},"level":"info","message":"the ready marker file can be written again"}\n\n',
   );
 });

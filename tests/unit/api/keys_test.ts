@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { createKey, findKey, formatEntry, parseKeys } from "../../../lib/api/auth/keys.ts";
+import { createKey, findKey, formatKeysFileLine, parseKeysFile } from "../../../lib/api/auth/keys.ts";
 
 function parseKeyEntries(text: string) {
-  const parsed = parseKeys(text);
+  const parsed = parseKeysFile(text);
   return parsed.kind === "parsed" ? parsed.entries : assert.fail(parsed.problem);
 }
 
@@ -10,7 +10,7 @@ Deno.test("a new API key has 256 random bits, and only its hash is stored", () =
   const [one, other] = [createKey("ci", "operate", "deploys"), createKey("ci", "operate", "deploys")];
   assert.match(one.key, /^epochd_ci_[A-Za-z0-9_-]{43}$/);
   assert.notEqual(one.key, other.key);
-  const line = formatEntry(one.entry);
+  const line = formatKeysFileLine(one.entry);
   assert.match(line, /^ci operate sha256:[0-9a-f]{64} deploys$/);
   assert.ok(!line.includes(one.key.slice(10)));
   assert.deepEqual(parseKeyEntries(`# keys\n\n${line}\n`), [one.entry]);
@@ -37,7 +37,7 @@ Deno.test("an invalid line rejects the whole keys file, and the error gives the 
     ["a read plain-secret", /^line 1: expected/],
   ];
   for (const [text, problem] of cases) {
-    const parsed = parseKeys(text);
+    const parsed = parseKeysFile(text);
     assert.ok(parsed.kind === "refused" && problem.test(parsed.problem), JSON.stringify(parsed));
   }
 });

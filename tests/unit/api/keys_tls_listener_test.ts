@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { listenWithKeys } from "../../../lib/api/listeners/keys_tls_listener.ts";
+import { listenOnTlsForApiKeyClients } from "../../../lib/api/listeners/keys_tls_listener.ts";
 import type { Connection } from "../../../lib/http/connection.ts";
 import { computePerPortDescriptorLimits } from "../../../lib/http/descriptors.ts";
 import { hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
@@ -22,7 +22,7 @@ async function startTlsServer(
   const address = { kind: "tcp", host: "127.0.0.1", port: freePort() } as const;
   const logged: string[] = [];
   const to = { limits, isFull: () => false, onConnection };
-  const listening = listenWithKeys(address, { certPath, keyPath }, ({ kind }) => logged.push(kind), to);
+  const listening = listenOnTlsForApiKeyClients(address, { certPath, keyPath }, ({ kind }) => logged.push(kind), to);
   await until("the server is listening", () => logged.includes("api_listening"));
   return {
     connect: () => Deno.connectTls({ hostname: address.host, port: address.port, caCerts }),

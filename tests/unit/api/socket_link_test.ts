@@ -27,12 +27,12 @@ function startFakeSupervisor(dir: TempDir, pid: number, takeover?: Promise<void>
   return {
     logged,
     probes,
-    begin: () => link.start(),
+    begin: () => link.claimAndStartPolling(),
     /** Simulates a killed supervisor: it stops accepting connections and leaves the symlink in place. */
     stop() {
       if (isStopped) return;
       isStopped = true;
-      link.close();
+      link.stopPolling();
       listener.close();
     },
     [Symbol.dispose]() {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import {
-  checkSocketUsable,
-  prepareDirectory,
+  checkSocketCanBeCreated,
+  ensurePrivateSocketDirectory,
   removeStaleSockets,
   repointSymlink,
 } from "../../../lib/api/listeners/socket_path.ts";
@@ -48,7 +48,7 @@ Deno.test("a socket path that is too long for the pid suffix is rejected with th
 
 Deno.test("the socket directory is created with mode 0700", async () => {
   await using dir = tempDir();
-  assert.equal(prepareDirectory(parseSocketLocation(dir.at("a", "b", "api.sock"))), undefined);
+  assert.equal(ensurePrivateSocketDirectory(parseSocketLocation(dir.at("a", "b", "api.sock"))), undefined);
   assert.equal(readMode(dir.at("a", "b")), 0o700);
 });
 
@@ -56,13 +56,13 @@ Deno.test("a socket directory that others can write to is rejected and not modif
   await using dir = tempDir();
   for (const wrong of [0o770, 0o707, 0o1777]) {
     Deno.chmodSync(dir.path, wrong);
-    const problem = prepareDirectory(parseSocketLocation(dir.at("api.sock"))) ?? "";
+    const problem = ensurePrivateSocketDirectory(parseSocketLocation(dir.at("api.sock"))) ?? "";
     assert.match(problem, /is writable by other users: expected 0700$/);
     assert.ok(problem.includes(wrong.toString(8).padStart(4, "0")), problem);
     assert.equal(readMode(dir.path), wrong);
   }
   Deno.chmodSync(dir.path, 0o755);
-  assert.equal(prepareDirectory(parseSocketLocation(dir.at("api.sock"))), undefined);
+  assert.equal(ensurePrivateSocketDirectory(parseSocketLocation(dir.at("api.sock"))), undefined);
 });
 
 Deno.test("a socket directory that belongs to another user is rejected", async () => {
@@ -73,7 +73,7 @@ Deno.test("a socket directory that belongs to another user is rejected", async (
     directory = dir.path;
     Deno.chownSync(directory, 65_534, 65_534);
   }
-  const problem = prepareDirectory(parseSocketLocation(`${directory}/api.sock`)) ?? "";
+  const problem = ensurePrivateSocketDirectory(parseSocketLocation(`${directory}/api.sock`)) ?? "";
   assert.match(problem, /belongs to uid \d+ and epochd runs as \d+/);
 });
 
@@ -81,14 +81,14 @@ Deno.test("a socket directory whose parent others can write to is rejected", asy
   await using dir = tempDir();
   Deno.mkdirSync(dir.at("open/own"), { recursive: true, mode: 0o700 });
   Deno.chmodSync(dir.at("open"), 0o777);
-  const problem = prepareDirectory(parseSocketLocation(dir.at("open/own/api.sock"))) ?? "";
+  const problem = ensurePrivateSocketDirectory(parseSocketLocation(dir.at("open/own/api.sock"))) ?? "";
   assert.match(problem, /\/open has mode 0777, others may write to it/);
 });
 
 Deno.test("a socket directory that is a regular file is rejected", async () => {
   await using dir = tempDir();
   dir.write("file", "");
-  assert.match(prepareDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /cannot use/);
+  assert.match(ensurePrivateSocketDirectory(parseSocketLocation(dir.at("file", "api.sock"))) ?? "", /cannot use/);
 });
 
 Deno.test("the socket link is created and can be repointed to another socket", async () => {
@@ -129,22 +129,22 @@ Deno.test("only the stale sockets of exited supervisors are removed", async () =
 
 Deno.test("the socket check explains why a path is unusable and leaves no files behind", async () => {
   await using dir = tempDir();
-  assert.equal(checkSocketUsable(dir.at("run", "api.sock")), undefined);
+  assert.equal(checkSocketCanBeCreated(dir.at("run", "api.sock")), undefined);
   assert.deepEqual([...Deno.readDirSync(dir.at("run"))], []);
   dir.write("file.sock", "precious");
-  assert.match(checkSocketUsable(dir.at("file.sock")) ?? "", /exists and is not a symlink created by epochd/);
-  assert.match(checkSocketUsable(dir.at("file.sock", "api.sock")) ?? "", /cannot use .*file\.sock: /);
+  assert.match(checkSocketCanBeCreated(dir.at("file.sock")) ?? "", /exists and is not a symlink created by epochd/);
+  assert.match(checkSocketCanBeCreated(dir.at("file.sock", "api.sock")) ?? "", /cannot use .*file\.sock: /);
   Deno.mkdirSync(dir.at("open"));
   Deno.chmodSync(dir.at("open"), 0o777);
-  assert.match(checkSocketUsable(dir.at("open", "api.sock")) ?? "", /is writable by other users/);
-  assert.match(checkSocketUsable(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
+  assert.match(checkSocketCanBeCreated(dir.at("open", "api.sock")) ?? "", /is writable by other users/);
+  assert.match(checkSocketCanBeCreated(dir.at("d".repeat(100), "api.sock")) ?? "", /too long for a unix socket/);
   const expected = Deno.uid() === 0 ? /cannot bind \/proc\/api-\d+\.sock: / : /\/proc belongs to uid 0/;
-  assert.match(checkSocketUsable("/proc/api.sock") ?? "", expected);
+  assert.match(checkSocketCanBeCreated("/proc/api.sock") ?? "", expected);
   const other = Deno.listen({
     transport: "unix",
     path: supervisorSocketPath(parseSocketLocation(dir.at("api.sock")), Deno.pid, 0),
   });
-  assert.equal(checkSocketUsable(dir.at("api.sock")), undefined);
+  assert.equal(checkSocketCanBeCreated(dir.at("api.sock")), undefined);
   assert.deepEqual(listFileNames(dir), [`api-${Deno.pid}.sock`, "file.sock", "open", "run"]);
   other.close();
 });

@@ -6,7 +6,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { acceptAll } from "../../../lib/api/listeners/accept_loop.ts";
+import { startAcceptLoop } from "../../../lib/api/listeners/accept_loop.ts";
 import { listenOnTcp } from "../../../lib/api/listeners/tcp_listener.ts";
 import { capConnectionsToOpenFileLimit, computePerPortDescriptorLimits } from "../../../lib/http/descriptors.ts";
 import { TcpConnections } from "../../../lib/http/tcp_connections.ts";
@@ -26,7 +26,7 @@ Deno.test("the accept loop backs off when it runs out of file descriptors, but n
   const accept = () =>
     Promise.reject(++calls <= 50 ? new Deno.errors.NotConnected() : new Error("Too many open files"));
   const nextTick = pause(0);
-  const listening = acceptAll({ accept, close() {} }, () => {});
+  const listening = startAcceptLoop({ accept, close() {} }, () => {});
   await nextTick;
   listening.close();
   assert.equal(calls, 51);

@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import net from "node:net";
 import tls from "node:tls";
-import { createKey, formatEntry } from "../../../lib/api/auth/keys.ts";
+import { createKey, formatKeysFileLine } from "../../../lib/api/auth/keys.ts";
 import { isOlderVersion, minDenoForClientCerts } from "../../../lib/config/rules/api_rules.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import { type Certificate, hasOpenssl, makeAuthority, makeCertificate } from "../../support/certificates.ts";
@@ -95,7 +95,7 @@ function writeKeysFile(dir: TempDir, ...entries: string[]): string {
 Deno.test("over TCP, the role of the API key limits what a client may do, and unknown clients get 401", async () => {
   await using dir = tempDir();
   const [read, operate, admin] = (["read", "operate", "admin"] as const).map((role) => createKey(role, role, ""));
-  const path = writeKeysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatEntry(entry)));
+  const path = writeKeysFile(dir, ...[read!, operate!, admin!].map(({ entry }) => formatKeysFileLine(entry)));
   await using api = await startTcpApi({ "api-keys-file": path });
   const { port } = api;
   assert.equal(await fetchHttpStatusCode({ port }), 401);
@@ -123,7 +123,7 @@ Deno.test("over TCP, the role of the API key limits what a client may do, and un
 Deno.test("API keys are reloaded on change: an invalid file is ignored and a deleted file revokes all keys", async () => {
   await using dir = tempDir();
   const [one, two] = [createKey("one", "read", ""), createKey("two", "read", "")];
-  const path = writeKeysFile(dir, formatEntry(one.entry));
+  const path = writeKeysFile(dir, formatKeysFileLine(one.entry));
   await using api = await startTcpApi({ "api-keys-file": path });
   const fetchStatusWithBothKeys = async () => [
     await fetchHttpStatusCode({ port: api.port, key: one.key }),
@@ -136,7 +136,7 @@ Deno.test("API keys are reloaded on change: an invalid file is ignored and a del
     () => api.logged.some(({ kind }) => kind === "api_credentials_failed"),
   );
   assert.deepEqual(await fetchStatusWithBothKeys(), [200, 401]);
-  writeKeysFile(dir, formatEntry(two.entry));
+  writeKeysFile(dir, formatKeysFileLine(two.entry));
   await until("the second key is accepted", async () => (await fetchStatusWithBothKeys())[1] === 200);
   assert.deepEqual(await fetchStatusWithBothKeys(), [401, 200]);
   Deno.removeSync(path);
@@ -188,7 +188,7 @@ registerTestRequiringTls("a changed server certificate is loaded only once it ma
   await using api = await startTcpApi({
     "api-tls-cert": server.certPath,
     "api-tls-key": server.keyPath,
-    "api-keys-file": writeKeysFile(dir, formatEntry(entry)),
+    "api-keys-file": writeKeysFile(dir, formatKeysFileLine(entry)),
   });
   const call = { port: api.port, key, tls: { ca: ca.certPath } };
   assert.equal(await fetchHttpStatusCode(call), 200);
@@ -211,7 +211,7 @@ registerTestRequiringTls("a changed server certificate is loaded only once it ma
 Deno.test("api.listen retries a port that is in use while the unix socket keeps serving", async () => {
   await using dir = tempDir();
   const { key, entry } = createKey("a", "read", "");
-  const path = writeKeysFile(dir, formatEntry(entry));
+  const path = writeKeysFile(dir, formatKeysFileLine(entry));
   const [port] = freePorts(1) as [number];
   const holder = Deno.listen({ hostname: "127.0.0.1", port });
   await using api = await startTestApi({}, new FakeControl(), {
@@ -238,7 +238,7 @@ registerTestRequiringTls(
     await using api = await startTcpApi({
       "api-tls-cert": server.certPath,
       "api-tls-key": server.keyPath,
-      "api-keys-file": writeKeysFile(dir, formatEntry(entry)),
+      "api-keys-file": writeKeysFile(dir, formatKeysFileLine(entry)),
     }, { connections: 8, requestMs: 300 });
     const idle = await Promise.all(Array.from({ length: 100 }, async (_, i) => {
       const connection = await Deno.connect({ hostname: "127.0.0.1", port: api.port }).catch(() => undefined);
@@ -270,7 +270,9 @@ registerTestRequiringTls(
     const [operator, admin] = [createKey("operator", "operate", ""), createKey("boss", "admin", "")];
     const authority = makeAuthority(dir);
     const server = makeCertificate(dir, "server", { altNames: "DNS:localhost" });
-    const keys = { "api-keys-file": writeKeysFile(dir, formatEntry(operator.entry), formatEntry(admin.entry)) };
+    const keys = {
+      "api-keys-file": writeKeysFile(dir, formatKeysFileLine(operator.entry), formatKeysFileLine(admin.entry)),
+    };
     const content = new Uint8Array(3_000_000).map((_, at) => at % 251);
     for (const secure of [false, true]) {
       const files = { "api-tls-cert": server.certPath, "api-tls-key": server.keyPath };

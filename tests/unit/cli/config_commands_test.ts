@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { main } from "../../../lib/app/main.ts";
-import { parseKeys } from "../../../lib/api/auth/keys.ts";
+import { parseKeysFile } from "../../../lib/api/auth/keys.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { FakeControl, makeHandoffFacts } from "../api/support/fake_control.ts";
 import { startTestApi, type TestApiServer } from "../api/support/test_server.ts";
@@ -176,7 +176,7 @@ Deno.test("key create prints the key once and stores its hash, and key list and 
   assert.equal(Deno.statSync(file).mode! & 0o777, 0o600);
   assert.ok(!Deno.readTextFileSync(file).includes(made.stdout.trim()));
   assert.equal((await runCli("key", "create", "two", "--role", "read", "--file", file)).code, 0);
-  const parsed = parseKeys(Deno.readTextFileSync(file));
+  const parsed = parseKeysFile(Deno.readTextFileSync(file));
   assert.deepEqual(parsed.kind === "parsed" && parsed.entries.map(({ id, role, note }) => [id, role, note]), [
     ["ci", "operate", "edge team"],
     ["two", "read", ""],
@@ -195,7 +195,7 @@ Deno.test("key create prints the key once and stores its hash, and key list and 
 
 Deno.test("key create without --file prints the entry for a keys file, and exits 2 for an invalid role or id", async () => {
   const made = JSON.parse((await runCli("key", "create", "ci", "--role", "read", "--json")).stdout);
-  const parsed = parseKeys(made.entry);
+  const parsed = parseKeysFile(made.entry);
   assert.ok(parsed.kind === "parsed" && parsed.entries[0]?.id === "ci");
   assert.match(
     (await runCli("key", "create", "ci", "--role", "raed")).stderr,

@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import {
   ContinuedScrape,
-  createFinalScrapeParser,
-  createFirstScrapeParser,
+  createParserThatSavesFinalTotals,
+  createParserThatSubtractsInheritedCounts,
 } from "../../../lib/observe/metrics/continued_scrape.ts";
-import { CounterOffsets, seriesKey } from "../../../lib/observe/metrics/counter_offsets.ts";
+import { CounterOffsets, hashSeriesNameAndLabels } from "../../../lib/observe/metrics/counter_offsets.ts";
 
 const encode = (text: string) => new TextEncoder().encode(text);
 
@@ -24,10 +24,10 @@ function adjustCountersAfterHandoff(
   currentScrape = successorFirstScrape,
 ): string {
   const offsets = new CounterOffsets();
-  createFinalScrapeParser(offsets).push(encode(predecessorLastScrape));
-  offsets.startNextEpoch();
-  createFirstScrapeParser(offsets).push(encode(successorFirstScrape));
-  return new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(currentScrape)));
+  createParserThatSavesFinalTotals(offsets).parseChunk(encode(predecessorLastScrape));
+  offsets.foldLastValuesIntoOffsets();
+  createParserThatSubtractsInheritedCounts(offsets).parseChunk(encode(successorFirstScrape));
+  return new TextDecoder().decode(new ContinuedScrape(offsets).addOffsetsToChunk(encode(currentScrape)));
 }
 
 const formatHistogram = (buckets: Readonly<Record<string, number>>, sum: number, count: number) => {
@@ -65,9 +65,10 @@ Deno.test("histogram buckets stay cumulative when the bucket boundaries change a
 
 Deno.test("a histogram reset drops the offsets of all its buckets", () => {
   const offsets = new CounterOffsets();
-  createFinalScrapeParser(offsets).push(encode(formatHistogram({ 1: 10, "+Inf": 30 }, 40, 30)));
-  offsets.startNextEpoch();
-  const applyOffsets = (text: string) => new TextDecoder().decode(new ContinuedScrape(offsets).push(encode(text)));
+  createParserThatSavesFinalTotals(offsets).parseChunk(encode(formatHistogram({ 1: 10, "+Inf": 30 }, 40, 30)));
+  offsets.foldLastValuesIntoOffsets();
+  const applyOffsets = (text: string) =>
+    new TextDecoder().decode(new ContinuedScrape(offsets).addOffsetsToChunk(encode(text)));
   assert.equal(
     applyOffsets(formatHistogram({ 1: 0, "+Inf": 5 }, 9, 5)),
     formatHistogram({ 1: 10, "+Inf": 35 }, 49, 35),
@@ -79,20 +80,20 @@ Deno.test("a histogram reset drops the offsets of all its buckets", () => {
 Deno.test("50,000 series keep separate offsets that survive serialisation", () => {
   const makeSeriesKey = (at: number) => {
     const name = encode(`envoy_cluster_upstream_rq_total{envoy_cluster_name="service-${at}"} `);
-    return seriesKey(name, 0, name.length);
+    return hashSeriesNameAndLabels(name, 0, name.length);
   };
   const offsets = new CounterOffsets();
   for (let at = 0; at < 50_000; at++) offsets.setFinalTotal(makeSeriesKey(at), at + 1);
-  offsets.startNextEpoch();
+  offsets.foldLastValuesIntoOffsets();
   const read = CounterOffsets.decode(offsets.encode());
   for (const from of [offsets, read!]) {
     assert.equal(from.size, 50_000);
     for (let at = 0; at < 50_000; at++) {
-      const index = from.find(makeSeriesKey(at));
+      const index = from.findIndex(makeSeriesKey(at));
       if (from.offsetAt(index) !== at + 1) assert.fail(`series ${at} has ${from.offsetAt(index)}`);
     }
   }
-  assert.equal(offsets.find(makeSeriesKey(50_000)), -1);
+  assert.equal(offsets.findIndex(makeSeriesKey(50_000)), -1);
   assert.equal(CounterOffsets.decode(offsets.encode().subarray(1)), undefined);
 });
 
@@ -125,10 +126,10 @@ Deno.test("series with the same name and labels each continue from their own cou
 
 Deno.test("a partial scrape that contains one of two duplicate series changes neither offset", () => {
   const offsets = new CounterOffsets();
-  createFinalScrapeParser(offsets).push(encode(formatDuplicateCounters(100, 7)));
-  offsets.startNextEpoch();
+  createParserThatSavesFinalTotals(offsets).parseChunk(encode(formatDuplicateCounters(100, 7)));
+  offsets.foldLastValuesIntoOffsets();
   const applyOffsets = (text: string, isPartial: boolean) =>
-    new TextDecoder().decode(new ContinuedScrape(offsets, { isPartial }).push(encode(text)));
+    new TextDecoder().decode(new ContinuedScrape(offsets, { isPartial }).addOffsetsToChunk(encode(text)));
   assert.equal(applyOffsets(formatDuplicateCounters(5, 1), false), formatDuplicateCounters(105, 8));
   assert.equal(applyOffsets(formatDuplicateCounters(1), true), formatDuplicateCounters(1));
   assert.equal(applyOffsets(formatDuplicateCounters(5, 1), false), formatDuplicateCounters(105, 8));

@@ -41,7 +41,7 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
   // count.
   draining = 0;
   emit(done);
-  await history.close();
+  await history.finishOpenEntriesAndFlush();
   const [entry] = await history.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.reason, entry?.peer], [
     "key ci from 10.0.0.7",
@@ -55,7 +55,7 @@ Deno.test("a handoff is recorded without connection counts if Envoy is unreachab
   await using dir = tempDir();
   const { history, emit, problems } = createHistoryRecorder(dir.path, () => Promise.reject(new Error("gone")));
   emit({ ...began, source: "signal", requests: [] }, live, done);
-  await history.close();
+  await history.finishOpenEntriesAndFlush();
   const [entry] = await history.recent(["edge"], 5);
   assert.deepEqual([entry?.who, entry?.outcome, entry?.connectionsAtEnd], ["SIGHUP", "done", undefined]);
   assert.deepEqual(problems, []);
@@ -67,6 +67,6 @@ Deno.test("a handoff in progress is listed first and recorded as cut_short on sh
   emit(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
   await until("both handoffs are listed", async () => (await history.recent(["edge"], 5)).length === 2);
   assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome), ["in_progress", "done"]);
-  await history.close();
+  await history.finishOpenEntriesAndFlush();
   assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome).sort(), ["cut_short", "done"]);
 });

@@ -55,10 +55,10 @@ Deno.test("a failed handoff keeps its refusal, and an unfinished one goes from i
   });
   assert.equal(failed.entries[0]?.outcome, "failed");
   assert.deepEqual(failed.entries[0]?.refusal, refusal);
-  assert.deepEqual(failed.tracker.closeAll(), []);
+  assert.deepEqual(failed.tracker.closeOpenEntriesAsCutShort(), []);
   const open = recordHandoffs(began).tracker;
   assert.equal(open.inProgress()[0]?.outcome, "in_progress");
-  assert.equal(open.closeAll()[0]?.outcome, "cut_short");
+  assert.equal(open.closeOpenEntriesAsCutShort()[0]?.outcome, "cut_short");
   assert.deepEqual(open.inProgress(), []);
 });
 

@@ -26,7 +26,7 @@ Deno.test("the handoff history file rotates by size, is read newest first and sk
   });
   await Promise.all([1, 2, 3, 4, 5].map((number) => file.append(makeHistoryEntry(number))));
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed', { append: true });
-  assert.deepEqual((await file.read(3)).map(({ handoff }) => handoff), [5, 4, 3]);
+  assert.deepEqual((await file.readNewestEntries(3)).map(({ handoff }) => handoff), [5, 4, 3]);
   assert.ok(Deno.statSync(dir.at("handoffs.1.jsonl")).size >= 400);
   assert.deepEqual(problems, []);
 });
@@ -39,7 +39,7 @@ Deno.test("an unwritable handoff history directory is reported once and does not
   await file.append(makeHistoryEntry(2));
   assert.equal(problems.length, 1);
   assert.match(problems[0] ?? "", /^append to .*handoffs\.jsonl: /);
-  assert.deepEqual(await file.read(5), []);
+  assert.deepEqual(await file.readNewestEntries(5), []);
 });
 
 Deno.test("an entry appended after a truncated line of the handoff history is readable", async () => {
@@ -47,7 +47,7 @@ Deno.test("an entry appended after a truncated line of the handoff history is re
   const file = new HandoffHistoryFile({ directory: dir.path, onError: () => {} });
   Deno.writeTextFileSync(dir.at("handoffs.jsonl"), '{"service":"ed');
   await file.append(makeHistoryEntry(7));
-  assert.deepEqual((await file.read(5)).map(({ handoff }) => handoff), [7]);
+  assert.deepEqual((await file.readNewestEntries(5)).map(({ handoff }) => handoff), [7]);
 });
 
 Deno.test("the handoff history file is readable only by its owner", async () => {

@@ -167,7 +167,7 @@ Deno.test("counters start at 0, so that their first event shows as an increase",
 Deno.test("metrics show API requests by route pattern, dropped log lines and the current phase", async () => {
   const metrics = createMetricsWithFacts();
   const request = { route: "/v1/services/{name}/restart", method: "POST", code: 202 };
-  for (const _ of [1, 2]) metrics.countRequest(request);
+  for (const _ of [1, 2]) metrics.countApiRequest(request);
   const { text, type } = await metrics.render();
   const labels = 'epochd_api_requests_total{route="/v1/services/{name}/restart",method="POST",code="202"}';
   assert.equal(findLineByPrefix(text, labels), `${labels} 2`);

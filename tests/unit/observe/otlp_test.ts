@@ -43,8 +43,8 @@ Deno.test("a handoff is exported as one OTLP trace with preflight, start and dra
     OTEL_SERVICE_NAME: "edge-epochd",
     OTEL_RESOURCE_ATTRIBUTES: "k8s.pod.name=p1",
   });
-  otlp.send(entry);
-  await otlp.close();
+  otlp.enqueueHandoffTrace(entry);
+  await otlp.flushWithoutRetry();
   assert.deepEqual(problems, []);
   const [post] = collector.posts;
   assert.deepEqual([post?.path, post?.headers.get("authorization"), post?.headers.get("x-team")], [
@@ -75,8 +75,12 @@ Deno.test("a refused handoff sets an error status on the root span and on the sp
   await using collector = startCollector();
   const { otlp } = createExporter(collector.endpoint);
   const { bootstrapDigest: _b, startMs: _s, liveMs: _l, drainMs: _d, ...rest } = entry;
-  otlp.send({ ...rest, outcome: "failed", refusal: { name: "bootstrap_invalid", detail: "no such field" } });
-  await otlp.close();
+  otlp.enqueueHandoffTrace({
+    ...rest,
+    outcome: "failed",
+    refusal: { name: "bootstrap_invalid", detail: "no such field" },
+  });
+  await otlp.flushWithoutRetry();
   assert.deepEqual(collector.spans().map(({ name, status }) => [name, status]), [
     ["handoff", { code: 2, message: "no such field" }],
     ["preflight", { code: 2, message: "no such field" }],
@@ -87,16 +91,16 @@ Deno.test("an unavailable OTLP collector is logged once and receives the queued 
   await using collector = startCollector();
   collector.respond = () => new Response("busy", { status: 503 });
   const { otlp, problems } = createExporter(collector.endpoint);
-  otlp.send(entry);
+  otlp.enqueueHandoffTrace(entry);
   await until("the export is retried", () => collector.posts.length >= 3);
-  otlp.send({ ...entry, handoff: 4 });
+  otlp.enqueueHandoffTrace({ ...entry, handoff: 4 });
   assert.equal(problems.length, 1);
   assert.match(problems[0]!, /^send traces to http:\/\/127\.0\.0\.1:\d+\/v1\/traces: status 503$/);
   collector.respond = () => new Response("{}");
   const listExportedHandoffs = () =>
     collector.spans().filter(({ name }) => name === "handoff").map(({ attributes }) => attributes["epochd.handoff"]);
   await until("the second handoff is exported", () => listExportedHandoffs().includes("4"));
-  await otlp.close();
+  await otlp.flushWithoutRetry();
   assert.ok(listExportedHandoffs().includes("3"), listExportedHandoffs().join());
 });
 
@@ -104,20 +108,20 @@ Deno.test("the OTLP exporter does not retry a 401, and closes promptly if the co
   await using collector = startCollector();
   collector.respond = () => new Response("", { status: 401 });
   const refused = createExporter(collector.endpoint);
-  refused.otlp.send(entry);
-  await refused.otlp.close();
+  refused.otlp.enqueueHandoffTrace(entry);
+  await refused.otlp.flushWithoutRetry();
   assert.deepEqual([collector.posts.length, refused.problems.length], [1, 1]);
   const [port] = freePorts(1);
   const absent = createExporter(`http://127.0.0.1:${port}`, {}, 60_000);
-  absent.otlp.send(entry);
-  await absent.otlp.close();
+  absent.otlp.enqueueHandoffTrace(entry);
+  await absent.otlp.flushWithoutRetry();
   assert.equal(absent.problems.length, 1);
   const { promise, resolve } = Promise.withResolvers<Response>();
   collector.respond = () => promise;
   const hangs = createExporter(collector.endpoint, { OTEL_EXPORTER_OTLP_TIMEOUT: "100" }, 60_000);
-  hangs.otlp.send(entry);
+  hangs.otlp.enqueueHandoffTrace(entry);
   try {
-    await within("the exporter to close despite the hung collector", hangs.otlp.close());
+    await within("the exporter to close despite the hung collector", hangs.otlp.flushWithoutRetry());
   } finally {
     resolve(new Response(""));
   }

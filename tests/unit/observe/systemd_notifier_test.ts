@@ -52,7 +52,7 @@ function createNotifyFixture(more: Partial<SystemdNotifierOptions> = {}) {
       const lines = sent.splice(0).flatMap((text) => text.split("\n"));
       return lines.filter((line) => !line.startsWith("STATUS=") && !line.startsWith("EXTEND_TIMEOUT_USEC="));
     },
-    [Symbol.dispose]: () => notifier.close(),
+    [Symbol.dispose]: () => notifier.stopTimers(),
   };
 }
 

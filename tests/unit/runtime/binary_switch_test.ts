@@ -74,7 +74,7 @@ async function createBinarySwitchFixture() {
     links,
     /** Pushes a binary with the content `text`, simulates its epoch going LIVE and returns its digest. */
     async pushAndGoLive(text: string): Promise<string> {
-      const switched = await change.push(makeUpload(text), options);
+      const switched = await change.storeUploadAndSwitchToIt(makeUpload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
       world.binaryPath = store.getBinaryPath(switched.digest);
       world.switched = "on_trial";
@@ -113,7 +113,7 @@ Deno.test("a binary that passes probation stays current and becomes the previous
 Deno.test("a failed binary is rolled back to the previous one, even if that one is still on probation", async () => {
   await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
-  strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
+  strictEqual((await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)).kind, "switched");
   await fixture.undo(fixture.store.getBinaryPath(one));
   const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
@@ -125,7 +125,7 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
   await using fixture = await createBinarySwitchFixture();
   let undone = Promise.resolve();
   fixture.world.onTrigger = () => undone = fixture.links.revertBinarySwitch("it was dropped", "/envoy");
-  strictEqual((await fixture.change.push(makeUpload("one"), options)).kind, "switched");
+  strictEqual((await fixture.change.storeUploadAndSwitchToIt(makeUpload("one"), options)).kind, "switched");
   await undone;
   deepStrictEqual(await fixture.store.readSymlinkTargets(), {});
   ok(fixture.loggedKinds().includes("binary_rolled_back"));
@@ -134,26 +134,30 @@ Deno.test("a rollback that the core requests synchronously during the trigger is
 Deno.test("a push is refused while another switch is in progress or the service is stopping", async () => {
   await using fixture = await createBinarySwitchFixture();
   const unblockCheck = fixture.blockCheck();
-  const first = fixture.change.push(makeUpload("one"), options);
-  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy");
+  const first = fixture.change.storeUploadAndSwitchToIt(makeUpload("one"), options);
+  strictEqual(getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)), "push_busy");
   await until("the first push is being checked", () => fixture.world.checks === 1);
   strictEqual(getOutcomeName(await fixture.change.rollBack(undefined, options)), "push_busy");
   unblockCheck();
   strictEqual((await first).kind, "switched");
   for (const switched of ["asked", "settling"] as const) {
     fixture.world.switched = switched;
-    strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_busy", switched);
+    strictEqual(
+      getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)),
+      "push_busy",
+      switched,
+    );
   }
   await using other = await createBinarySwitchFixture();
   other.world.notNow = "it is stopping";
-  strictEqual(getOutcomeName(await other.change.push(makeUpload("two"), options)), "push_not_now");
+  strictEqual(getOutcomeName(await other.change.storeUploadAndSwitchToIt(makeUpload("two"), options)), "push_not_now");
 });
 
 Deno.test("if the epoch on probation dies while the next push is checked, both binaries are discarded", async () => {
   await using fixture = await createBinarySwitchFixture();
   await fixture.pushAndGoLive("one");
   const unblockCheck = fixture.blockCheck();
-  const second = fixture.change.push(makeUpload("two"), options);
+  const second = fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options);
   await until("the second push is being checked", () => fixture.world.checks === 2);
   const undone = fixture.undo("/envoy");
   unblockCheck();
@@ -173,7 +177,10 @@ Deno.test("a push is refused if the epoch on probation dies while the symlinks a
     undone = fixture.undo("/envoy");
     return trial;
   };
-  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("two"), options)), "push_not_now");
+  strictEqual(
+    getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)),
+    "push_not_now",
+  );
   await undone;
   deepStrictEqual(await store.readSymlinkTargets(), {});
 });
@@ -182,7 +189,7 @@ Deno.test("probation can end while the next push is being received, and that pus
   await using fixture = await createBinarySwitchFixture();
   const one = await fixture.pushAndGoLive("one");
   const unblockCheck = fixture.blockCheck();
-  const second = fixture.change.push(makeUpload("two"), options);
+  const second = fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options);
   await fixture.keep();
   ok(fixture.loggedKinds().includes("binary_proven"));
   unblockCheck();
@@ -217,7 +224,10 @@ Deno.test("a binary that another handoff has already started is not rolled back"
 Deno.test("a binary that fails its check is not stored, and the store's lock is released", async () => {
   await using fixture = await createBinarySwitchFixture();
   fixture.world.checkResult = refusal("hot_restart_version_differs", "other");
-  strictEqual(getOutcomeName(await fixture.change.push(makeUpload("one"), options)), "hot_restart_version_differs");
+  strictEqual(
+    getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("one"), options)),
+    "hot_restart_version_differs",
+  );
   deepStrictEqual(await fixture.store.list(undefined), []);
   strictEqual(await fixture.store.lock(), undefined);
   fixture.store.unlock();
@@ -226,7 +236,7 @@ Deno.test("a binary that fails its check is not stored, and the store's lock is 
 Deno.test("a refusal refers to the pushed executable, not to its temporary file", async () => {
   await using fixture = await createBinarySwitchFixture();
   fixture.world.checkResult = (path: string) => refusal("binary_not_elf", `run ${path}: not an ELF executable`);
-  const pushed = await fixture.change.push(makeUpload("one"), options);
+  const pushed = await fixture.change.storeUploadAndSwitchToIt(makeUpload("one"), options);
   strictEqual(pushed.kind === "refused" && pushed.refusal.detail, "run the pushed executable: not an ELF executable");
 });
 
@@ -249,7 +259,7 @@ Deno.test("if a push fails as the serving epoch dies, `current` is rolled back u
     const { links, store } = fixture;
     const one = await fixture.pushAndGoLive("one");
     await fixture.keep();
-    strictEqual((await fixture.change.push(makeUpload("two"), options)).kind, "switched");
+    strictEqual((await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)).kind, "switched");
     const received = await store.receive(makeUpload("three"));
     ok(received.kind === "received");
     await store.add(received, "1");

@@ -123,11 +123,13 @@ Deno.test("services can be added and removed without affecting the others", asyn
 Deno.test("reload and SIGHUP read epochd.yaml and restart every service, changed or not", async () => {
   await using fixture = await createConfigFixture();
   fixture.editYaml("level: info", "level: debug");
-  const outcome = expectApplied(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" }));
+  const outcome = expectApplied(
+    await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }),
+  );
   assert.equal(outcome.verdict, "hot_restart");
   assert.deepEqual(outcome.changes.map(({ field }) => field), ["log.level"]);
   assert.deepEqual(fixture.runningServices.calls, ["trigger edge signal", "trigger core signal"]);
-  expectApplied(await fixture.configuration.reload({ who: "unix socket", source: "reload" }));
+  expectApplied(await fixture.configuration.rereadFileAndRestartAllServices({ who: "unix socket", source: "reload" }));
   assert.deepEqual(fixture.runningServices.calls.slice(2), ["trigger edge api", "trigger core api"]);
 });
 
@@ -142,19 +144,24 @@ Deno.test("reloading an invalid file or a static change restarts nothing and sho
     ]] as const
   ) {
     fixture.editYaml(from, to);
-    assert.equal(expectRefused(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" })).name, name);
+    assert.equal(
+      expectRefused(await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }))
+        .name,
+      name,
+    );
     assert.equal(fixture.configuration.summary().refused?.name, name);
     assert.deepEqual(fixture.runningServices.calls, []);
     Deno.writeTextFileSync(fixture.path, good);
   }
   Deno.writeTextFileSync(fixture.path, "services: [");
   assert.equal(
-    expectRefused(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" })).name,
+    expectRefused(await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }))
+      .name,
     "config_invalid",
   );
   assert.match(fixture.configuration.summary().refused?.detail ?? "", /epochd\.yaml: .* at line/);
   Deno.writeTextFileSync(fixture.path, good);
-  expectApplied(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" }));
+  expectApplied(await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }));
   assert.equal(fixture.configuration.summary().refused, undefined);
   assert.deepEqual(
     fixture.logged.filter(({ kind }) => kind === "config_refused").length,
@@ -184,7 +191,9 @@ Deno.test("a change to the watched epochd.yaml restarts only the affected servic
   assert.equal(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)), undefined);
   assert.equal(fixture.configuration.summary().refused, undefined, "reverting the edit must clear the refusal");
   Deno.writeTextFileSync(fixture.path, "services: [");
-  expectRefused(await fixture.configuration.reload({ who: "uid 0", source: "reload", dryRun: true }));
+  expectRefused(
+    await fixture.configuration.rereadFileAndRestartAllServices({ who: "uid 0", source: "reload", dryRun: true }),
+  );
   assert.equal(fixture.configuration.summary().refused, undefined, "a refused dry run must not be recorded");
   expectRefused(await fixture.configuration.onFileChanged(await hashConfigFile(fixture)));
   assert.equal(fixture.configuration.summary().refused?.name, "config_invalid");
@@ -221,7 +230,7 @@ Deno.test("an API change is refused if epochd.yaml was edited or is read-only, u
   const theirs = fixture.readYaml();
   assert.equal(expectRefused(await applyPatch(fixture, edgePatch({ watchdog: "5s" }))).name, "config_file_changed");
   assert.equal(fixture.readYaml(), theirs);
-  expectApplied(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" }));
+  expectApplied(await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }));
   Deno.chmodSync(fixture.path, 0o444);
   const refusal = expectRefused(await applyPatch(fixture, edgePatch({ watchdog: "5s" })));
   assert.equal(refusal.name, "config_read_only");
@@ -255,7 +264,7 @@ Deno.test("without an epochd.yaml a change needs persist=false, and reload still
   assert.equal(expectRefused(await applyPatch(fixture, change)).name, "config_no_file");
   expectApplied(await applyPatch(fixture, change, { persist: false }));
   assert.equal(fixture.runningServices.configs.get("envoy")?.watchdogMs, 5_000);
-  expectApplied(await fixture.configuration.reload({ who: "unix socket", source: "reload" }));
+  expectApplied(await fixture.configuration.rereadFileAndRestartAllServices({ who: "unix socket", source: "reload" }));
   assert.deepEqual(fixture.runningServices.calls, ["use envoy", "trigger envoy api"]);
   assert.equal(fixture.configuration.running.written.services.envoy?.watchdog, "5s");
 });
@@ -266,7 +275,7 @@ Deno.test("a setting given by a flag cannot be changed by the API or by reloadin
   assert.deepEqual([refusal.name, refusal.fields?.[0]?.field], ["static_parameter", "log.level"]);
   assert.match(refusal.detail, /set by --log-level, which overrides/);
   fixture.editYaml("level: info", "level: error");
-  expectApplied(await fixture.configuration.reload({ who: "SIGHUP", source: "signal" }));
+  expectApplied(await fixture.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }));
   assert.equal(fixture.configuration.running.config.log.level, "warn");
   expectApplied(await applyPatch(fixture, edgePatch({ watchdog: "5s" })));
 });
@@ -278,7 +287,9 @@ Deno.test("a dry run validates the change and reports the affected connections w
   assert.deepEqual([outcome.dryRun, outcome.verdict, outcome.persisted], [true, "hot_restart", false]);
   assert.deepEqual(outcome.services.edge, { action: "hot_restart", connections: 7 });
   assert.deepEqual(outcome.services.core, { action: "none" });
-  const all = expectApplied(await fixture.configuration.reload({ ...apiCaller, source: "reload", dryRun: true }));
+  const all = expectApplied(
+    await fixture.configuration.rereadFileAndRestartAllServices({ ...apiCaller, source: "reload", dryRun: true }),
+  );
   assert.deepEqual(all.services.core, { action: "hot_restart", connections: 7 });
   assert.deepEqual([fixture.readYaml(), fixture.configuration.digest], before);
   assert.deepEqual(fixture.runningServices.calls, ["preflight edge"]);

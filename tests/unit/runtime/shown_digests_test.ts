@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import { mapFactDigests, mapStatusDigests } from "../../../lib/runtime/service/shown_digests.ts";
+import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "../../../lib/runtime/service/shown_digests.ts";
 import { servingStatus } from "../api/support/fake_control.ts";
 
 const resolveDigest = (digest: string) => digest.replace("stat:1", "f00d");
@@ -8,7 +8,7 @@ const resolveDigest = (digest: string) => digest.replace("stat:1", "f00d");
 Deno.test("stat-based binary ids are replaced by digests in the status and in facts, and other fields are untouched", () => {
   const epoch = { epoch: 0, attempt: 1, role: "newest", admin: "a", ageMs: 1, bootstrapDigest: "stat:1" } as const;
   const refusal = { name: "child_died", detail: "stat:1" } as const;
-  const status = mapStatusDigests({
+  const status = replaceBinaryIdsInStatus({
     ...servingStatus,
     epochs: [{ ...epoch, binaryDigest: "stat:1" }],
     refused: [{ refusal, binaryDigest: "stat:1", agoMs: 1 }, { refusal, agoMs: 2 }],
@@ -18,7 +18,7 @@ Deno.test("stat-based binary ids are replaced by digests in the status and in fa
   deepStrictEqual(status.refused, [{ refusal, binaryDigest: "f00d", agoMs: 1 }, { refusal, agoMs: 2 }]);
   deepStrictEqual(status.watch, [{ subject: "binary", mode: "events", content: "f00d" }]);
   const passed = { kind: "preflight_passed", cached: true, tookMs: 1, bootstrapDigest: "b" } as const;
-  deepStrictEqual(mapFactDigests({ ...passed, binaryDigest: "stat:1" }, resolveDigest), {
+  deepStrictEqual(replaceBinaryIdInFact({ ...passed, binaryDigest: "stat:1" }, resolveDigest), {
     ...passed,
     binaryDigest: "f00d",
   });
@@ -27,9 +27,9 @@ Deno.test("stat-based binary ids are replaced by digests in the status and in fa
     subject,
     digest: "stat:1",
   });
-  deepStrictEqual(mapFactDigests(makeChangeFact("binary"), resolveDigest), {
+  deepStrictEqual(replaceBinaryIdInFact(makeChangeFact("binary"), resolveDigest), {
     ...makeChangeFact("binary"),
     digest: "f00d",
   });
-  deepStrictEqual(mapFactDigests(makeChangeFact("bootstrap"), resolveDigest), makeChangeFact("bootstrap"));
+  deepStrictEqual(replaceBinaryIdInFact(makeChangeFact("bootstrap"), resolveDigest), makeChangeFact("bootstrap"));
 });

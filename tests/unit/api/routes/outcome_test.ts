@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { type Outcome, trackRequestOutcome, type WaitStage } from "../../../../lib/api/routes/outcome.ts";
+import { createRestartOutcomeMatcher, type Outcome, type WaitStage } from "../../../../lib/api/routes/outcome.ts";
 import type { Fact } from "../../../../lib/core/model/fact.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
 
@@ -10,7 +10,7 @@ function collectRestartRequestOutcomes(
   emitted: readonly Fact[],
   service = "edge",
 ): readonly (Outcome | undefined)[] {
-  const follow = trackRequestOutcome("edge", "r1", until);
+  const follow = createRestartOutcomeMatcher("edge", "r1", until);
   return emitted.map((fact, seq) => follow({ seq, service, wallMs: 0, fact }));
 }
 
