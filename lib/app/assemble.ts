@@ -93,7 +93,10 @@ export interface ServiceAdapters {
 export interface SupervisorIdentity {
   readonly instance: string;
   readonly pod: string;
-  /** The default ID under which this node acquires the fleet lock. */
+  /**
+   * The name (by default the host name) under which this node locks at the lock server that limits concurrent hot
+   * restarts in a fleet.
+   */
   readonly node: string;
   readonly bootId: string;
   readonly version: string;

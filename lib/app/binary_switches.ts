@@ -28,7 +28,7 @@ export class ServiceBinaries implements Binaries {
 
   constructor(readonly supervisor: Supervisor, readonly emit: (fact: SupervisorFact) => void) {}
 
-  add(name: string, { service, adapters, links }: SwitchableService): void {
+  registerService(name: string, { service, adapters, links }: SwitchableService): void {
     const { binaryStore } = adapters;
     if (binaryStore === undefined || links === undefined) return;
     const { supervisor, emit } = this;
@@ -43,7 +43,7 @@ export class ServiceBinaries implements Binaries {
         if (phase === "serving" || phase === "replacing") return undefined;
         return `it is ${phase}${note === undefined ? "" : `, ${note}`}: expected a serving epoch`;
       },
-      check: (path, options) => checkExecutable(service, adapters, path, options),
+      check: (path, options) => preflightEnvoyBinary(service, adapters, path, options),
       trigger: (source, options) => supervisor.trigger(name, source, options)?.request,
       log: emit,
     });
@@ -51,14 +51,14 @@ export class ServiceBinaries implements Binaries {
   }
 
   /** Unregisters a service. Resolves once its binary store's symlinks have been written to disk. */
-  async remove(name: string): Promise<void> {
+  async unregisterService(name: string): Promise<void> {
     const found = this.#switches.get(name);
     this.#switches.delete(name);
     await found?.links.flushWritesAndUnlock();
   }
 
-  async close(): Promise<void> {
-    await Promise.all([...this.#switches.keys()].map((name) => this.remove(name)));
+  async unregisterAllServices(): Promise<void> {
+    await Promise.all([...this.#switches.keys()].map((name) => this.unregisterService(name)));
   }
 
   async push(name: string, upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined> {
@@ -93,7 +93,7 @@ export class ServiceBinaries implements Binaries {
  * Checks that a hot restart into the binary at `path` could succeed, and returns its Envoy version or a refusal. It
  * checks the ELF header first, then runs `--version`, and validates the bootstrap last.
  */
-async function checkExecutable(
+async function preflightEnvoyBinary(
   service: Service,
   adapters: ServiceAdapters,
   path: string,

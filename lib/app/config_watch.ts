@@ -6,7 +6,7 @@ import type { Configuration } from "../runtime/configuration/configuration.ts";
 const DEBOUNCE_MS = 500;
 
 /** Watches epochd.yaml and applies it once it has stopped changing. Returns a function that stops the watch. */
-export function watchConfig(
+export function watchAndReloadConfigFile(
   path: string,
   configuration: Configuration,
   emit: (fact: SupervisorFact) => void,

@@ -1,13 +1,13 @@
 import { Command, CommanderError } from "commander";
 import { runtime, version } from "../base/version.ts";
 import { exitCode } from "../cli/exit_code.ts";
-import { openTerminal, OutputError, type Terminal } from "../cli/output/terminal.ts";
+import { createStdioTerminal, OutputError, type Terminal } from "../cli/output/terminal.ts";
 
 /** Parses the command line and runs the command. Resolves to the exit code, and rejects only on a bug. */
-export async function main(args: readonly string[], terminal: Terminal = openTerminal()): Promise<number> {
+export async function main(args: readonly string[], terminal: Terminal = createStdioTerminal()): Promise<number> {
   // `epochd envoy` takes Envoy's flags, including --help and --version, so it bypasses the parser.
   if (args[0] === "envoy") {
-    return await (await import("./drop_in/envoy_command.ts")).envoyCommand(args.slice(1), terminal);
+    return await (await import("./drop_in/envoy_command.ts")).runAsEnvoyDropIn(args.slice(1), terminal);
   }
   let code: number = exitCode.ok;
   const program = new Command("epochd")
@@ -33,9 +33,11 @@ export async function main(args: readonly string[], terminal: Terminal = openTer
   // Load the settings schema only for `run`, so that the other commands start faster.
   if (wants("run")) {
     const { addRunOptions } = await import("../cli/run_options.ts");
-    const { runCommand, runExamples } = await import("./run_command.ts");
+    const { loadConfigAndRunSupervisor, runExamples } = await import("./run_command.ts");
     addRunOptions(run);
-    run.addHelpText("after", runExamples).action(async () => setExitCode(await runCommand(run, terminal)));
+    run.addHelpText("after", runExamples).action(async () =>
+      setExitCode(await loadConfigAndRunSupervisor(run, terminal))
+    );
   }
 
   // `run` does not load the other commands' code.

@@ -26,10 +26,10 @@ import type { Binaries } from "../runtime/binaries/binaries.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";
 import { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
-import { watchConfig } from "./config_watch.ts";
+import { watchAndReloadConfigFile } from "./config_watch.ts";
 import { Services } from "./services.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
-import { wireUpgrade } from "./upgrade_wiring.ts";
+import { createSelfUpgradeController } from "./upgrade_wiring.ts";
 import { describeError } from "../base/errors.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
@@ -53,7 +53,7 @@ export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number):
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findLogPathOwnerProblem);
   const logFileProblem = logFile?.open();
   const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
-  const log = makeObservable(
+  const log = addEventListenersToLog(
     logFile === undefined || logFileProblem !== undefined
       ? stderr
       : mirrorFailuresToStderr(openLog({ ...toLogOptions(config.log), write: logFile.write }), stderr),
@@ -80,7 +80,7 @@ interface ObservableLog extends Log {
   readonly listeners: Set<(fact: SupervisorFact) => void>;
 }
 
-function makeObservable(log: Log): ObservableLog {
+function addEventListenersToLog(log: Log): ObservableLog {
   const listeners: ObservableLog["listeners"] = new Set();
   return {
     ...log,
@@ -127,7 +127,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     return 2;
   }
   for (const [name, service] of Object.entries(config.services)) {
-    const problem = await runningServices.prepare(name, service);
+    const problem = await runningServices.createServiceWithoutStarting(name, service);
     if (problem === undefined) continue;
     log.supervisor({ kind: "start_refused", problem });
     return 2;
@@ -153,7 +153,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     applyApiConfig: (next) => useApi(next),
     isStopping: () => supervisor.status().stopping,
   }, serializeConfig(loaded.fields));
-  const upgrade = wireUpgrade(
+  const upgrade = createSelfUpgradeController(
     supervisor,
     runningServices,
     runningServices.binaries,
@@ -179,7 +179,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
   installSignalHandlers(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
-  const apiTakeover = waitForApiTakeover(supervisor, config);
+  const apiTakeover = waitUntilAllLiveIfBaseIdShared(supervisor, config);
   const ended = supervisor.run();
   runningServices.startWatches();
   let hasStopped = false;
@@ -187,7 +187,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     if (hasStopped) return undefined;
     const close = config.configPath === undefined || !loaded.watchesFile
       ? undefined
-      : watchConfig(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
+      : watchAndReloadConfigFile(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
     const api = await serveApi(
       supervisor,
       configuration,
@@ -209,7 +209,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     hasStopped = true;
     const last = [
       deferredStartup.then((begun) => (begun?.close(), begun?.api?.close())),
-      runningServices.close(),
+      runningServices.releaseWatchesAndReadyMarkers(),
       observatory.close(),
     ];
     await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_TIMEOUT_MS))]);
@@ -217,8 +217,8 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
 }
 
 /**
- * Resolves once an Envoy is spawned, this container goes on standby, the supervisor stops or `API_WAIT_MS` passes.
- * Non-essential startup work waits for this, so that it does not delay Envoy.
+ * Resolves once an Envoy is spawned, this container starts waiting as the pod's spare (standby), the supervisor stops
+ * or `API_WAIT_MS` passes. Non-essential startup work waits for this, so that it does not delay Envoy.
  */
 function waitForFirstSpawn(supervisor: Supervisor, supervisorStopped: Promise<unknown>): Promise<void> {
   return new Promise((resolve) => {
@@ -241,7 +241,7 @@ function waitForFirstSpawn(supervisor: Supervisor, supervisorStopped: Promise<un
  * On a shared base ID, returns a promise that resolves once every initial service is LIVE. Until then, commands must
  * reach the previous supervisor's API. Otherwise returns undefined.
  */
-function waitForApiTakeover(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
+function waitUntilAllLiveIfBaseIdShared(supervisor: Supervisor, { services }: RunConfig): Promise<void> | undefined {
   // Do not wait in a pod with two epochd containers: the standby one needs its API immediately, to receive the request
   // to take over.
   if (!Object.values(services).some(({ crossPod, slot }) => crossPod && slot === undefined)) return undefined;

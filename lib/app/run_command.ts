@@ -23,12 +23,15 @@ Exit codes: 0 stopped on request, 1 the serving epoch crashed, 2 usage or config
 startup, 4 no epoch became LIVE in time, 70 internal error.`;
 
 /** Runs `epochd run` with the parsed flags and resolves to the exit code. */
-export async function runCommand(command: Command, terminal: Terminal): Promise<number> {
-  return await runWithConfig(await loadConfigFromFlags(getFlagValues(command), Deno.env.toObject()), terminal);
+export async function loadConfigAndRunSupervisor(command: Command, terminal: Terminal): Promise<number> {
+  return await runSupervisorIfConfigValid(
+    await loadConfigFromFlags(getFlagValues(command), Deno.env.toObject()),
+    terminal,
+  );
 }
 
 /** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
-export async function runWithConfig(
+export async function runSupervisorIfConfigValid(
   { loaded, chosenBaseId }: ConfigFromFlags,
   terminal: Terminal,
 ): Promise<number> {

@@ -3,7 +3,7 @@ import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { type SlotSelection, watchSlotFile } from "../adapters/peers/slot_file.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
-import { toSettings } from "../config/core_settings.ts";
+import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
 import type { TriggerSource } from "../core/model/event.ts";
@@ -51,7 +51,7 @@ export class Services implements RunningServices {
    * Creates a service and its adapters without starting it. Resolves to an error message if a directory or the ready
    * marker is unusable.
    */
-  async prepare(name: string, config: ServiceConfig): Promise<string | undefined> {
+  async createServiceWithoutStarting(name: string, config: ServiceConfig): Promise<string | undefined> {
     if (config.onSupervisorDeath === "serve") {
       const problem = checkEnvoyCanOutliveEpochd(readLaunchEnvironment());
       if (problem !== undefined) return problem;
@@ -74,7 +74,7 @@ export class Services implements RunningServices {
     const links = adapters.binaryStore &&
       new BinarySymlinkManager(name, adapters.binaryStore, (fact) => this.log.supervisor(fact));
     const ports = { ...adapters.ports, links };
-    const service = this.supervisor.add({ name, ports, settings: toSettings(config), shownDigest });
+    const service = this.supervisor.add({ name, ports, settings: toCoreSettings(config), shownDigest });
     this.#subscribeToEpochChanges(name, service, adapters);
     // If the base ID is in use, this start will be refused. Do not record it as a start attempt, because the state
     // directory may belong to the running supervisor.
@@ -98,12 +98,12 @@ export class Services implements RunningServices {
         config.slotFile,
         (named) => this.#onActiveContainerChange(name, service, named),
       );
-      watches.add(close);
+      watches.addCloseCallback(close);
       // Before starting, read which of the pod's two containers is selected to serve, so that the unselected one lets
       // the other start first.
       await first;
     }
-    this.binaries.add(name, { service, adapters, links });
+    this.binaries.registerService(name, { service, adapters, links });
     return undefined;
   }
 
@@ -171,15 +171,18 @@ export class Services implements RunningServices {
     for (const { watches } of this.#entries.values()) watches.start();
   }
 
-  /** Stops the file watches and closes the adapters. Resolves once the ready markers are removed. */
-  async close(): Promise<void> {
+  /**
+   * Releases the file watches, fleet gates and binary stores at exit, and removes the readiness files. Does not stop
+   * any Envoy.
+   */
+  async releaseWatchesAndReadyMarkers(): Promise<void> {
     const all = [...this.#entries.values()];
     for (const { watches } of all) watches.close();
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
     await Promise.all([
       ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.releaseLockAtShutdown()]),
-      this.binaries.close(),
+      this.binaries.unregisterAllServices(),
     ]);
   }
 
@@ -233,12 +236,12 @@ export class Services implements RunningServices {
     if (entry === undefined) return;
     entry.config = config;
     entry.adapters.applyConfig(config);
-    entry.service.enqueueSettingsChange(toSettings(config));
+    entry.service.enqueueSettingsChange(toCoreSettings(config));
     entry.watches.applyConfig(config);
   }
 
   async add(name: string, config: ServiceConfig): Promise<string | undefined> {
-    const problem = await this.prepare(name, config);
+    const problem = await this.createServiceWithoutStarting(name, config);
     if (problem !== undefined) return problem;
     this.supervisor.startService(name);
     const entry = this.#entries.get(name)!;
@@ -255,7 +258,7 @@ export class Services implements RunningServices {
     entry.watches.close();
     const { marker, gate } = entry.adapters;
     void entry.service.ended.then(() =>
-      Promise.all([marker?.remove(), gate?.releaseLockAtShutdown(), this.binaries.remove(name)])
+      Promise.all([marker?.remove(), gate?.releaseLockAtShutdown(), this.binaries.unregisterService(name)])
     );
     this.supervisor.remove(name);
   }

@@ -17,7 +17,7 @@ import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 const STATUS_TIMEOUT_MS = 2_000;
 
 /** Creates the controller for `epochd upgrade`, connected to this process's services, configuration and API socket. */
-export function wireUpgrade(
+export function createSelfUpgradeController(
   supervisor: Supervisor,
   runningServices: RunningServices,
   binaries: Binaries,

@@ -24,7 +24,7 @@ export class Watches {
   ) {}
 
   /** Registers the close function of another watch, to be called by `close`. */
-  add(close: () => void): void {
+  addCloseCallback(close: () => void): void {
     this.#others.push(close);
   }
 
@@ -37,7 +37,7 @@ export class Watches {
     const before = this.config;
     this.config = config;
     for (const target of WATCH_TARGETS) {
-      if (this.#getWatchKey(target, before) === this.#getWatchKey(target, config)) continue;
+      if (this.#serializeWatchSettings(target, before) === this.#serializeWatchSettings(target, config)) continue;
       const close = this.#open.get(target);
       if (close !== undefined) {
         close();
@@ -54,7 +54,7 @@ export class Watches {
   }
 
   /** Returns a key that changes whenever the watch must be restarted, or undefined if the watch is disabled. */
-  #getWatchKey(target: WatchTarget, config: ServiceConfig): string | undefined {
+  #serializeWatchSettings(target: WatchTarget, config: ServiceConfig): string | undefined {
     const path = this.#getWatchedPath(target, config);
     if (path === undefined) return undefined;
     const more = { bootstrap: [], binary: [config.envoyPath], files: config.envoyArgs }[target];

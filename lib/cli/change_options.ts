@@ -24,7 +24,7 @@ export interface ChangeFlags {
 }
 
 /** Adds --wait, --dry-run, --reason, --force, --json and optionally --persist to a command. */
-export function addChangeOptions(command: Command, withPersist: boolean): Command {
+export function addConfigChangeOptions(command: Command, withPersist: boolean): Command {
   command.addOption(waitOption()).option(
     "--dry-run",
     "run all checks and print what would change, without changing anything",
@@ -53,7 +53,11 @@ export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): 
 }
 
 /** Prints the result of a configuration change and returns the exit code. */
-export function reportChange(response: ApiResult<ConfigChangeResponse>, json: boolean, terminal: Terminal): number {
+export function printConfigChangeResult(
+  response: ApiResult<ConfigChangeResponse>,
+  json: boolean,
+  terminal: Terminal,
+): number {
   if (response.kind !== "ok") return reportFailure(response, terminal, json);
   terminal.out(json ? `${JSON.stringify(response.value)}\n` : formatConfigChange(response.value, terminal));
   return exitCode.ok;

@@ -1,10 +1,10 @@
 import { type Command, Option } from "commander";
-import { apiSocketOption, getApiSocket, reasonOption } from "./options.ts";
+import { apiSocketOption, getApiSocketPath, reasonOption } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
 import type { WaitFlagValue } from "../api/routes/outcome.ts";
 import { waitOption } from "./change_options.ts";
 import type { InstallOptions } from "./commands/install_command.ts";
-import { addObserveCommands } from "./commands/observe_commands.ts";
+import { addReadOnlyCommands } from "./commands/observe_commands.ts";
 import type { Terminal } from "./output/terminal.ts";
 
 /**
@@ -44,7 +44,7 @@ export async function addCommands(
     .action(async (options: { json?: true; watch?: true; check?: true; apiSocket?: string }) => {
       const { statusCommand } = await import("./commands/status_command.ts");
       const { json = false, watch = false, check = false } = options;
-      setExitCode(await statusCommand({ socket: getApiSocket(options), json, watch, check }, terminal));
+      setExitCode(await statusCommand({ socket: getApiSocketPath(options), json, watch, check }, terminal));
     });
 
   program.command("restart").description("hot restart Envoy")
@@ -69,7 +69,7 @@ export async function addCommands(
       const { restartCommand } = await import("./commands/restart_command.ts");
       setExitCode(
         await restartCommand({
-          socket: getApiSocket(options),
+          socket: getApiSocketPath(options),
           force: options.force === true,
           drained: options.drained === true,
           dryRun: options.dryRun === true,
@@ -85,12 +85,12 @@ export async function addCommands(
 
   const takeover = program.command("takeover").description("make this slot take over from the pod's other slot");
   if (isCommandNeeded("takeover")) {
-    (await import("./commands/takeover_command.ts")).addTakeoverOptions(takeover, terminal, setExitCode);
+    (await import("./commands/takeover_command.ts")).defineTakeoverCommand(takeover, terminal, setExitCode);
   }
 
   const drain = program.command("drain").description("terminate the draining epoch early");
   if (isCommandNeeded("drain")) {
-    (await import("./commands/drain_command.ts")).addDrainOptions(drain, terminal, setExitCode);
+    (await import("./commands/drain_command.ts")).defineDrainCommand(drain, terminal, setExitCode);
   }
 
   const reload = program.command("reload").description("reload epochd.yaml and hot restart every service");
@@ -98,16 +98,16 @@ export async function addCommands(
     "roll back to an earlier configuration, or with --binary to an earlier Envoy binary",
   );
   if (isCommandNeeded("reload") || isCommandNeeded("rollback")) {
-    const { addReloadOptions, addRollbackOptions } = await import("./commands/reload_command.ts");
-    addReloadOptions(reload, terminal, setExitCode);
-    addRollbackOptions(rollback, terminal, setExitCode);
+    const { defineReloadCommand, defineRollbackCommand } = await import("./commands/reload_command.ts");
+    defineReloadCommand(reload, terminal, setExitCode);
+    defineRollbackCommand(rollback, terminal, setExitCode);
   }
 
   addBinaryCommands(program, terminal, setExitCode);
 
   const upgrade = program.command("upgrade").description("replace the running epochd with another epochd binary");
   if (isCommandNeeded("upgrade")) {
-    (await import("./commands/upgrade_command.ts")).addUpgradeOptions(upgrade, terminal, setExitCode);
+    (await import("./commands/upgrade_command.ts")).defineUpgradeCommand(upgrade, terminal, setExitCode);
   }
 
   const config = program.command("config").description("show, change, compare or validate the configuration");
@@ -119,7 +119,7 @@ export async function addCommands(
     "print epochd's version, commit, Deno version and architecture",
   );
   if (isCommandNeeded("version")) {
-    (await import("./commands/version_command.ts")).addVersionOptions(version, terminal, setExitCode);
+    (await import("./commands/version_command.ts")).defineVersionCommand(version, terminal, setExitCode);
   }
 
   const fleet = program.command("fleet").description(
@@ -134,7 +134,7 @@ export async function addCommands(
   const key = program.command("key").description("create, list or revoke keys for the TCP API");
   if (isCommandNeeded("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, setExitCode);
 
-  await addObserveCommands(program, isCommandNeeded, terminal, setExitCode);
+  await addReadOnlyCommands(program, isCommandNeeded, terminal, setExitCode);
 }
 
 interface RestartFlags {

@@ -41,7 +41,7 @@ const CUSTOM_CHOICES: Readonly<Record<string, readonly string[]>> = {
 /** Builds the completion tree of a command. `parents` holds the names of its parent commands. */
 export function buildCommandTree(command: Command, parents: readonly string[] = []): TreeCommand {
   const path = parents.length === 0 && command.parent === null ? [] : [...parents, command.name()];
-  const options = command.options.filter(({ hidden }) => !hidden).map(toOption);
+  const options = command.options.filter(({ hidden }) => !hidden).map(toCompletionOption);
   const argument = getArgumentValueKind(command);
   return {
     path: path.join(" "),
@@ -58,7 +58,7 @@ export function flattenCommands(tree: TreeCommand): readonly TreeCommand[] {
   return [tree, ...tree.commands.flatMap(flattenCommands)];
 }
 
-function toOption(option: Option): TreeOption {
+function toCompletionOption(option: Option): TreeOption {
   const names = [option.long, option.short].filter((name) => name !== undefined && name !== null);
   const takesValue = option.required || option.optional;
   return {

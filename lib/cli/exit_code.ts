@@ -2,7 +2,7 @@
 
 export const exitCode = {
   ok: 0,
-  /** The supervisor refused the request or is not running. */
+  /** Exit code 1: the command failed, for example because the supervisor refused the request or is not running. */
   refused: 1,
   /** The command line or the configuration is invalid. */
   usage: 2,

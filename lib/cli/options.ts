@@ -18,23 +18,25 @@ export function apiSocketOption(): Option {
 }
 
 /** Returns the API socket's path from --api-socket, EPOCHD_API_SOCKET or the default. */
-export function getApiSocket(options: { readonly apiSocket?: string }): string {
+export function getApiSocketPath(options: { readonly apiSocket?: string }): string {
   return resolveApiSocket(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
 }
 
 /** Returns the --reason option, for commands that change something. */
 export function reasonOption(): Option {
-  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(parseReason);
+  return new Option("--reason <TEXT>", "reason to record in the audit log and the history").argParser(
+    validateAuditReason,
+  );
 }
 
 /** Returns an API client for --api-socket that sends the --reason text with its requests. */
-export function connectWithReason(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
-  return createApiClient(getApiSocket(flags), { reason: flags.reason });
+export function createClientWithAuditReason(flags: { readonly apiSocket?: string; readonly reason?: string }): Client {
+  return createApiClient(getApiSocketPath(flags), { reason: flags.reason });
 }
 
 const MAX_REASON_LENGTH = 200;
 
-function parseReason(value: string): string {
+function validateAuditReason(value: string): string {
   // deno-lint-ignore no-control-regex
   if (value.length > 0 && value.length <= MAX_REASON_LENGTH && !/[\x00-\x1f\x7f]/.test(value)) return value;
   throw new InvalidArgumentError(`Expected 1 to ${MAX_REASON_LENGTH} characters in one line.`);

@@ -6,7 +6,7 @@
 
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { FieldDescription, FieldGroup } from "../settings/field.ts";
-import { type FlagValues, runFlags, toVariableName, type Variables } from "../config/fields/flags.ts";
+import { flagToEnvVarName, type FlagValues, runFlags, type Variables } from "../config/fields/flags.ts";
 import { type FlagDialect, type LoadedConfig, loadRunConfig } from "../config/load.ts";
 import type { Problem } from "../config/rules/problem.ts";
 
@@ -28,7 +28,7 @@ const COMMON_FLAGS: ReadonlySet<string> = new Set([
 /** Adds --config, --help-all and a flag for every setting to a command. */
 export function addRunOptions(command: Command): void {
   command.addOption(
-    rejectRepeats(
+    rejectRepeatsUnlessList(
       new Option("--config <FILE>", "Path of epochd.yaml. Flags and environment variables override its settings"),
     ),
   );
@@ -37,7 +37,7 @@ export function addRunOptions(command: Command): void {
     "Do not reload the --config file when it changes, only on SIGHUP, `epochd reload` or an API request",
   );
   const groups = new Map<Option, FieldGroup>();
-  for (const { field } of runFlags) for (const option of toOptions(field)) groups.set(option, field.group);
+  for (const { field } of runFlags) for (const option of settingToCliOptions(field)) groups.set(option, field.group);
   groups.set(noWatch, "File watching");
   for (const option of groups.keys()) command.addOption(option);
 
@@ -63,7 +63,7 @@ export interface ConfigFromFlags {
 
 /** Loads the configuration from flags, environment variables and epochd.yaml, resolving `--base-id auto` first. */
 export async function loadConfigFromFlags(given: FlagValues, variables: Variables): Promise<ConfigFromFlags> {
-  return await loadConfigWithBaseId(given, variables, await chooseBaseId(given, variables));
+  return await loadConfigWithBaseId(given, variables, await findFreeBaseIdIfAuto(given, variables));
 }
 
 /** Loads the configuration, using `chosenBaseId` (if defined) in place of `--base-id auto`. */
@@ -80,8 +80,8 @@ export async function loadConfigWithBaseId(
 }
 
 /** Returns an unused base ID if the base ID is set to `auto`, and otherwise undefined. */
-export async function chooseBaseId(given: FlagValues, variables: Variables): Promise<number | undefined> {
-  if ((given["base-id"] ?? variables[toVariableName("base-id")]) !== "auto") return undefined;
+export async function findFreeBaseIdIfAuto(given: FlagValues, variables: Variables): Promise<number | undefined> {
+  if ((given["base-id"] ?? variables[flagToEnvVarName("base-id")]) !== "auto") return undefined;
   const { findFreeBaseId } = await import("../adapters/envoy/free_base_id.ts");
   return await findFreeBaseId();
 }
@@ -93,10 +93,10 @@ function checkAutoBaseIdAllowed({ config }: Extract<LoadedConfig, { kind: "loade
   return [{ where: "--base-id", value: "auto", expected }];
 }
 
-function toOptions(field: FieldDescription): readonly Option[] {
+function settingToCliOptions(field: FieldDescription): readonly Option[] {
   const described = formatFlagHelp(field);
   if (field.form !== "switch") {
-    return [rejectRepeats(new Option(`--${field.flag} <${field.placeholder ?? "VALUE"}>`, described), field)];
+    return [rejectRepeatsUnlessList(new Option(`--${field.flag} <${field.placeholder ?? "VALUE"}>`, described), field)];
   }
   return [new Option(`--${field.flag}`, described), new Option(`--no-${field.flag}`).hideHelp()];
 }
@@ -117,7 +117,7 @@ function formatFlagHelp(field: FieldDescription): string {
  * Makes an option reject a second value, which would otherwise silently replace the first. A list setting collects its
  * values instead.
  */
-function rejectRepeats(option: Option, field?: FieldDescription): Option {
+function rejectRepeatsUnlessList(option: Option, field?: FieldDescription): Option {
   return option.argParser((value: string, previous: unknown) => {
     if (field?.form === "list") return [...(previous as string[] | undefined ?? []), value];
     if (previous !== undefined) {

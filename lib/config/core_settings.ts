@@ -15,7 +15,7 @@ export function isInPod(): boolean {
 }
 
 /** Converts a service's configuration into the core's settings. Settings that are not named here pass through. */
-export function toSettings(config: ServiceConfig, inPod = isInPod()): Settings {
+export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settings {
   const { crashBudget, rollback, slot } = config;
   return {
     ...config,

@@ -10,16 +10,16 @@ import { checkEnvoyArgs } from "./rules/envoy_args.ts";
 import { checkSocketPath } from "./api_socket.ts";
 import { checkApiRules } from "./rules/api_rules.ts";
 import {
-  collectGivenFlags,
+  collectSettingsFromFlagsAndEnv,
   CONFIG_VARIABLE,
-  findMistypedVariables,
+  findMisspelledEnvVars,
   type FlagValues,
   type GivenFlag,
   runFlags,
   type Section,
   type Variables,
 } from "./fields/flags.ts";
-import { checkPaths, checkPublicKeys, findExecutable } from "./rules/paths.ts";
+import { checkBootstrapAndBinaryPaths, checkPublicKeys, findExecutable } from "./rules/paths.ts";
 import {
   formatProblemValue,
   type IssueContext,
@@ -28,7 +28,7 @@ import {
   toProblems,
   truncateProblems,
 } from "./rules/problem.ts";
-import { checkRules } from "./rules/rules.ts";
+import { checkCrossSettingRules } from "./rules/rules.ts";
 import type { ListenConfig, RunConfig } from "./run_config.ts";
 import { type ConfigFields, configSchema, sectionFields, type SectionName, sectionNames } from "./fields/schema.ts";
 import { type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
@@ -93,7 +93,7 @@ export async function loadRunConfig(
   variables: Variables,
   dialect?: FlagDialect,
 ): Promise<LoadedConfig> {
-  const mistyped = findMistypedVariables(variables);
+  const mistyped = findMisspelledEnvVars(variables);
   if (mistyped.length > 0) {
     const problems = mistyped.map(({ name, suggestion }) => ({
       where: name,
@@ -109,8 +109,8 @@ export async function loadRunConfig(
   const sections = file?.sections ?? {};
   const names = Object.keys(asMapping(sections.services) ?? {});
   const origin: ConfigOrigin = {
-    flags: collectGivenFlags(values, variables, dialect?.names),
-    defaults: collectGivenFlags(dialect?.defaults ?? {}, {}),
+    flags: collectSettingsFromFlagsAndEnv(values, variables, dialect?.names),
+    defaults: collectSettingsFromFlagsAndEnv(dialect?.defaults ?? {}, {}),
     searchPath: variables.PATH ?? "",
     flagService: names.length > 1 ? undefined : names[0] ?? defaultServiceName,
     configPath,
@@ -148,8 +148,8 @@ export function validateConfigSections(
     };
     return { kind: "refused", problems: [problem] };
   }
-  const merged = mergeFlags(sections, origin);
-  const context = createIssueContext(merged, where);
+  const merged = overlayFlagsOnConfig(sections, origin);
+  const context = createValidationErrorContext(merged, where);
   // Zod's code generation costs more at startup than it saves (zod 4.6.7).
   const parsed = configSchema.safeParse(merged.raw, { jitless: true });
   const problems = [...merged.problems, ...(parsed.success ? [] : toProblems(parsed.error.issues, context))];
@@ -179,7 +179,7 @@ function checkAndBuildConfig(
 ): CheckedConfig {
   const api = resolveApiPaths(fields.api);
   const problems: Problem[] = [
-    ...checkRules(fields, nameOf),
+    ...checkCrossSettingRules(fields, nameOf),
     ...checkApiRules(fields, nameOf, Deno.version.deno),
   ];
   const wrongSocket = checkSocketPath(api.socket);
@@ -202,7 +202,9 @@ function checkAndBuildConfig(
     const found = findExecutable(service.envoy_path, searchPath);
     const envoyPath = found === undefined ? undefined : absolutePath(found);
     services[name] = toServiceConfig(name, resolveServicePaths(service, envoyPath));
-    problems.push(...checkPaths(absolutePath(service.envoy_config), envoyPath, service.envoy_path, nameOfField));
+    problems.push(
+      ...checkBootstrapAndBinaryPaths(absolutePath(service.envoy_config), envoyPath, service.envoy_path, nameOfField),
+    );
   }
   if (problems.length > 0) return { kind: "refused", problems: truncateProblems(problems, nameOf) };
   const listen = buildListenConfig(api);
@@ -282,7 +284,7 @@ interface MergedInput {
   readonly problems: readonly Problem[];
 }
 
-function mergeFlags(
+function overlayFlagsOnConfig(
   sections: Sections,
   { flags, defaults = [], flagService, configPath }: ConfigOrigin,
 ): MergedInput {
@@ -309,7 +311,12 @@ function mergeFlags(
   // Pass a malformed section through unchanged, so that the schema reports it.
   const services = described === undefined || flagService === undefined ? sections.services : {
     ...described,
-    ...mergeService(described, flagService, [under("service"), overService], configPath === undefined),
+    ...applyDefaultsAndFlagsToService(
+      described,
+      flagService,
+      [under("service"), overService],
+      configPath === undefined,
+    ),
   };
   return {
     raw: {
@@ -317,7 +324,9 @@ function mergeFlags(
       ...(services === undefined ? {} : { services }),
       ...Object.assign(
         {},
-        ...sectionNames.map((name) => mergeSection(sections[name], [under(name), overSection[name]], false, name)),
+        ...sectionNames.map((name) =>
+          applyDefaultsAndFlagsToSection(sections[name], [under(name), overSection[name]], false, name)
+        ),
       ),
     },
     given,
@@ -329,16 +338,21 @@ function mergeFlags(
  * Applies defaults and flags to the service `name`. With `isAlwaysCreated` (there is no epochd.yaml), the flags alone
  * define the service. If the file defines only other services, this one was removed and is not recreated.
  */
-function mergeService(services: Sections, name: string, values: DefaultsAndFlags, isAlwaysCreated: boolean): Sections {
+function applyDefaultsAndFlagsToService(
+  services: Sections,
+  name: string,
+  values: DefaultsAndFlags,
+  isAlwaysCreated: boolean,
+): Sections {
   const isConfigured = Object.hasOwn(services, name);
   if (!isConfigured && !isAlwaysCreated && Object.keys(services).length > 0) return {};
-  return mergeSection(isConfigured ? services[name] : undefined, values, isAlwaysCreated, name);
+  return applyDefaultsAndFlagsToSection(isConfigured ? services[name] : undefined, values, isAlwaysCreated, name);
 }
 
 /** The defaults that the file's values override, and the flags that override the file's values. */
 type DefaultsAndFlags = readonly [under: Sections, over: Sections];
 
-function mergeSection(
+function applyDefaultsAndFlagsToSection(
   section: unknown,
   [under, above]: DefaultsAndFlags,
   isAlwaysCreated: boolean,
@@ -355,7 +369,7 @@ function asMapping(value: unknown): Readonly<Record<string, unknown>> | undefine
   return typeof value === "object" && !Array.isArray(value) ? value as Readonly<Record<string, unknown>> : undefined;
 }
 
-function createIssueContext(merged: MergedInput, configPath: string | undefined): IssueContext {
+function createValidationErrorContext(merged: MergedInput, configPath: string | undefined): IssueContext {
   const flagOf = new Map(runFlags.map(({ section, field }) => [`${section}.${field.key}`, `--${field.flag}`]));
   return {
     raw: merged.raw,

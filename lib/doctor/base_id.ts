@@ -26,7 +26,7 @@ export async function checkBaseId(
   } catch (error) {
     return unknown(`cannot read /proc/net/unix: ${describeError(error)}`);
   }
-  const indexes = listSocketIndexes(sockets);
+  const indexes = listHotRestartSocketIndexes(sockets);
   const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
   const otherIndexes = indexes.filter((socketIndex) => !own.has(socketIndex));
   if (otherIndexes.length > 0) {
@@ -60,7 +60,7 @@ export async function checkBaseId(
  * Reports whether the hot restart sockets are private files or abstract sockets, and warns if that differs from the
  * configuration.
  */
-export function checkHotRestartSockets({ config, serving }: CheckedService): CheckResult {
+export function checkHotRestartSocketKind({ config, serving }: CheckedService): CheckResult {
   const { baseId, stateDir } = config;
   const configured = chooseHotRestartSockets(config);
   const actual = serving === undefined
@@ -111,7 +111,7 @@ export function checkNetworkNamespace(
   return ok(`epochd and Envoy share network namespace ${own}`);
 }
 
-function listSocketIndexes(sockets: readonly HotRestartSocket[]): readonly number[] {
+function listHotRestartSocketIndexes(sockets: readonly HotRestartSocket[]): readonly number[] {
   return [...new Set(sockets.filter(({ udp }) => !udp).map(({ socketIndex }) => socketIndex))].sort();
 }
 

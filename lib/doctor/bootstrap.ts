@@ -18,13 +18,15 @@ import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../b
  * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
  * LIVE without its configuration.
  */
-export async function checkBootstrap({ config, serving }: CheckedService): Promise<readonly Finding[]> {
+export async function checkUdpListenersAndFetchTimeouts(
+  { config, serving }: CheckedService,
+): Promise<readonly Finding[]> {
   const bootstraps = readParsedBootstraps(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
   if (bootstraps === undefined) {
     const unreadable = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
     return [{ check: "udp", ...unreadable }, { check: "control_plane", ...unreadable }];
   }
-  const raw = findRawUdpListeners(bootstraps);
+  const raw = findNonQuicUdpListeners(bootstraps);
   // UDP packet loss depends on the Envoy version of the next handoff's parent: the serving Envoy, or else the binary
   // that would be started.
   const version = raw.length === 0
@@ -62,7 +64,7 @@ function readParsedBootstraps(path: string, configYaml: string | undefined): rea
 }
 
 /** Returns the static UDP listeners that do not use QUIC. */
-function findRawUdpListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
+function findNonQuicUdpListeners(bootstraps: readonly JsonObject[]): readonly JsonObject[] {
   return listStaticListeners(bootstraps).filter((listener) => isUdpListener(listener) && !isQuicListener(listener));
 }
 
@@ -147,7 +149,7 @@ const DEFAULT_FETCH_TIMEOUT_MS = 15_000;
 function checkFetchTimeouts(bootstraps: readonly JsonObject[], liveTimeoutMs: number): CheckResult {
   const sources = bootstraps.flatMap((
     tree,
-  ) => [...collectConfigSources(getProtoField(tree, "dynamic_resources"), "dynamic_resources")]);
+  ) => [...collectXdsConfigSources(getProtoField(tree, "dynamic_resources"), "dynamic_resources")]);
   if (sources.length === 0) return ok("the bootstrap uses no control plane");
   const withTimeout = sources.filter(({ timeoutMs }) => timeoutMs > 0);
   if (withTimeout.length === 0) {
@@ -189,7 +191,7 @@ interface ConfigSource {
  * Yields the config sources that use a control plane. File-based sources are skipped, because Envoy does not wait for
  * them.
  */
-function* collectConfigSources(value: unknown, name: string): Generator<ConfigSource> {
+function* collectXdsConfigSources(value: unknown, name: string): Generator<ConfigSource> {
   const tree = asJsonObject(value);
   if (tree === undefined) return;
   const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => getProtoField(tree, kind) !== undefined);
@@ -199,7 +201,7 @@ function* collectConfigSources(value: unknown, name: string): Generator<ConfigSo
     yield { name, timeoutMs: parsed ?? DEFAULT_FETCH_TIMEOUT_MS, isDefault: parsed === undefined };
     return;
   }
-  for (const [key, inner] of Object.entries(tree)) yield* collectConfigSources(inner, key);
+  for (const [key, inner] of Object.entries(tree)) yield* collectXdsConfigSources(inner, key);
 }
 
 /** Parses a protobuf JSON duration such as `15s` or `0.5s` into milliseconds. */

@@ -12,7 +12,7 @@ import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/lau
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
  */
-export function checkTiming({ config, inPod }: CheckedService): readonly CheckResult[] {
+export function checkDrainAndShutdownTimeouts({ config, inPod }: CheckedService): readonly CheckResult[] {
   const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs, preDrainDelayMs, minGapMs } = config;
   const times = {
     drain_time: drainTimeMs,
@@ -47,7 +47,9 @@ export function checkTiming({ config, inPod }: CheckedService): readonly CheckRe
 }
 
 /** Checks that Envoy would really outlive epochd if `--on-supervisor-death serve` is set. */
-export function checkSupervisorDeath({ root, config, supervisor, serving, inPod }: CheckedService): CheckResult {
+export function checkEnvoyOutlivesSupervisorIfConfigured(
+  { root, config, supervisor, serving, inPod }: CheckedService,
+): CheckResult {
   if (config.onSupervisorDeath === "end") return ok("Envoy exits when epochd does (--on-supervisor-death end)");
   if (supervisor === undefined || serving === undefined) {
     const problem = checkEnvoyCanOutliveEpochd({ ...readLaunchEnvironment(), inPod });

@@ -11,7 +11,7 @@ const WARN_FRACTION = 0.85;
  * Checks that two Envoys of the current size fit into the cgroup's memory limit, or into available memory if there is
  * no limit.
  */
-export function checkMemory({ root, serving, supervisor }: CheckedService): CheckResult {
+export function checkMemoryFitsTwoEnvoys({ root, serving, supervisor }: CheckedService): CheckResult {
   if (serving === undefined || supervisor === undefined) {
     return unknown("no serving Envoy was found, so its memory cannot be measured");
   }

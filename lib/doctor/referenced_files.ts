@@ -7,7 +7,7 @@ import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
  * Reports which files referenced by the bootstrap Envoy reloads by itself, and warns about symbolic links whose updates
  * it misses.
  */
-export function checkReferencedFiles({ config }: CheckedService): readonly CheckResult[] {
+export function checkReferencedFilesAreReloaded({ config }: CheckedService): readonly CheckResult[] {
   const { envoyConfig, envoyArgs, watchFiles } = config;
   const files = findReferencedFiles(envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
   if (files.length === 0) return [ok("the bootstrap refers to no files")];

@@ -5,17 +5,17 @@
  */
 
 import { checkAdmin, checkRejectedXdsUpdates } from "./admin.ts";
-import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "./base_id.ts";
-import { checkBootstrap } from "./bootstrap.ts";
+import { checkBaseId, checkHotRestartSocketKind, checkNetworkNamespace } from "./base_id.ts";
+import { checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
-import { checkMemory } from "./memory.ts";
-import { checkReferencedFiles } from "./referenced_files.ts";
+import { checkMemoryFitsTwoEnvoys } from "./memory.ts";
+import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
-import { checkStandIn } from "./stand_in.ts";
-import { checkSupervisorDeath, checkTiming } from "./lifecycle.ts";
-import { checkThreads, checkWorkers } from "./workers.ts";
+import { checkStandInHelperInstalled } from "./stand_in.ts";
+import { checkDrainAndShutdownTimeouts, checkEnvoyOutlivesSupervisorIfConfigured } from "./lifecycle.ts";
+import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
 
 type Check = (
@@ -26,19 +26,19 @@ const checks: Readonly<Record<string, Check>> = {
   shared_memory: checkShmDir,
   segment: checkSharedMemorySegment,
   base_id: checkBaseId,
-  hot_restart_sockets: checkHotRestartSockets,
+  hot_restart_sockets: checkHotRestartSocketKind,
   network_namespace: checkNetworkNamespace,
   admin: checkAdmin,
   updates: checkRejectedXdsUpdates,
-  supervisor_death: checkSupervisorDeath,
-  stand_in: () => checkStandIn(),
-  timing: checkTiming,
-  workers: checkWorkers,
-  threads: checkThreads,
-  memory: checkMemory,
+  supervisor_death: checkEnvoyOutlivesSupervisorIfConfigured,
+  stand_in: () => checkStandInHelperInstalled(),
+  timing: checkDrainAndShutdownTimeouts,
+  workers: checkWorkerCount,
+  threads: checkPidLimitFitsTwoEnvoys,
+  memory: checkMemoryFitsTwoEnvoys,
   descriptors: checkOpenFileLimits,
   watch: checkFileWatches,
-  named_files: checkReferencedFiles,
+  named_files: checkReferencedFilesAreReloaded,
   state_dir: checkStateDir,
   ready_marker: checkReadyMarker,
 };
@@ -59,7 +59,7 @@ export async function runDoctorChecks(service: CheckedService): Promise<readonly
     const found = await catchAsUnknown(async () => [await runCheck(service)].flat());
     findings.push(...found.map((one) => ({ check, ...one })));
   }
-  findings.push(...await catchAsUnknown(() => checkBootstrap(service), "bootstrap"));
+  findings.push(...await catchAsUnknown(() => checkUdpListenersAndFetchTimeouts(service), "bootstrap"));
   findings.push(...await catchAsUnknown(() => checkPreflight(service), "preflight"));
   return findings;
 }

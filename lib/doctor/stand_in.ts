@@ -3,10 +3,10 @@ import { standInProgram } from "../native/stand_in/location.ts";
 import { type CheckResult, ok, warn } from "./check.ts";
 
 /**
- * Checks that the stand-in program, which replaces a predecessor that dies while draining, is installed next to this
- * executable.
+ * Checks that the stand-in program is installed next to this executable. The stand-in is a helper process that answers
+ * hot restart RPCs in place of an old Envoy that dies while draining.
  */
-export function checkStandIn(program: string = standInProgram()): CheckResult {
+export function checkStandInHelperInstalled(program: string = standInProgram()): CheckResult {
   try {
     accessSync(program, constants.X_OK);
     return ok(`${program} is installed, and protects the serving Envoy if its draining predecessor dies`);

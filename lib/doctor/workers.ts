@@ -8,7 +8,7 @@ import { countUsableCpus, listCgroupAncestors } from "../adapters/system/cpus.ts
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /** Checks that Envoy's worker count fits the usable CPUs and will be the same in the next epoch. */
-export function checkWorkers({ root, config: { concurrency }, serving }: CheckedService): CheckResult {
+export function checkWorkerCount({ root, config: { concurrency }, serving }: CheckedService): CheckResult {
   const usable = countUsableCpus(root);
   const running = serving?.identity?.concurrency;
   const wanted = concurrency ?? running ?? usable;
@@ -39,7 +39,7 @@ export function checkWorkers({ root, config: { concurrency }, serving }: Checked
 }
 
 /** Checks that the cgroup's pids limit leaves room for the threads of a second Envoy. */
-export function checkThreads({ root, serving }: CheckedService): CheckResult {
+export function checkPidLimitFitsTwoEnvoys({ root, serving }: CheckedService): CheckResult {
   if (serving === undefined) return unknown("no serving Envoy was found, so its threads cannot be counted");
   const threads = Number(
     /^Threads:\s+(\d+)$/m.exec(tryReadText(`${root}/proc/${serving.pid}/status`) ?? "")?.[1] ?? NaN,

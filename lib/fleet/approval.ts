@@ -5,10 +5,10 @@
  */
 
 /**
- * Returns the approval for a bootstrap. `mark` is a retry token: epochd retries a bootstrap that it rolled back only
- * under a token that it has not seen before.
+ * Returns the string that allows a pod to load the bootstrap with this digest. `mark` is a retry token: epochd retries
+ * a bootstrap that it rolled back only under a token that it has not seen before.
  */
-export function formatApproval(digest: string, mark?: string): string {
+export function formatBootstrapApproval(digest: string, mark?: string): string {
   return mark === undefined ? digest : `${digest}@${mark}`;
 }
 

@@ -46,8 +46,9 @@ export interface Goal {
 }
 
 /**
- * The parts of a fleet's desired state, in rollout order. The bootstrap precedes the images because a slot that takes
- * over loads the current bootstrap, which must have been rolled out successfully by then.
+ * The parts of a fleet's desired state, in rollout order. The bootstrap precedes the images because a container with a
+ * new image loads the current bootstrap when it takes over, so that bootstrap must have been rolled out successfully by
+ * then.
  */
 export const ASPECTS = ["template", "bootstrap", "images"] as const;
 export type Aspect = typeof ASPECTS[number];
@@ -56,7 +57,7 @@ export type TrafficVerdict =
   | { readonly kind: "off" | "pending" | "good" }
   | { readonly kind: "bad" | "none"; readonly detail: string };
 
-/** The status that epochd reports for one container (slot) of a pod. */
+/** The status that epochd reports for one of a pod's Envoy containers (slots). */
 export type SlotStatus =
   | {
     readonly kind: "serves";
@@ -75,7 +76,7 @@ export type SlotStatus =
     readonly able: "yes" | "no" | "unknown";
     readonly refusals: readonly RefusedChange[];
   }
-  /** epochd is starting, shutting down or handing over to the other slot. */
+  /** epochd is starting, shutting down or handing over to the pod's other Envoy container. */
   | { readonly kind: "busy"; readonly phase: string; readonly refusals: readonly RefusedChange[] }
   | { readonly kind: "silent"; readonly problem: string };
 
@@ -102,11 +103,13 @@ export interface Pod {
   readonly terminating: boolean;
   /** The pod's `deletionTimestamp`, by which it should have terminated. */
   readonly deletionDeadlineMs?: number;
-  /** epochd's status for each slot. A pod with a single Envoy container has only `a`. */
+  /**
+   * epochd's status in each of the pod's Envoy containers (slots `a` and `b`). A pod with a single one has only `a`.
+   */
   readonly slotStatuses: Readonly<Partial<Record<Slot, SlotStatus>>>;
-  /** The image of each slot. Undefined for a pod without slots. */
+  /** The images of the pod's two Envoy containers. Undefined if the pod has only one. */
   readonly images?: Images;
-  /** The slot that was most recently told to serve. */
+  /** Which of the pod's two Envoy containers the operator most recently selected to serve traffic. */
   readonly activeSlot?: Slot;
   /**
    * Image pulls for the current change, by image. Older pulls are omitted, since the node may have evicted their
@@ -160,7 +163,7 @@ export interface Fleet {
   readonly spec: FleetSpec;
   readonly goal: Goal;
   /**
-   * Digest of the bootstrap that new pods start with. The field is absent if the workload has no ConfigMap for that.
+   * Digest of the bootstrap that new pods start with. Absent if the workload has no separate ConfigMap for new pods.
    */
   readonly forNewPods?: { readonly bootstrap?: string };
   readonly persisted: PersistedFleetState;
@@ -182,7 +185,7 @@ export type PodAction =
    * checks.
    */
   | { readonly kind: "check" }
-  /** Mark the pod's change as complete, and change nothing else. */
+  /** Annotate the pod as having completed its update, and change nothing else. */
   | { readonly kind: "arrive" }
   /** Abandon the pod's change by removing the annotation that records it. */
   | { readonly kind: "forget"; readonly aspect: Aspect };

@@ -7,7 +7,7 @@
 
 import {
   findActiveRollout,
-  formatTarget,
+  formatRolloutTargetId,
   getEffectiveGoal,
   hasPassedCanaryChecks,
   isGoalReached,
@@ -17,21 +17,21 @@ import {
 } from "./rollout.ts";
 import { type Fleet, type FleetSpec, type Images, type NodeCount, type Pod, SLOTS, type Step } from "./model.ts";
 import { isApprovalFor, uniqueApprovals } from "./approval.ts";
-import { computeProgress, findServingSlot, isUnreachable } from "./progress.ts";
+import { computeNextActionForPod, findServingContainer, isUnreachable } from "./progress.ts";
 
 /** Returns the single next step for the fleet, which is a `wait` if there is nothing to do. */
 export function nextStep(fleet: Fleet): Step {
   if (fleet.pods.length === 0) return waitStep("pods");
   const rollout = findActiveRollout(fleet);
-  return approveProvenBootstrap(fleet) ?? publishBootstrapForNewPods(fleet) ??
+  return planApprovalOfLastGoodBootstrap(fleet) ?? planPublishingBootstrapForNewPods(fleet) ??
     (rollout === undefined ? nextIdleStep(fleet) : nextRolloutStep(rollout, fleet));
 }
 
 function nextRolloutStep(rollout: Rollout, fleet: Fleet): Step {
   const stopped = isRolloutStopped(rollout, fleet);
-  return detectFailure(rollout, fleet) ??
-    (stopped ? nextRollbackStep(rollout, fleet) : advancePodInProgress(rollout, fleet.spec)) ??
-    (stopped || fleet.spec.paused ? undefined : startNextPod(rollout, fleet)) ??
+  return planRecordingPodFailure(rollout, fleet) ??
+    (stopped ? nextRollbackStep(rollout, fleet) : nextStepForUpdatingPod(rollout, fleet.spec)) ??
+    (stopped || fleet.spec.paused ? undefined : planNextPodUpdate(rollout, fleet)) ??
     waitStep(stopped ? "a new target or a resume" : describeWait(rollout, fleet.spec));
 }
 
@@ -43,7 +43,7 @@ function nextIdleStep(fleet: Fleet): Step {
   const goal = getEffectiveGoal(fleet);
   const { proven } = fleet.persisted;
   const isProven = (["images", "bootstrap"] as const).every((aspect) =>
-    formatTarget(aspect, goal) === formatTarget(aspect, proven)
+    formatRolloutTargetId(aspect, goal) === formatRolloutTargetId(aspect, proven)
   );
   if (isProven || fleet.spec.undo) return waitStep("a change");
   return isGoalReached(fleet) ? { kind: "prove", goal } : waitStep("unreachable epochd instances");
@@ -53,7 +53,7 @@ function nextIdleStep(fleet: Fleet): Step {
  * Approves the last fully rolled-out bootstrap on a pod that lacks it, so that its containers can restart during any
  * rollout.
  */
-function approveProvenBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
+function planApprovalOfLastGoodBootstrap({ persisted: { proven: { bootstrap } }, pods }: Fleet): Step | undefined {
   if (bootstrap === undefined) return undefined;
   const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
   return pod &&
@@ -66,10 +66,10 @@ function isApproved(approvals: Pod["approvals"], bootstrap: string): boolean {
 
 /**
  * Returns the step that publishes the bootstrap for new pods, once all existing pods have it. A new pod must never be
- * the first to load a change. This precedes marking the bootstrap as proven, because afterwards the ConfigMap may have
- * been edited and no other copy of the text exists.
+ * the first to load a change. This precedes recording the rollout as complete, because afterwards the ConfigMap may
+ * have been edited and no other copy of the text exists.
  */
-function publishBootstrapForNewPods(fleet: Fleet): Step | undefined {
+function planPublishingBootstrapForNewPods(fleet: Fleet): Step | undefined {
   const { goal: { bootstrap }, forNewPods, persisted: { proven } } = fleet;
   if (forNewPods === undefined || bootstrap === undefined || forNewPods.bootstrap === bootstrap) return undefined;
   return bootstrap === proven.bootstrap || isGoalReached(fleet, ["bootstrap"])
@@ -81,7 +81,7 @@ function publishBootstrapForNewPods(fleet: Fleet): Step | undefined {
  * Returns a step that records a newly failed or timed-out pod. The failure is persisted before the rollback, so that a
  * new leader does not retry the change.
  */
-function detectFailure({ podStates, target }: Rollout, { spec, nowMs }: Fleet): Step | undefined {
+function planRecordingPodFailure({ podStates, target }: Rollout, { spec, nowMs }: Fleet): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of podStates) {
     if (kind !== "in_progress" && kind !== "behind") continue;
     const failure = { pod: pod.name, node: pod.node, target, atMs: nowMs };
@@ -97,7 +97,7 @@ function detectFailure({ podStates, target }: Rollout, { spec, nowMs }: Fleet): 
   return undefined;
 }
 
-function advancePodInProgress({ podStates, aspect, target }: Rollout, spec: FleetSpec): Step | undefined {
+function nextStepForUpdatingPod({ podStates, aspect, target }: Rollout, spec: FleetSpec): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of podStates) {
     if (kind !== "in_progress") continue;
     // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
@@ -126,7 +126,7 @@ function nextRollbackStep(
     let isBack = false;
     if (aspect === "images") {
       const before = { images: getRollbackImages(pod, goal.images!, proven.images) };
-      const progress = computeProgress(pod, "images", before, undefined, []);
+      const progress = computeNextActionForPod(pod, "images", before, undefined, []);
       if (progress.kind === "act") return buildPodChangeStep(pod, progress.action);
       isBack = progress.kind === "there";
     }
@@ -159,7 +159,7 @@ function isServingBootstrap({ slotStatuses }: Pod, digest: string): boolean {
   });
 }
 
-function startNextPod(rollout: Rollout, fleet: Fleet): Step | undefined {
+function planNextPodUpdate(rollout: Rollout, fleet: Fleet): Step | undefined {
   const { podStates, aspect, target, isRollback } = rollout;
   const pods = listPodsToUpdateNext(rollout, fleet.spec);
   const inProgress = podStates.filter(isInProgress).length + (aspect === "template" ? fleet.nodesWithoutPod : 0);
@@ -171,7 +171,7 @@ function startNextPod(rollout: Rollout, fleet: Fleet): Step | undefined {
 
 /** Whether the pod may change regardless of the wave size: on a first installation it serves no traffic yet. */
 function isExemptFromWaves({ pod }: PodRolloutState, { persisted: { proven } }: Fleet): boolean {
-  return proven.bootstrap === undefined && findServingSlot(pod) === undefined;
+  return proven.bootstrap === undefined && findServingContainer(pod) === undefined;
 }
 
 /** Returns the pods that may start the change next. Pods that serve no traffic come first, then by node name. */
@@ -180,7 +180,7 @@ function listPodsToUpdateNext(
   { canary }: FleetSpec,
 ): readonly PodRolloutState[] {
   const behind = podStates.filter(({ kind, progress }) => kind === "behind" && progress.kind === "act");
-  const rank = ({ pod }: PodRolloutState) => findServingSlot(pod) === undefined ? 0 : 1;
+  const rank = ({ pod }: PodRolloutState) => findServingContainer(pod) === undefined ? 0 : 1;
   const sorted = behind.toSorted((one, two) => rank(one) - rank(two) || (one.pod.node < two.pod.node ? -1 : 1));
   if (canary.kind !== "named" || isRollback) return sorted;
   const first = podStates.filter(({ pod, kind }) => canary.nodes.includes(pod.node) && kind !== "silent");

@@ -39,7 +39,7 @@ export const AT_TARGET: Progress = { kind: "there" };
  * Returns what the pod needs next to reach the desired template, bootstrap or images. `approvals` lists the bootstrap
  * approvals that the pod should have, with the one for the desired bootstrap first.
  */
-export function computeProgress(
+export function computeNextActionForPod(
   pod: Pod,
   aspect: Aspect,
   goal: Goal,
@@ -47,18 +47,20 @@ export function computeProgress(
   approvals: readonly string[],
 ): Progress {
   if (aspect === "images") {
-    return goal.images === undefined ? AT_TARGET : computeImageProgress(pod, goal.images, checks);
+    return goal.images === undefined ? AT_TARGET : computeNextImageAction(pod, goal.images, checks);
   }
   if (aspect === "bootstrap") {
-    return goal.bootstrap === undefined ? AT_TARGET : computeBootstrapProgress(pod, goal.bootstrap, checks, approvals);
+    return goal.bootstrap === undefined
+      ? AT_TARGET
+      : computeNextBootstrapAction(pod, goal.bootstrap, checks, approvals);
   }
   if (goal.template === undefined) return AT_TARGET;
   if (pod.differences.length > 0) return { kind: "act", action: { kind: "delete" } };
   return pod.ready ? AT_TARGET : { kind: "wait", for: "the new pod to be Ready" };
 }
 
-/** Returns the slot whose Envoy serves traffic, or undefined if none does. */
-export function findServingSlot({ slotStatuses }: Pod): Slot | undefined {
+/** Returns which of the pod's Envoy containers (slots) serves traffic, or undefined if none does. */
+export function findServingContainer({ slotStatuses }: Pod): Slot | undefined {
   return SLOTS.find((slot) => slotStatuses[slot]?.kind === "serves");
 }
 
@@ -67,15 +69,15 @@ export function isUnreachable({ slotStatuses }: Pod): boolean {
   return SLOTS.every((slot) => slotStatuses[slot] === undefined || slotStatuses[slot].kind === "silent");
 }
 
-function computeBootstrapProgress(
+function computeNextBootstrapAction(
   pod: Pod,
   digest: string,
   checks: CanaryChecks | undefined,
   approvals: readonly string[],
 ): Progress {
-  const slot = findServingSlot(pod);
+  const slot = findServingContainer(pod);
   const status = slot === undefined ? undefined : pod.slotStatuses[slot];
-  if (status?.kind === "serves" && status.bootstrap === digest) return applyCanaryChecks(status, checks);
+  if (status?.kind === "serves" && status.bootstrap === digest) return evaluateCanaryChecks(status, checks);
   const [approval = digest] = approvals;
   const mark = getRetryToken(approval);
   const refused = SLOTS.flatMap((slot) => getRefusals(pod.slotStatuses[slot]))
@@ -91,24 +93,24 @@ function computeBootstrapProgress(
   return { kind: "wait", for: "epochd to load the bootstrap" };
 }
 
-function computeImageProgress(pod: Pod, goal: Images, checks: CanaryChecks | undefined): Progress {
+function computeNextImageAction(pod: Pod, goal: Images, checks: CanaryChecks | undefined): Progress {
   const { images } = pod;
   if (images === undefined) return AT_TARGET;
-  const serving = findServingSlot(pod);
+  const serving = findServingContainer(pod);
   if (serving === undefined) {
     return SLOTS.every((slot) => images[slot] === goal[slot])
       ? { kind: "wait", for: "a slot to serve" }
-      // If neither slot can start its image, there is no serving Envoy to take over from.
+      // If neither of the pod's Envoy containers can start its image, there is no serving Envoy to take over from.
       : { kind: "wait", for: "a slot to serve, so that it can hand over" };
   }
   const other = otherSlot(serving);
   if (images[serving] === goal[serving]) {
     const status = pod.slotStatuses[serving]!;
-    const verdict = status.kind === "serves" ? applyCanaryChecks(status, checks) : AT_TARGET;
+    const verdict = status.kind === "serves" ? evaluateCanaryChecks(status, checks) : AT_TARGET;
     if (verdict.kind !== "there") return verdict;
   }
-  if (images[other] !== goal[other]) return pullAndSetImage(pod, other, goal[other]);
-  const standby = checkStandby(pod, other);
+  if (images[other] !== goal[other]) return planImagePullOrSwap(pod, other, goal[other]);
+  const standby = checkStandbyContainerCanTakeOver(pod, other);
   if (standby !== undefined) return standby;
   if (images[serving] === goal[serving]) return AT_TARGET;
   return pod.activeSlot === other
@@ -117,10 +119,10 @@ function computeImageProgress(pod: Pod, goal: Images, checks: CanaryChecks | und
 }
 
 /**
- * Returns the next step in giving a slot a new image. The image is pulled first, because kubelet stops a container
- * before it pulls the replacement image.
+ * Returns the next step in giving one of the pod's two Envoy containers a new image. The image is pulled first, because
+ * kubelet stops a container before it pulls the replacement image.
  */
-function pullAndSetImage({ images, pulls }: Pod, slot: Slot, image: string): Progress {
+function planImagePullOrSwap({ images, pulls }: Pod, slot: Slot, image: string): Progress {
   const act: Progress = { kind: "act", action: { kind: "set_image", slot, image } };
   if (images?.[otherSlot(slot)] === image) return act;
   const pull = pulls[image];
@@ -136,8 +138,8 @@ function pullAndSetImage({ images, pulls }: Pod, slot: Slot, image: string): Pro
   }
 }
 
-/** Returns a wait or a failure if the slot cannot take over yet, or undefined if it is ready. */
-function checkStandby({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
+/** Returns a wait or a failure if the pod's standby container cannot take over traffic yet, or undefined if it can. */
+function checkStandbyContainerCanTakeOver({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
   const status = slotStatuses[slot];
   if (status?.kind !== "standby_began" || status.able === "unknown") {
     return { kind: "wait", for: `slot ${slot} to stand by` };
@@ -147,8 +149,11 @@ function checkStandby({ slotStatuses }: Pod, slot: Slot): Progress | undefined {
   return { kind: "failed", reason: "SlotUnable", message: `slot ${slot} cannot take over: ${detail}` };
 }
 
-/** Applies the canary checks to a serving slot: its error rate check must pass and the hold period must be over. */
-function applyCanaryChecks(
+/**
+ * Returns whether an updated container has passed, failed or is still in its canary checks: its error rate must be
+ * acceptable, and it must have served for `holdMs`.
+ */
+function evaluateCanaryChecks(
   { verdict, liveForMs }: Extract<SlotStatus, { kind: "serves" }>,
   checks: CanaryChecks | undefined,
 ): Progress {

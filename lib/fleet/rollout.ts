@@ -5,8 +5,8 @@
  */
 
 import { type Aspect, ASPECTS, type Failure, type Fleet, type Goal, type Pod } from "./model.ts";
-import { formatApproval, uniqueApprovals } from "./approval.ts";
-import { computeProgress, findServingSlot, isUnreachable, type Progress } from "./progress.ts";
+import { formatBootstrapApproval, uniqueApprovals } from "./approval.ts";
+import { computeNextActionForPod, findServingContainer, isUnreachable, type Progress } from "./progress.ts";
 
 /** The rollout of one aspect of the goal (template, bootstrap or images) to all pods of a fleet. */
 export interface Rollout {
@@ -48,7 +48,8 @@ export function hasPassedCanaryChecks({ kind, isChecked }: PodRolloutState): boo
 
 /**
  * Returns the rollout in progress, or undefined if every reachable pod matches the goal. A bootstrap rollout goes
- * before an unfinished image rollout, because a slot takeover would also load the new bootstrap.
+ * before an unfinished image rollout, because a container that takes over with a new image would also load the new
+ * bootstrap.
  */
 export function findActiveRollout(fleet: Fleet): Rollout | undefined {
   return listRollouts(fleet).find(({ podStates }) =>
@@ -79,15 +80,15 @@ function listRollouts(fleet: Fleet): readonly Rollout[] {
   const { spec, persisted: { proven } } = fleet;
   const goal = getEffectiveGoal(fleet);
   return ASPECTS.flatMap((aspect) => {
-    const target = formatTarget(aspect, goal);
+    const target = formatRolloutTargetId(aspect, goal);
     if (target === undefined) return [];
     const targetFailures = fleet.persisted.failures.filter((one) => one.target === target);
     // Both timestamps have a resolution of one second. On a tie the resume wins; a node that fails again is recorded
     // again.
     const failures = targetFailures.filter(({ atMs }) => atMs > spec.resumedAtMs);
-    const isRollback = formatTarget(aspect, proven) === target;
+    const isRollback = formatRolloutTargetId(aspect, proven) === target;
     const mark = targetFailures.length > failures.length ? `${spec.resumedAtMs}` : undefined;
-    const approval = aspect === "bootstrap" ? formatApproval(goal.bootstrap!, mark) : undefined;
+    const approval = aspect === "bootstrap" ? formatBootstrapApproval(goal.bootstrap!, mark) : undefined;
     const podStates = fleet.pods.filter((pod) => !pod.terminating || aspect === "template")
       .map((pod) => computePodState(pod, { aspect, goal, target, approval, isRollback, failures }, fleet));
     return [{ aspect, goal, target, approval, isRollback, failures, podStates }];
@@ -106,7 +107,7 @@ export function getEffectiveGoal({ spec, goal, persisted: { proven } }: Fleet): 
  * Returns the string that identifies the desired template, bootstrap or images in annotations and status, or undefined
  * if it is not set.
  */
-export function formatTarget(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
+export function formatRolloutTargetId(aspect: Aspect, { images, bootstrap, template }: Goal): string | undefined {
   if (aspect === "images") return images && `images:${images.a}${images.a === images.b ? "" : `+${images.b}`}`;
   if (aspect === "template") return template && `template:${template}`;
   return bootstrap && `bootstrap:${bootstrap}`;
@@ -126,7 +127,7 @@ function computePodState(
   const sinceMs = Math.max(marker?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
   const isChecked = marker !== undefined;
   const checks = isRollback || !isChecked ? undefined : { holdMs: spec.holdMs };
-  const progress = computeProgress(
+  const progress = computeNextActionForPod(
     pod,
     aspect,
     goal,
@@ -139,15 +140,15 @@ function computePodState(
   if (marker?.arrived === true && !contradictsGoal(pod, aspect, goal)) return withKind("arrived");
   if (marker !== undefined && !marker.arrived) return withKind("in_progress");
   if (isUnreachable(pod)) return withKind("silent");
-  // The pod already had these images, so an unusable standby slot is not a failure of this rollout. A standby also
-  // rejects a bad bootstrap until kubelet delivers the next one.
+  // The pod already had these images, so it is not a failure of this rollout if its standby container cannot take over.
+  // That container also rejects a bad bootstrap until kubelet delivers the next one.
   if (progress.kind === "failed" && progress.reason === "SlotUnable" && !contradictsGoal(pod, aspect, goal)) {
     return { ...withKind("behind"), progress: { kind: "wait", for: `a usable standby: ${progress.message}` } };
   }
   if (progress.kind !== "there") return withKind("behind");
   // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
-  const isChange = !isRollback && formatTarget(aspect, persisted.proven) !== undefined;
+  const isChange = !isRollback && formatRolloutTargetId(aspect, persisted.proven) !== undefined;
   return isNamedCanary && isChange && !isChecked
     ? { ...withKind("behind"), progress: { kind: "act", action: { kind: "check" } } }
     : withKind("arrived");
@@ -157,7 +158,7 @@ function computePodState(
 function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failure[], nowMs: number): PodRolloutState {
   const progress = pod.terminating
     ? { kind: "wait" as const, for: "the old pod to terminate" }
-    : computeProgress(pod, "template", goal, undefined, []);
+    : computeNextActionForPod(pod, "template", goal, undefined, []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
   const sinceMs = isOld ? nowMs : pod.deletionDeadlineMs ?? pod.createdAtMs;
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({
@@ -175,7 +176,7 @@ function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failur
 /** Whether the pod is known to have other images, or to serve another bootstrap, than the goal specifies. */
 function contradictsGoal(pod: Pod, aspect: Aspect, { images, bootstrap }: Goal): boolean {
   if (aspect === "images") return pod.images?.a !== images?.a || pod.images?.b !== images?.b;
-  const slot = findServingSlot(pod);
+  const slot = findServingContainer(pod);
   const status = slot === undefined ? undefined : pod.slotStatuses[slot];
   return status?.kind === "serves" && status.bootstrap !== bootstrap;
 }

@@ -7,7 +7,7 @@
 import * as z from "zod";
 import { findActiveRollout, hasPassedCanaryChecks, isRolloutStopped, type Rollout } from "./rollout.ts";
 import type { Failure, Fleet, PersistedFleetState, Pod, SlotStatus, Step } from "./model.ts";
-import { findServingSlot } from "./progress.ts";
+import { findServingContainer } from "./progress.ts";
 
 const count = z.int().min(0);
 const images = z.object({ a: z.string(), b: z.string() });
@@ -194,12 +194,12 @@ function buildNodeStatusEntry(
   nowMs: number,
   previous: Member | undefined,
 ): Member {
-  const slot = findServingSlot(pod);
+  const slot = findServingContainer(pod);
   const slotStatus = slot === undefined ? pod.slotStatuses.a ?? pod.slotStatuses.b : pod.slotStatuses[slot];
   const podState = rollout?.podStates.find((one) => one.pod === pod);
   const reported: Omit<Member, "node"> = slotStatus === undefined
     ? { state: "silent", problem: "epochd has not been queried yet" }
-    : slotStatusToMember(slotStatus, nowMs);
+    : containerStatusToNodeEntry(slotStatus, nowMs);
   // `liveAt` is derived from two clocks and a network delay, so it jitters. Keep the previous value for the same epoch.
   const isSame = reported.liveAt !== undefined && previous?.epoch === reported.epoch &&
     Math.abs(Date.parse(previous?.liveAt ?? "") - Date.parse(reported.liveAt)) < 10_000;
@@ -213,7 +213,7 @@ function buildNodeStatusEntry(
 }
 
 /** Converts one epochd's status into an entry of `status.members`, without the node name. */
-export function slotStatusToMember(slotStatus: SlotStatus, nowMs: number): Omit<Member, "node"> {
+export function containerStatusToNodeEntry(slotStatus: SlotStatus, nowMs: number): Omit<Member, "node"> {
   if (slotStatus.kind === "silent") return { state: "silent", problem: slotStatus.problem };
   if (slotStatus.kind !== "serves") {
     return { state: "moving", problem: slotStatus.kind === "busy" ? slotStatus.phase : "no slot is serving" };

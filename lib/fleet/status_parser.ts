@@ -61,12 +61,12 @@ function listServices(status: unknown): readonly (readonly [string, unknown])[] 
 
 function parseService(value: unknown): SlotStatus {
   const parsed = serviceSchema.safeParse(value);
-  if (parsed.success) return toSlotStatus(parsed.data);
+  if (parsed.success) return toContainerStatus(parsed.data);
   const { path, message } = parsed.error.issues[0]!;
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-function toSlotStatus({ phase, step, note = "", epochs, verdict, refused }: Service): SlotStatus {
+function toContainerStatus({ phase, step, note = "", epochs, verdict, refused }: Service): SlotStatus {
   const refusals = refused.filter(({ isCurrent }) => isCurrent !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
@@ -82,7 +82,7 @@ function toSlotStatus({ phase, step, note = "", epochs, verdict, refused }: Serv
     drains: epochs.length > 1 || step === "predecessor_drains",
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
-    verdict: toVerdict(verdict),
+    verdict: toErrorRateVerdict(verdict),
     refusals,
   };
 }
@@ -96,7 +96,7 @@ function toRefusedChange({ refusal, bootstrapDigest, mark }: Service["refused"][
   };
 }
 
-function toVerdict(verdict: Service["verdict"]): TrafficVerdict {
+function toErrorRateVerdict(verdict: Service["verdict"]): TrafficVerdict {
   if (verdict === undefined) return { kind: "off" };
   if (verdict.outcome === "awaited") return { kind: "pending" };
   if (verdict.outcome === "good") return { kind: "good" };

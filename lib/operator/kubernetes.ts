@@ -94,7 +94,7 @@ export class Kubernetes {
     return list.items;
   }
 
-  async readWorkload({ kind, name }: Workload): Promise<WorkloadObject> {
+  async readWorkloadWithPods({ kind, name }: Workload): Promise<WorkloadObject> {
     const { namespace } = this;
     const { metadata, spec, status } = kind === "DaemonSet"
       ? await this.#apps.readNamespacedDaemonSet({ name, namespace })
@@ -115,7 +115,7 @@ export class Kubernetes {
   }
 
   /** Replaces all data of a ConfigMap with a single key. */
-  async setConfigMapValue(name: string, key: string, value: string): Promise<void> {
+  async replaceConfigMapData(name: string, key: string, value: string): Promise<void> {
     const body = [{ op: "add", path: "/data", value: { [key]: value } }];
     await this.#core.patchNamespacedConfigMap({ name, namespace: this.namespace, body }, asJsonPatch);
   }
@@ -135,7 +135,7 @@ export class Kubernetes {
     await this.#core.deleteNamespacedPod({ name, namespace: this.namespace, body });
   }
 
-  async setStatus({ metadata: { name, resourceVersion } }: FleetObject, status: FleetStatus): Promise<void> {
+  async replaceFleetStatus({ metadata: { name, resourceVersion } }: FleetObject, status: FleetStatus): Promise<void> {
     const { namespace } = this;
     const place = { group: GROUP, version: VERSION, namespace, plural: PLURAL, name: name! };
     const body = {

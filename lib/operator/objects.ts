@@ -73,12 +73,12 @@ export function isControlledBy({ metadata }: V1Pod, kind: Workload["kind"], work
 }
 
 /** Whether the pod has the two Envoy containers `envoy-a` and `envoy-b`. */
-export function hasSlots({ containers }: V1PodSpec): boolean {
+export function hasTwoEnvoyContainers({ containers }: V1PodSpec): boolean {
   return containers.some(({ name }) => name === slotContainerName("a")) &&
     containers.some(({ name }) => name === slotContainerName("b"));
 }
 
-export function getSlotImages({ containers }: V1PodSpec): Images {
+export function getEnvoyContainerImages({ containers }: V1PodSpec): Images {
   const image = (slot: Slot) => containers.find(({ name }) => name === slotContainerName(slot))?.image ?? "";
   return { a: image("a"), b: image("b") };
 }
@@ -140,8 +140,8 @@ export function toFleetPod(object: V1Pod, template: V1PodTemplateSpec, slotStatu
     ready: isReady(object),
     terminating: metadata.deletionTimestamp !== undefined,
     deletionDeadlineMs: metadata.deletionTimestamp === undefined ? undefined : toUnixMs(metadata.deletionTimestamp),
-    slotStatuses: ignoreReplacedContainer(slotStatuses, status, annotations[REPLACED_CONTAINER_ANNOTATION]),
-    images: hasSlots(spec!) ? getSlotImages(spec!) : undefined,
+    slotStatuses: markReplacedContainerUnreachable(slotStatuses, status, annotations[REPLACED_CONTAINER_ANNOTATION]),
+    images: hasTwoEnvoyContainers(spec!) ? getEnvoyContainerImages(spec!) : undefined,
     activeSlot: active === "a" || active === "b" ? active : undefined,
     pulls: getImagePulls(object, changeMarkers.images),
     approvals: approved?.split(/[\s,]+/).filter((word) => word !== ""),
@@ -154,7 +154,7 @@ export function isReady({ status }: V1Pod): boolean {
   return status?.conditions?.some(({ type, status }) => type === "Ready" && status === "True") ?? false;
 }
 
-function ignoreReplacedContainer(
+function markReplacedContainerUnreachable(
   slotStatuses: Pod["slotStatuses"],
   status: V1PodStatus | undefined,
   replacedContainerId: string | undefined,
@@ -215,7 +215,7 @@ function pullContainerName(image: string, sinceMs: number | undefined): string {
 /**
  * Builds an ephemeral container that exits immediately. It makes kubelet pull `image` without stopping any container.
  */
-export function buildPullContainer(image: string, { metadata, spec }: V1Pod, mark: ChangeMarker | undefined) {
+export function buildImagePrePullContainer(image: string, { metadata, spec }: V1Pod, mark: ChangeMarker | undefined) {
   const { sinceMs } = mark ?? parseChangeMarkers(metadata?.annotations ?? {}).images ?? {};
   const model = spec!.containers.find(({ name }) => name === slotContainerName("a"))!;
   return {
@@ -257,8 +257,8 @@ export function buildPodPatch({ action, mark }: Change, { metadata, status }: V1
 const CONTAINER_FIELDS = ["command", "args", "env", "ports", "resources", "volumeMounts", "securityContext"] as const;
 
 /**
- * Lists the container fields in which a pod does not match its template. Slot images are ignored, as is anything that
- * was injected into the pod, such as tokens and sidecars.
+ * Lists the container fields in which a pod does not match its template. The images of the two Envoy containers are
+ * ignored, as is anything that was injected into the pod, such as tokens and sidecars.
  */
 export function listTemplateDifferences(template: V1PodSpec, pod: V1PodSpec): readonly string[] {
   const lists = ["initContainers", "containers"] as const;

@@ -22,12 +22,12 @@ import {
 } from "./kubernetes.ts";
 import type { OperatorLog } from "./log.ts";
 import {
+  buildImagePrePullContainer,
   buildPodPatch,
-  buildPullContainer,
   type ConfigMapEntry,
   findBootstrapSource,
-  getSlotImages,
-  hasSlots,
+  getEnvoyContainerImages,
+  hasTwoEnvoyContainers,
   toFleetPod,
 } from "./objects.ts";
 
@@ -71,7 +71,7 @@ export class FleetReconciler {
   async #reconcile(object: FleetObject): Promise<ReconcileResult> {
     const read = parseFleetSpec(object.spec);
     if (read.kind === "refused") return await this.#markUnusable(object, read.problem);
-    const workload = await this.kubernetes.readWorkload(read.workload);
+    const workload = await this.kubernetes.readWorkloadWithPods(read.workload);
     const objects = workload.pods;
     const bootstrap = await this.#readBootstrap(workload);
     const published = bootstrap.forNewPods;
@@ -79,7 +79,7 @@ export class FleetReconciler {
       Object.entries(metadata?.annotations ?? {}).some(([key, value]) =>
         key.startsWith("epochd.dev/fleet-") && !value.endsWith(" arrived")
       );
-    const slotStatuses = await this.poller.read(objects, isChanging);
+    const slotStatuses = await this.poller.refreshAndGetStatusLookup(objects, isChanging);
     let fleet: Fleet = {
       spec: read.spec,
       goal: buildDesiredFleetState(workload, bootstrap.text, read.spec.recreate),
@@ -140,7 +140,7 @@ export class FleetReconciler {
         return "changed";
       case "hand_on": {
         const { configMap, key } = bootstrap.forNewPods!;
-        await this.kubernetes.setConfigMapValue(configMap, key, bootstrap.text!);
+        await this.kubernetes.replaceConfigMapData(configMap, key, bootstrap.text!);
         this.log({ kind: "bootstrap_published", fleet: name, bootstrap: step.bootstrap });
         return "changed";
       }
@@ -161,7 +161,7 @@ export class FleetReconciler {
         await this.kubernetes.patchPod(step.pod, buildPodPatch(step, pod));
       }
       if (action.kind === "pull") {
-        await this.kubernetes.addEphemeralContainer(step.pod, buildPullContainer(action.image, pod, mark));
+        await this.kubernetes.addEphemeralContainer(step.pod, buildImagePrePullContainer(action.image, pod, mark));
       }
     }
     this.poller.invalidate(pod);
@@ -211,7 +211,7 @@ export class FleetReconciler {
     const { metadata: { name, generation = 0 }, status: before } = object;
     const status = buildFleetStatus(fleet, step, generation, before);
     if (isSameStatus(status, before)) return;
-    await this.kubernetes.setStatus(object, status);
+    await this.kubernetes.replaceFleetStatus(object, status);
     if (status.phase === before?.phase && status.updated === before.updated) return;
     const { phase, updated, nodes } = status;
     this.log({ kind: "fleet_phase", fleet: name!, phase, updated, nodes });
@@ -222,7 +222,7 @@ export class FleetReconciler {
     const { metadata: { name, generation = 0 }, status: before } = object;
     const status = buildUnusableStatus(problem, generation, Date.now(), before);
     if (!this.isLeader() || isSameStatus(status, before)) return "waits";
-    await this.kubernetes.setStatus(object, status);
+    await this.kubernetes.replaceFleetStatus(object, status);
     this.log({ kind: "fleet_unusable", fleet: name!, problem });
     return "waits";
   }
@@ -236,7 +236,7 @@ function buildDesiredFleetState(
   const spec = template.spec!;
   return {
     bootstrap: bootstrap === undefined ? undefined : sha256(bootstrap),
-    images: isRolledByKubernetes || !hasSlots(spec) ? undefined : getSlotImages(spec),
+    images: isRolledByKubernetes || !hasTwoEnvoyContainers(spec) ? undefined : getEnvoyContainerImages(spec),
     template: isRolledByKubernetes || !recreate ? undefined : sha256(JSON.stringify(spec)).slice(0, 12),
   };
 }

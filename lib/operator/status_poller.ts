@@ -10,11 +10,11 @@ import { getFromRemoteSupervisor, type RemoteAddress } from "../api/client/remot
 import { getErrorMessage } from "../base/errors.ts";
 import type { Slot, SlotStatus } from "../fleet/model.ts";
 import { parseFirstServiceStatus } from "../fleet/status_parser.ts";
-import { hasSlots, isReady } from "./objects.ts";
+import { hasTwoEnvoyContainers, isReady } from "./objects.ts";
 
 /** How to connect and authenticate to the epochd API of the pods. */
 export interface ApiAccess extends Pick<RemoteAddress, "serverName"> {
-  /** The API port of slot a. Slot b listens on the next port. */
+  /** The API port of the pod's first Envoy container (`envoy-a`). The second (`envoy-b`) listens on the next port. */
   readonly port: number;
   readonly authority: () => string | undefined;
   readonly key: () => string;
@@ -41,7 +41,7 @@ export class PodStatusPoller {
    * Refreshes the expired statuses of `pods` and returns a function that looks up a pod's status. Pods for which
    * `isChanging` returns true are polled more often.
    */
-  async read(
+  async refreshAndGetStatusLookup(
     pods: readonly V1Pod[],
     isChanging: (pod: V1Pod) => boolean,
   ): Promise<(pod: V1Pod) => CachedStatus["slotStatuses"]> {
@@ -63,7 +63,7 @@ export class PodStatusPoller {
     }));
     return (pod) => {
       const { atMs, slotStatuses } = this.#cache.get(getUid(pod)) ?? { atMs: 0, slotStatuses: {} };
-      return addCacheAge(slotStatuses, Date.now() - atMs);
+      return addCacheAgeToUptime(slotStatuses, Date.now() - atMs);
     };
   }
 
@@ -73,12 +73,14 @@ export class PodStatusPoller {
   }
 
   async #pollPod(pod: V1Pod): Promise<CachedStatus> {
-    const slots: readonly Slot[] = hasSlots(pod.spec!) ? ["a", "b"] : ["a"];
-    const slotStatuses = await Promise.all(slots.map(async (slot) => [slot, await this.#pollSlot(pod, slot)] as const));
+    const slots: readonly Slot[] = hasTwoEnvoyContainers(pod.spec!) ? ["a", "b"] : ["a"];
+    const slotStatuses = await Promise.all(
+      slots.map(async (slot) => [slot, await this.#pollContainer(pod, slot)] as const),
+    );
     return { atMs: Date.now(), wasReady: isReady(pod), slotStatuses: Object.fromEntries(slotStatuses) };
   }
 
-  async #pollSlot({ status }: V1Pod, slot: Slot): Promise<SlotStatus> {
+  async #pollContainer({ status }: V1Pod, slot: Slot): Promise<SlotStatus> {
     const host = status?.podIP;
     if (host === undefined) return { kind: "silent", problem: "the pod has no IP address yet" };
     const { access } = this;
@@ -101,7 +103,7 @@ export class PodStatusPoller {
 }
 
 /** Adds the age of a cached status to the uptime of each serving epoch. */
-function addCacheAge(slotStatuses: CachedStatus["slotStatuses"], ageMs: number): CachedStatus["slotStatuses"] {
+function addCacheAgeToUptime(slotStatuses: CachedStatus["slotStatuses"], ageMs: number): CachedStatus["slotStatuses"] {
   return Object.fromEntries(
     Object.entries(slotStatuses).map(([slot, slotStatus]) => [
       slot,

@@ -240,7 +240,7 @@ Deno.test({
       ) await api.request("POST", "/api/v1/namespaces/edge/pods", { metadata, spec });
       const config = new KubeConfig();
       config.loadFromFile(api.directory.at("admin.conf"));
-      const { pods } = await new Kubernetes(config, "edge").readWorkload({ kind, name });
+      const { pods } = await new Kubernetes(config, "edge").readWorkloadWithPods({ kind, name });
       assert.deepEqual(pods.map(({ metadata }) => metadata!.name), ["own"]);
     });
 

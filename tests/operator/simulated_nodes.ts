@@ -7,7 +7,7 @@
 import type { V1Pod, V1PodTemplateSpec } from "@kubernetes/client-node";
 import type { Slot, SlotStatus } from "../../lib/fleet/model.ts";
 import { sha256 } from "../../lib/base/content.ts";
-import { ACTIVE_SLOT_ANNOTATION, APPROVALS_ANNOTATION, getSlotImages } from "../../lib/operator/objects.ts";
+import { ACTIVE_SLOT_ANNOTATION, APPROVALS_ANNOTATION, getEnvoyContainerImages } from "../../lib/operator/objects.ts";
 import { makeCertificate } from "../support/certificates.ts";
 import { type Flaw, SimulatedFleet } from "../support/fleet_world.ts";
 import { pause, until } from "../support/until.ts";
@@ -55,7 +55,7 @@ export class SimulatedNodes implements AsyncDisposable {
     bootstrap: string,
     flaws: ReadonlyMap<string, Flaw>,
   ): Promise<SimulatedNodes> {
-    const world = new SimulatedFleet(count, { images: getSlotImages(template.spec!), bootstrap }, flaws);
+    const world = new SimulatedFleet(count, { images: getEnvoyContainerImages(template.spec!), bootstrap }, flaws);
     const nodes = new SimulatedNodes(api, port, world);
     for (const at of world.nodes.keys()) await nodes.#makePod(at, template);
     const status = { desiredNumberScheduled: count, currentNumberScheduled: count, numberReady: count };
@@ -126,7 +126,7 @@ export class SimulatedNodes implements AsyncDisposable {
         const node = this.world.nodes.find(({ name }) => name === pod.spec!.nodeName);
         if (node === undefined || pod.metadata!.deletionTimestamp !== undefined) continue;
         const annotations = pod.metadata!.annotations ?? {};
-        node.images = getSlotImages(pod.spec!);
+        node.images = getEnvoyContainerImages(pod.spec!);
         const active = annotations[ACTIVE_SLOT_ANNOTATION];
         if (active === "a" || active === "b") node.activeSlot = active;
         node.approved = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];

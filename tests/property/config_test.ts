@@ -6,7 +6,7 @@
 import { fastCheckParameters } from "./check.ts";
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { parseConfig } from "../../lib/config/file/file.ts";
+import { parseConfigYaml } from "../../lib/config/file/file.ts";
 import { diffConfigs, isUnchanged } from "../../lib/config/rules/lifecycle.ts";
 import { mergePatch } from "../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../lib/config/load.ts";
@@ -92,7 +92,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
         assert.deepEqual(serializeConfig(again), written, "the running configuration must be valid");
         // epochd does not know about another program's edits to the file until it reloads it.
         if (outcome.persisted && !hasExternalEdit) {
-          const parsed = parseConfig(fixture.readYaml(), "epochd.yaml");
+          const parsed = parseConfigYaml(fixture.readYaml(), "epochd.yaml");
           assert.ok(parsed.kind === "parsed", "the file must be YAML");
           const file = serializeConfig(configSchema.parse(parsed.sections));
           assert.ok(

@@ -1,6 +1,6 @@
 /** The default settings of the core's tests, and the parser for the `settings` line of a transcript. @module */
 
-import { toSettings } from "../../lib/config/core_settings.ts";
+import { toCoreSettings } from "../../lib/config/core_settings.ts";
 import type { Settings } from "../../lib/core/model/settings.ts";
 import { toServiceConfig } from "../../lib/settings/service_config.ts";
 import { defaultServiceName, serviceSchema } from "../../lib/settings/service_schema.ts";
@@ -11,7 +11,7 @@ const defaultConfig = toServiceConfig(
 );
 
 /** epochd's default settings when it runs in a pod, but with fewer allowed Envoy crashes and a longer retry backoff. */
-export const DEFAULTS: Settings = { ...toSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
+export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /**
  * Returns `base` with assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]`

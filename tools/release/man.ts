@@ -4,14 +4,14 @@
  * @module
  */
 import { main } from "../../lib/app/main.ts";
-import { openTerminal } from "../../lib/cli/output/terminal.ts";
+import { createStdioTerminal } from "../../lib/cli/output/terminal.ts";
 import { help as probeHelp } from "../../lib/native/probe/messages.ts";
 import { version } from "../../lib/base/version.ts";
 
 /** Runs an epochd command in this process and returns its standard output. */
 export async function captureEpochdOutput(...args: string[]): Promise<string> {
   let text = "";
-  const terminal = { ...openTerminal(), colour: false, out: (part: string) => void (text += part) };
+  const terminal = { ...createStdioTerminal(), colour: false, out: (part: string) => void (text += part) };
   const code = await main(args, terminal);
   if (code !== 0) throw new Error(`epochd ${args.join(" ")} exited with code ${code}`);
   return text;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hasFlag, splitArgs } from "../../config/rules/envoy_args.ts";
+import { groupArgsIntoFlags, hasFlag } from "../../config/rules/envoy_args.ts";
 
 /** The settings that become Envoy command-line flags. They do not depend on the restart epoch. */
 export interface EpochFlags {
@@ -56,7 +56,9 @@ export function buildValidateArgs(flags: EpochFlags, bootstrapPath: string): str
     "--log-level",
     "--component-log-level",
   ]);
-  const kept = splitArgs(flags.userArgs).filter((item) => !loggingFlags.has(item.flag)).flatMap((item) => item.items);
+  const kept = groupArgsIntoFlags(flags.userArgs).filter((item) => !loggingFlags.has(item.flag)).flatMap((item) =>
+    item.items
+  );
   return [
     "--mode",
     "validate",

@@ -1,5 +1,5 @@
 import * as z from "zod";
-import { exportFieldMeta } from "../../config/fields/json_schema.ts";
+import { convertMetaToSchemaExtensions } from "../../config/fields/json_schema.ts";
 import { version } from "../../base/version.ts";
 import { type Operation, operations, problemType, type ResponseSpec, type SchemaName } from "./operations.ts";
 import { schemas } from "./schemas.ts";
@@ -40,7 +40,7 @@ function toJsonSchema(schema: z.core.$ZodType): Json {
   const { $schema: _, ...json } = z.toJSONSchema(schema, {
     io: "input",
     unrepresentable: "any",
-    override: ({ zodSchema, jsonSchema }) => exportFieldMeta(jsonSchema, z.globalRegistry.get(zodSchema)),
+    override: ({ zodSchema, jsonSchema }) => convertMetaToSchemaExtensions(jsonSchema, z.globalRegistry.get(zodSchema)),
   });
   return json;
 }

@@ -1,5 +1,5 @@
 import type { ChangeDone, ChangeOutcome, ConfigRefusal } from "../../config/rules/change.ts";
-import { refuseChange } from "../../config/rules/change.ts";
+import { buildRefusedChangeOutcome } from "../../config/rules/change.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
 import { isSameValue } from "../../config/rules/lifecycle.ts";
 import type { Sections } from "../../config/load.ts";
@@ -49,7 +49,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
       return handleConfigChange(context, call, (options) =>
         configuration.edit((document, now) => {
           if (!Object.hasOwn(now.services, name)) {
-            return refuseChange("unknown_service", `service ${name} no longer exists`);
+            return buildRefusedChangeOutcome("unknown_service", `service ${name} no longer exists`);
           }
           return { kind: "asked", sections: mergePatch(document, { services: { [name]: body } }) as Sections };
         }, { ...options, source: "patch" }), name);

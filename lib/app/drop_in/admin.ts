@@ -15,7 +15,10 @@ export interface BootstrapTexts {
  * A launcher may request port 0 and read the port from `--admin-address-path`. In that case all epochs use one free
  * port. Otherwise the admin listens on `socketPath`.
  */
-export function addAdminAddress({ file, configYaml }: BootstrapTexts, socketPath: string): string | undefined {
+export function buildConfigYamlWithAdminAddress(
+  { file, configYaml }: BootstrapTexts,
+  socketPath: string,
+): string | undefined {
   const bootstrap = parseBootstrap(file?.text ?? "{}", file?.path ?? "", configYaml);
   if (bootstrap.kind !== "parsed" || bootstrap.admin.kind === "found") return undefined;
   const { anyPortOf } = bootstrap.admin;

@@ -10,7 +10,7 @@ import { FileLock } from "../../adapters/files/flock.ts";
 import { readText } from "../../base/content.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
-import { addAdminAddress } from "./admin.ts";
+import { buildConfigYamlWithAdminAddress } from "./admin.ts";
 import type { SupervisedArgs } from "./command_line.ts";
 
 /** Registers a cleanup function that runs when `epochd envoy` exits. */
@@ -39,11 +39,11 @@ export async function buildBootstrapFlags(
   if (path !== undefined) {
     // Ignore a read error here. Loading the configuration reports it.
     const text = await readText(absolutePath(path)).catch(() => "");
-    const yaml = addAdminAddress({ file: { path, text }, configYaml }, socket) ?? configYaml;
+    const yaml = buildConfigYamlWithAdminAddress({ file: { path, text }, configYaml }, socket) ?? configYaml;
     return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
   }
   if (configYaml === undefined) return { "envoy-arg": args };
-  const text = addAdminAddress({ configYaml }, socket) ?? configYaml;
+  const text = buildConfigYamlWithAdminAddress({ configYaml }, socket) ?? configYaml;
   return { "envoy-config": await writeInlineBootstrap(stateDir, text, onExit), "envoy-arg": args };
 }
 

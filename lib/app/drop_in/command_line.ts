@@ -6,7 +6,7 @@
 
 import { formatDuration } from "../../base/duration.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
-import { splitArgs } from "../../config/rules/envoy_args.ts";
+import { groupArgsIntoFlags } from "../../config/rules/envoy_args.ts";
 import { ENVOY_FLAGS } from "../../config/rules/envoy_flags.ts";
 import { formatProblemValue, type Problem } from "../../config/rules/problem.ts";
 
@@ -48,7 +48,7 @@ const CONSUMED_FLAGS = ["--config-yaml", "--cpuset-threads"];
 export function translateEnvoyArgs(args: readonly string[], hasBaseId = false): TranslatedArgs {
   const given = new Map<string, string | undefined>();
   const passed: string[] = [];
-  for (const { flag, value, items } of splitArgs(args)) {
+  for (const { flag, value, items } of groupArgsIntoFlags(args)) {
     if (flag === "--" || flag === "--ignore_rest") break;
     // Envoy's parser acts on these flags immediately and ignores the remaining arguments.
     if (flag === "--version" || flag === "--help" || flag === "-h") return { kind: "envoy_alone" };
@@ -63,7 +63,7 @@ export function translateEnvoyArgs(args: readonly string[], hasBaseId = false): 
       : given.has(name) && known?.repeatable !== true
       ? "it once: Envoy refuses a repeated flag"
       : undefined;
-    if (wrong !== undefined) return refuseFlag(flag, undefined, wrong);
+    if (wrong !== undefined) return buildInvalidFlagResult(flag, undefined, wrong);
     given.set(name, value);
     if (!(name in EQUIVALENT_FLAGS || CONSUMED_FLAGS.includes(name) || known?.reserved !== undefined)) {
       passed.push(...items);
@@ -85,10 +85,10 @@ function translateToRunFlags(
   passThroughArgs: readonly string[],
 ): TranslatedArgs {
   const epoch = envoyFlags.get("--restart-epoch") ?? "0";
-  if (epoch !== "0") return refuseFlag("--restart-epoch", epoch, "0: epochd numbers the epochs");
+  if (epoch !== "0") return buildInvalidFlagResult("--restart-epoch", epoch, "0: epochd numbers the epochs");
   const socketPath = envoyFlags.get("--socket-path");
   if (socketPath !== undefined) {
-    return refuseFlag(
+    return buildInvalidFlagResult(
       "--socket-path",
       socketPath,
       "none: epochd chooses the hot restart sockets (EPOCHD_HOT_RESTART_SOCKETS)",
@@ -133,8 +133,8 @@ interface Times {
  */
 function deriveDrainTimes(drainText: string | undefined, parentText: string | undefined): Times | Refused {
   const [drain, parent] = [drainText, parentText].map((text) => text === undefined ? undefined : parseSeconds(text));
-  if (Number.isNaN(drain)) return refuseFlag("--drain-time-s", drainText, "whole seconds");
-  if (Number.isNaN(parent)) return refuseFlag("--parent-shutdown-time-s", parentText, "whole seconds");
+  if (Number.isNaN(drain)) return buildInvalidFlagResult("--drain-time-s", drainText, "whole seconds");
+  if (Number.isNaN(parent)) return buildInvalidFlagResult("--parent-shutdown-time-s", parentText, "whole seconds");
   if (drain === undefined && parent === undefined) return {};
   const parentS = Math.max(2, parent ?? Math.ceil(drain! * 3 / 2));
   const drainS = Math.min(parentS - 1, Math.max(1, drain ?? Math.floor(parentS * 2 / 3)));
@@ -153,7 +153,7 @@ function toEpochdLogLevel(envoyLevel = "info"): string {
 
 type Refused = Extract<TranslatedArgs, { kind: "refused" }>;
 
-function refuseFlag(flag: string, value: string | undefined, expected: string): Refused {
+function buildInvalidFlagResult(flag: string, value: string | undefined, expected: string): Refused {
   const problem = {
     where: flag,
     expected: `expected ${expected}`,

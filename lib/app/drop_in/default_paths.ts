@@ -23,7 +23,7 @@ export interface DefaultPaths {
  * launcher may start several Envoys. If no location is usable, returns the first, because the settings may still
  * override it.
  */
-export async function findDefaultPaths(
+export async function createDefaultStateDir(
   baseId: string,
   { runDir = "/run/epochd", tempDir = Deno.env.get("TMPDIR") || "/tmp" } = {},
 ): Promise<DefaultPaths> {

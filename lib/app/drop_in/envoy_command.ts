@@ -10,15 +10,15 @@ import { exec } from "../../adapters/system/libc.ts";
 import { describeError } from "../../base/errors.ts";
 import { absolutePath } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";
-import { chooseBaseId, loadConfigWithBaseId } from "../../cli/run_options.ts";
-import { type FlagValues, toVariableName } from "../../config/fields/flags.ts";
+import { findFreeBaseIdIfAuto, loadConfigWithBaseId } from "../../cli/run_options.ts";
+import { flagToEnvVarName, type FlagValues } from "../../config/fields/flags.ts";
 import { findExecutable } from "../../config/rules/paths.ts";
 import { formatProblem, formatProblemValue, type Problem } from "../../config/rules/problem.ts";
 import { sanitiseLine } from "../../observe/format.ts";
-import { runWithConfig } from "../run_command.ts";
+import { runSupervisorIfConfigValid } from "../run_command.ts";
 import { buildBootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type SupervisedArgs, translateEnvoyArgs } from "./command_line.ts";
-import { type DefaultPaths, findDefaultPaths } from "./default_paths.ts";
+import { createDefaultStateDir, type DefaultPaths } from "./default_paths.ts";
 
 /** The exit code with which Envoy reports a failed start. */
 const EXIT_FAILED = 1;
@@ -32,15 +32,15 @@ const RECURSION_GUARD = "EPOCHD_INSIDE";
 /**
  * Runs Envoy with the given arguments, under a supervisor or directly (as for `--version`). Resolves to the exit code.
  */
-export async function envoyCommand(args: readonly string[], terminal: Terminal): Promise<number> {
+export async function runAsEnvoyDropIn(args: readonly string[], terminal: Terminal): Promise<number> {
   const refuse = (problem: Problem) => {
     terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return EXIT_FAILED;
   };
-  const configuredPath = readFlagVariable("envoy-path") ?? "envoy";
+  const configuredPath = readEnvVarForFlag("envoy-path") ?? "envoy";
   const refuseEnvoy = (why: string, path = configuredPath) =>
     refuse({
-      where: toVariableName("envoy-path"),
+      where: flagToEnvVarName("envoy-path"),
       value: formatProblemValue(path),
       expected: `${why}, expected Envoy's own executable`,
     });
@@ -49,7 +49,7 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
   }
   Deno.env.set(RECURSION_GUARD, "1");
   const envoyPath = findExecutable(configuredPath, Deno.env.get("PATH") ?? "");
-  const translated = translateEnvoyArgs(args, readFlagVariable("base-id") !== undefined);
+  const translated = translateEnvoyArgs(args, readEnvVarForFlag("base-id") !== undefined);
   if (translated.kind === "refused") return refuse(translated.problem);
   if (translated.kind === "supervised") {
     const cleanUps: (() => Promise<void>)[] = [];
@@ -66,8 +66,8 @@ export async function envoyCommand(args: readonly string[], terminal: Terminal):
 }
 
 /** Returns the value of the EPOCHD_* variable for a flag. An empty variable counts as unset. */
-function readFlagVariable(flag: string): string | undefined {
-  return Deno.env.get(toVariableName(flag)) || undefined;
+function readEnvVarForFlag(flag: string): string | undefined {
+  return Deno.env.get(flagToEnvVarName(flag)) || undefined;
 }
 
 /**
@@ -82,20 +82,20 @@ async function superviseEnvoy(
 ): Promise<number | Problem> {
   // Environment variables override flags here: the user sets them for epochd, but cannot change the launcher's flags.
   const flags: SupervisedArgs["flags"] = Object.fromEntries(
-    Object.entries(translated.flags).filter(([flag]) => readFlagVariable(flag) === undefined),
+    Object.entries(translated.flags).filter(([flag]) => readEnvVarForFlag(flag) === undefined),
   );
-  const config = flags["envoy-config"] ?? readFlagVariable("envoy-config");
-  if ((config ?? flags.config ?? readFlagVariable("config") ?? translated.configYaml) === undefined) {
+  const config = flags["envoy-config"] ?? readEnvVarForFlag("envoy-config");
+  if ((config ?? flags.config ?? readEnvVarForFlag("config") ?? translated.configYaml) === undefined) {
     return { where: "--config-path", expected: "missing, and so is --config-yaml" };
   }
   const variables = Deno.env.toObject();
-  const chosen = await chooseBaseId(flags, variables);
-  const baseId = String(chosen ?? flags["base-id"] ?? readFlagVariable("base-id") ?? 0);
-  const [given, socket] = [readFlagVariable("state-dir"), readFlagVariable("api-socket")];
+  const chosen = await findFreeBaseIdIfAuto(flags, variables);
+  const baseId = String(chosen ?? flags["base-id"] ?? readEnvVarForFlag("base-id") ?? 0);
+  const [given, socket] = [readEnvVarForFlag("state-dir"), readEnvVarForFlag("api-socket")];
   // Look for default paths only if one is needed, because the search creates a directory.
   const paths: DefaultPaths = given !== undefined && socket !== undefined
     ? { stateDir: given, apiSocket: socket }
-    : await findDefaultPaths(baseId);
+    : await createDefaultStateDir(baseId);
   const { warning, temporaryDir } = paths;
   if (warning !== undefined) terminal.err(`epochd: ${sanitiseLine(warning)}\n`);
   if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
@@ -106,13 +106,17 @@ async function superviseEnvoy(
   }
   const isInline = config === undefined && translated.configYaml !== undefined;
   const untrusted = isInline ? await prepareStateDir(stateDir) : undefined;
-  if (untrusted !== undefined) return { where: toVariableName("state-dir"), expected: untrusted };
-  const more = (readFlagVariable("envoy-arg") ?? "").split("\n").filter((line) => line !== "");
+  if (untrusted !== undefined) return { where: flagToEnvVarName("state-dir"), expected: untrusted };
+  const more = (readEnvVarForFlag("envoy-arg") ?? "").split("\n").filter((line) => line !== "");
   let bootstrap: FlagValues;
   try {
     bootstrap = await buildBootstrapFlags(translated, config, [...translated.passed, ...more], stateDir, onExit);
   } catch (error) {
-    return { where: toVariableName("state-dir"), value: formatProblemValue(stateDir), expected: describeError(error) };
+    return {
+      where: flagToEnvVarName("state-dir"),
+      value: formatProblemValue(stateDir),
+      expected: describeError(error),
+    };
   }
   const asGiven = await loadConfigWithBaseId({ ...flags, ...bootstrap }, variables, chosen, {
     names: translated.names,
@@ -123,5 +127,5 @@ async function superviseEnvoy(
       "api-socket": paths.apiSocket,
     },
   });
-  return await runWithConfig(asGiven, terminal) === 0 ? 0 : EXIT_FAILED;
+  return await runSupervisorIfConfigValid(asGiven, terminal) === 0 ? 0 : EXIT_FAILED;
 }

@@ -13,7 +13,7 @@ export interface BinariesOptions {
 }
 
 /** Runs `epochd binaries`, which lists a service's uploaded Envoy binaries. Resolves to the exit code. */
-export async function binariesCommand(options: BinariesOptions, terminal: Terminal): Promise<number> {
+export async function listBinariesCommand(options: BinariesOptions, terminal: Terminal): Promise<number> {
   const client = createApiClient(options.socket);
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
@@ -30,7 +30,7 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
     (binary.sizeBytes / 1_000_000).toFixed(1),
     new Date(binary.atMs).toISOString().slice(0, 19).replace("T", " "),
     binary.signed ? "yes" : "no",
-    getBinaryLabels(binary, trial?.to).join(", "),
+    getBinaryStatusLabels(binary, trial?.to).join(", "),
   ]);
   for (const line of formatTable([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
@@ -40,7 +40,7 @@ export async function binariesCommand(options: BinariesOptions, terminal: Termin
   return exitCode.ok;
 }
 
-function getBinaryLabels(
+function getBinaryStatusLabels(
   { digest, running, current, previous }: StoredBinary,
   unconfirmedDigest: string | undefined,
 ): readonly string[] {

@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
+import { apiSocketOption, getApiSocketPath, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import type { SwitchCommandOptions } from "./push_command.ts";
 import type { Terminal } from "../output/terminal.ts";
@@ -46,11 +46,11 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     .addOption(apiSocketOption())
     .addHelpText("after", pushExamples)
     .action(async (file: string, flags: PushFlags) => {
-      const { pushCommand } = await import("./push_command.ts");
+      const { pushBinaryCommand } = await import("./push_command.ts");
       const { sha256, signature } = flags;
       setExitCode(
-        await pushCommand({
-          ...toSwitchOptions(flags),
+        await pushBinaryCommand({
+          ...toBinarySwitchOptions(flags),
           file,
           sha256,
           signature,
@@ -63,17 +63,17 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     .addOption(apiSocketOption())
     .addHelpText("after", binariesExamples)
     .action(async (flags: SwitchFlags) => {
-      const { binariesCommand } = await import("./binaries_command.ts");
-      const { socket, service, json } = toSwitchOptions(flags);
-      setExitCode(await binariesCommand({ socket, json, service }, terminal));
+      const { listBinariesCommand } = await import("./binaries_command.ts");
+      const { socket, service, json } = toBinarySwitchOptions(flags);
+      setExitCode(await listBinariesCommand({ socket, json, service }, terminal));
     });
 }
 
 /** Converts the flags shared by `push` and `rollback --binary` into command options. */
-export function toSwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
+export function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
   const { wait, service, force, drained, json, reason } = flags;
   return {
-    socket: getApiSocket(flags),
+    socket: getApiSocketPath(flags),
     force: force === true,
     drained: drained === true,
     json: json === true,

@@ -14,7 +14,7 @@ import { chooseService } from "../choose_service.ts";
 import { waitForRestarts } from "../output/request_progress.ts";
 import { printDrainedRestartImpact } from "../commands/restart_command.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
-import { formatQueueStatus } from "../output/waiting_text.ts";
+import { explainQueuedRestart } from "../output/waiting_text.ts";
 import { describeError } from "../../base/errors.ts";
 
 export interface SwitchCommandOptions {
@@ -50,7 +50,7 @@ const BUFFER_BYTES = 262_144;
 const MAX_SIGNATURE_BYTES = 4_096;
 
 /** Runs `epochd push` and resolves to the exit code. */
-export async function pushCommand(options: PushOptions, terminal: Terminal): Promise<number> {
+export async function pushBinaryCommand(options: PushOptions, terminal: Terminal): Promise<number> {
   const source = await openUploadSource(options);
   if (typeof source === "string") {
     terminal.err(`error: ${sanitiseLine(source)}\n`);
@@ -136,7 +136,7 @@ async function reportBinarySwitch(
       ? `already current: service ${service} runs ${what}`
       : waiting === undefined
       ? `accepted: service ${service}, ${what}, request ${request}`
-      : `queued: service ${service}, ${what}, request ${request}: ${formatQueueStatus(waiting)}`;
+      : `queued: service ${service}, ${what}, request ${request}: ${explainQueuedRestart(waiting)}`;
     terminal.out(json ? `${JSON.stringify(response)}\n` : `${message}\n`);
     return exitCode.ok;
   }

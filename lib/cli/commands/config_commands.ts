@@ -12,8 +12,13 @@ import { findClosestMatch } from "../../base/closest_match.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import { sanitiseLine } from "../../observe/format.ts";
-import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
-import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
+import { apiSocketOption, createClientWithAuditReason, getApiSocketPath } from "../options.ts";
+import {
+  addConfigChangeOptions,
+  type ChangeFlags,
+  printConfigChangeResult,
+  toChangeRequest,
+} from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import type { Terminal } from "../output/terminal.ts";
@@ -27,9 +32,9 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
     .argument("[FIELD]", "dotted path, such as services.edge.drain_time or services.edge")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (field: string | undefined, flags: ChangeFlags) =>
-      setExitCode(await getConfig(field, flags, terminal))
+      setExitCode(await printRunningConfig(field, flags, terminal))
     );
-  addChangeOptions(
+  addConfigChangeOptions(
     parent.command("set").description(
       "change settings; dynamic settings apply immediately, others trigger a hot restart",
     )
@@ -40,13 +45,13 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
     true,
   ).addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (fields: readonly string[], flags: ChangeFlags) =>
-      setExitCode(await setConfig(fields, flags, terminal))
+      setExitCode(await patchRunningConfig(fields, flags, terminal))
     );
   parent.command("diff").description("show what would change if epochd.yaml or another file were applied")
     .argument("[FILE]", "file to compare with (default: the supervisor's epochd.yaml)")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", diffExamples)
     .action(async (file: string | undefined, flags: ChangeFlags) =>
-      setExitCode(await diffConfig(file, flags, terminal))
+      setExitCode(await printDiffAgainstRunningConfig(file, flags, terminal))
     );
   parent.command("schema").description("print the JSON Schema of epochd.yaml")
     .addHelpText("after", examples)
@@ -60,8 +65,8 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
     .action(async (file: string, flags: ChangeFlags) => setExitCode(await validateConfig(file, flags, terminal)));
 }
 
-async function getConfig(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const response = await createApiClient(getApiSocket(flags)).config();
+async function printRunningConfig(field: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const response = await createApiClient(getApiSocketPath(flags)).config();
   if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
   const value = field === undefined ? response.value : getValueAtPath(response.value, field.split("."));
   if (value === undefined) return reportUnknownField(field!, response.value, terminal);
@@ -87,7 +92,7 @@ function listFieldPaths(value: unknown, depth: number): readonly string[] {
   );
 }
 
-async function setConfig(fields: readonly string[], flags: ChangeFlags, terminal: Terminal): Promise<number> {
+async function patchRunningConfig(fields: readonly string[], flags: ChangeFlags, terminal: Terminal): Promise<number> {
   let patch: unknown = {};
   for (const text of fields) {
     const equals = text.indexOf("=");
@@ -99,8 +104,8 @@ async function setConfig(fields: readonly string[], flags: ChangeFlags, terminal
     const value = parseFieldValue(text.slice(equals + 1));
     patch = mergePatchKeepingNull(patch, path.reduceRight<unknown>((inner, key) => ({ [key]: inner }), value));
   }
-  return reportChange(
-    await connectWithReason(flags).patchConfig(patch, toChangeRequest(flags)),
+  return printConfigChangeResult(
+    await createClientWithAuditReason(flags).patchConfig(patch, toChangeRequest(flags)),
     flags.json === true,
     terminal,
   );
@@ -130,8 +135,12 @@ function parseFieldValue(text: string): unknown {
 
 const DRY_RUN: ConfigChangeParams = { wait: "accepted", dryRun: true, force: false };
 
-async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const client = createApiClient(getApiSocket(flags));
+async function printDiffAgainstRunningConfig(
+  file: string | undefined,
+  flags: ChangeFlags,
+  terminal: Terminal,
+): Promise<number> {
+  const client = createApiClient(getApiSocketPath(flags));
   const json = flags.json === true;
   let response;
   if (file === undefined) {
@@ -145,14 +154,14 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
     }
     response = await client.reload(DRY_RUN);
   } else {
-    const [{ readConfigFile }, { attributeToFile, formatProblem }] = await Promise.all([
+    const [{ readConfigFile }, { replaceConfigFlagWithFileName, formatProblem }] = await Promise.all([
       import("../../config/file/file.ts"),
       import("../../config/rules/problem.ts"),
     ]);
     const read = await readConfigFile(file);
     if (read.kind === "refused") {
       for (const problem of read.problems) {
-        terminal.err(`error: ${sanitiseLine(formatProblem(attributeToFile(problem)))}\n`);
+        terminal.err(`error: ${sanitiseLine(formatProblem(replaceConfigFlagWithFileName(problem)))}\n`);
       }
       return exitCode.usage;
     }
@@ -175,7 +184,7 @@ async function diffConfig(file: string | undefined, flags: ChangeFlags, terminal
 }
 
 async function validateConfig(file: string, flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const [{ loadRunConfig }, { attributeToFile, formatProblem }] = await Promise.all([
+  const [{ loadRunConfig }, { replaceConfigFlagWithFileName, formatProblem }] = await Promise.all([
     import("../../config/load.ts"),
     import("../../config/rules/problem.ts"),
   ]);
@@ -183,7 +192,7 @@ async function validateConfig(file: string, flags: ChangeFlags, terminal: Termin
   if (loaded.kind === "refused") {
     // Show the path as the user typed it.
     const given = (text: string) => text.replace(absolutePath(file), file);
-    const problems = loaded.problems.map(attributeToFile).map((problem) => ({
+    const problems = loaded.problems.map(replaceConfigFlagWithFileName).map((problem) => ({
       ...problem,
       where: given(problem.where),
     }));

@@ -17,7 +17,7 @@ import { runDoctorChecks } from "../../doctor/run_checks.ts";
 import type { CheckedService, Finding, ServingEnvoy } from "../../doctor/check.ts";
 import { sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
-import { getApiSocket } from "../options.ts";
+import { getApiSocketPath } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { addRunOptions, getFlagValues, loadConfigFromFlags } from "../run_options.ts";
@@ -36,7 +36,7 @@ interface Flags {
 const NON_SERVICE_FLAGS = new Set(["service", "json", "api-socket", "watch-epochd-yaml"]);
 
 /** Defines the flags and the action of `epochd doctor`. */
-export function addDoctorOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
+export function defineDoctorCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--service <NAME>", "check only this service").option("--json", "print the result as JSON");
   addRunOptions(command);
   command.addHelpText("after", examples)
@@ -99,8 +99,8 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
     const { loaded } = await loadConfigFromFlags(values, Deno.env.toObject());
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
-  const socketOwner = findUserControllingSocketPath(getApiSocket(flags));
-  const client = createApiClient(getApiSocket(flags));
+  const socketOwner = findUserControllingSocketPath(getApiSocketPath(flags));
+  const client = createApiClient(getApiSocketPath(flags));
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
     const code = reportFailure(status, terminal, flags.json === true);

@@ -6,7 +6,7 @@
 
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
-import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
+import { apiSocketOption, getApiSocketPath, reasonOption } from "../options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -21,19 +21,19 @@ interface DrainFlags {
 }
 
 /** Defines the flags and the action of `epochd drain`. */
-export function addDrainOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
+export function defineDrainCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--finish", "terminate the draining epoch now and close its remaining connections")
     .option("--service <NAME>", "name of the service; required if there are several")
     .addOption(reasonOption())
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", drainExamples)
-    .action(async (flags: DrainFlags) => setExitCode(await finishDrain(flags, terminal)));
+    .action(async (flags: DrainFlags) => setExitCode(await terminateDrainingEpoch(flags, terminal)));
 }
 
-async function finishDrain(flags: DrainFlags, terminal: Terminal): Promise<number> {
+async function terminateDrainingEpoch(flags: DrainFlags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
-  const client = createApiClient(getApiSocket(flags), { reason: flags.reason });
+  const client = createApiClient(getApiSocketPath(flags), { reason: flags.reason });
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
   const response = await client.finishDrain(chosen.service);

@@ -39,7 +39,7 @@ type HistoryItem = PastHandoff | PastConfig | PastRefusal;
 export async function historyCommand(options: HistoryOptions, terminal: Terminal): Promise<number> {
   const found = await readHistory(options, terminal);
   if (typeof found === "number") return found;
-  const past = mergeHistory(found, options);
+  const past = filterAndSortHistory(found, options);
   if (options.json) terminal.out(`${JSON.stringify(past)}\n`);
   else if (past.length === 0) terminal.out("no history yet\n");
   else for (const row of formatTable([TABLE_HEADER, ...past.map(toTableRow)])) terminal.out(`${row}\n`);
@@ -65,7 +65,7 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
 }
 
 /** Filters handoffs, configurations and refusals and merges them into one list, newest first. */
-function mergeHistory(
+function filterAndSortHistory(
   { handoffs, configurations, refusals }: History,
   options: HistoryOptions,
 ): readonly HistoryItem[] {

@@ -5,7 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { apiSocketOption, getApiSocket, sinceOption } from "../options.ts";
+import { apiSocketOption, getApiSocketPath, sinceOption } from "../options.ts";
 import type { HistoryOptions } from "./history_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 
@@ -25,7 +25,7 @@ interface Flags {
 /**
  * Registers `events`, `history`, `doctor` and `completions`. Loads the doctor module only if that command is needed.
  */
-export async function addObserveCommands(
+export async function addReadOnlyCommands(
   program: Command,
   isCommandNeeded: (name: string) => boolean,
   terminal: Terminal,
@@ -35,11 +35,11 @@ export async function addObserveCommands(
   addHistoryCommand(program, terminal, setExitCode);
   const doctor = program.command("doctor").description("check for problems that would break the next hot restart");
   if (isCommandNeeded("doctor")) {
-    const { addDoctorOptions } = await import("./doctor_command.ts");
-    addDoctorOptions(doctor, terminal, setExitCode);
+    const { defineDoctorCommand } = await import("./doctor_command.ts");
+    defineDoctorCommand(doctor, terminal, setExitCode);
   }
   program.command("completions").description("print a shell completion script")
-    .argument("<SHELL>", "bash, zsh or fish", parseShell)
+    .argument("<SHELL>", "bash, zsh or fish", validateShellName)
     .addHelpText("after", completionsExamples)
     .action(async (shell: "bash" | "zsh" | "fish") => {
       const { generateCompletions } = await import("../completions.ts");
@@ -62,7 +62,7 @@ function addEventsCommand(program: Command, terminal: Terminal, setExitCode: Set
       const { service, since, follow = false, json = false } = flags;
       setExitCode(
         await eventsCommand({
-          socket: getApiSocket(flags),
+          socket: getApiSocketPath(flags),
           follow,
           json,
           last: flags.last ?? (since === undefined ? 50 : Infinity),
@@ -91,7 +91,7 @@ function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: Se
       const { historyCommand } = await import("./history_command.ts");
       const { service, since, kind, stateDir, json = false } = flags;
       const options: HistoryOptions = {
-        socket: getApiSocket(flags),
+        socket: getApiSocketPath(flags),
         json,
         kind,
         last: flags.last ?? (since === undefined ? 30 : Infinity),
@@ -112,7 +112,7 @@ function parseCount(value: string): number {
   return Number(value);
 }
 
-function parseShell(value: string): string {
+function validateShellName(value: string): string {
   if (["bash", "zsh", "fish"].includes(value)) return value;
   throw new InvalidArgumentError("Expected bash, zsh or fish.");
 }

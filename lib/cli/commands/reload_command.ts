@@ -7,9 +7,14 @@
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import { sanitiseLine, shortDigest } from "../../observe/format.ts";
-import { apiSocketOption, connectWithReason, getApiSocket } from "../options.ts";
-import { toSwitchOptions } from "../binaries/binary_commands.ts";
-import { addChangeOptions, type ChangeFlags, reportChange, toChangeRequest } from "../change_options.ts";
+import { apiSocketOption, createClientWithAuditReason, getApiSocketPath } from "../options.ts";
+import { toBinarySwitchOptions } from "../binaries/binary_commands.ts";
+import {
+  addConfigChangeOptions,
+  type ChangeFlags,
+  printConfigChangeResult,
+  toChangeRequest,
+} from "../change_options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
@@ -18,17 +23,21 @@ import type { Terminal } from "../output/terminal.ts";
 type SetExitCode = (code: number) => void;
 
 /** Defines the flags and the action of `epochd reload`. */
-export function addReloadOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
-  addChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", reloadExamples)
+export function defineReloadCommand(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
+  addConfigChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", reloadExamples)
     .action(async (flags: ChangeFlags) => {
       setExitCode(
-        reportChange(await connectWithReason(flags).reload(toChangeRequest(flags)), flags.json === true, terminal),
+        printConfigChangeResult(
+          await createClientWithAuditReason(flags).reload(toChangeRequest(flags)),
+          flags.json === true,
+          terminal,
+        ),
       );
     });
 }
 
 /** Defines the flags and the action of `epochd rollback`. */
-export function addRollbackOptions(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
+export function defineRollbackCommand(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   command.argument("[TO]", "ID or digest prefix of the configuration (default: the previous one)")
     .option("--list", "list the configurations available for rollback")
     .option("--binary", "roll back the Envoy binary instead of the configuration (see `epochd binaries`)")
@@ -38,7 +47,7 @@ export function addRollbackOptions(command: Command, terminal: Terminal, setExit
     )
     .option("--drained", "with --binary: drain and restart instead of hot restarting, which closes all connections")
     .option("--service <NAME>", "with --binary: name of the service; required if there are several");
-  addChangeOptions(command, true).addOption(apiSocketOption()).addHelpText("after", rollbackExamples)
+  addConfigChangeOptions(command, true).addOption(apiSocketOption()).addHelpText("after", rollbackExamples)
     .action(async (to: string | undefined, flags: ChangeFlags & RollbackFlags) => {
       const problem = checkRollbackFlags(to, flags);
       if (problem !== undefined) {
@@ -47,12 +56,12 @@ export function addRollbackOptions(command: Command, terminal: Terminal, setExit
       }
       if (flags.binary === true) {
         const { rollBackBinaryCommand } = await import("../binaries/push_command.ts");
-        return setExitCode(await rollBackBinaryCommand({ ...toSwitchOptions(flags), to: flags.to }, terminal));
+        return setExitCode(await rollBackBinaryCommand({ ...toBinarySwitchOptions(flags), to: flags.to }, terminal));
       }
-      if (flags.list === true) return setExitCode(await listConfigurations(flags, terminal));
+      if (flags.list === true) return setExitCode(await printConfigHistory(flags, terminal));
       setExitCode(
-        reportChange(
-          await connectWithReason(flags).rollBackConfig(to, toChangeRequest(flags)),
+        printConfigChangeResult(
+          await createClientWithAuditReason(flags).rollBackConfig(to, toChangeRequest(flags)),
           flags.json === true,
           terminal,
         ),
@@ -80,8 +89,8 @@ function checkRollbackFlags(to: string | undefined, flags: ChangeFlags & Rollbac
   return flags.persist === undefined ? undefined : "--persist: cannot be used with --binary";
 }
 
-async function listConfigurations(flags: ChangeFlags, terminal: Terminal): Promise<number> {
-  const response = await createApiClient(getApiSocket(flags)).history();
+async function printConfigHistory(flags: ChangeFlags, terminal: Terminal): Promise<number> {
+  const response = await createApiClient(getApiSocketPath(flags)).history();
   if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
   if (flags.json === true) {
     terminal.out(`${JSON.stringify(response.value)}\n`);

@@ -6,7 +6,7 @@ import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { type AcceptedRequest, waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { formatQueueStatus } from "../output/waiting_text.ts";
+import { explainQueuedRestart } from "../output/waiting_text.ts";
 
 export interface RestartOptions {
   /** The text of --reason, for the audit log. */
@@ -112,7 +112,7 @@ function toRestartRequest({ force, drained, gated = false }: RestartOptions) {
 
 function formatAccepted({ service, request, waiting }: RestartResponse): string {
   const what = `service ${service}, request ${request}`;
-  return waiting === undefined ? `accepted: ${what}\n` : `queued: ${what}: ${formatQueueStatus(waiting)}\n`;
+  return waiting === undefined ? `accepted: ${what}\n` : `queued: ${what}: ${explainQueuedRestart(waiting)}\n`;
 }
 
 async function requestRestartsAndWait(

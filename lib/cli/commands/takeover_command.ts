@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
-import { apiSocketOption, getApiSocket, reasonOption } from "../options.ts";
+import { apiSocketOption, getApiSocketPath, reasonOption } from "../options.ts";
 import { waitOption } from "../change_options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
@@ -26,7 +26,7 @@ interface TakeoverFlags {
 }
 
 /** Defines the flags and the action of `epochd takeover`. */
-export function addTakeoverOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
+export function defineTakeoverCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
   command.addOption(waitOption(until))
     .option("--service <NAME>", "name of the service; required if there are several")
@@ -39,11 +39,11 @@ export function addTakeoverOptions(command: Command, terminal: Terminal, setExit
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", takeoverExamples)
-    .action(async (flags: TakeoverFlags) => setExitCode(await takeoverCommand(flags, terminal)));
+    .action(async (flags: TakeoverFlags) => setExitCode(await takeOverFromOtherContainer(flags, terminal)));
 }
 
-async function takeoverCommand(flags: TakeoverFlags, terminal: Terminal): Promise<number> {
-  const socket = getApiSocket(flags);
+async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Terminal): Promise<number> {
+  const socket = getApiSocketPath(flags);
   const json = flags.json === true;
   const client = createApiClient(socket, { reason: flags.reason });
   const service = await chooseService(client, { ...flags, json }, terminal);

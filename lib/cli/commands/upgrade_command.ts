@@ -19,16 +19,16 @@ import {
 } from "../../install/executable_upgrade.ts";
 import { sanitiseLine } from "../../observe/format.ts";
 import { version as ownVersion } from "../../base/version.ts";
-import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
+import { apiSocketOption, createClientWithAuditReason, getApiSocketPath, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
-import { openProgress, type Progress } from "../output/progress.ts";
+import { type Progress, startProgressDisplay } from "../output/progress.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
-import { followUpgrade, type UpgradeResult } from "../output/upgrade_follow.ts";
+import { pollUntilUpgradeEnds, type UpgradeResult } from "../output/upgrade_follow.ts";
 
 interface Flags {
   readonly to: string;
-  /** False if `--no-install` is given. */
+  /** Whether the new binary replaces the installed epochd file after the upgrade. False if `--no-install` is given. */
   readonly install: boolean;
   readonly dryRun?: true;
   readonly reason?: string;
@@ -37,7 +37,7 @@ interface Flags {
 }
 
 /** Defines the flags and the action of `epochd upgrade`. */
-export function addUpgradeOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
+export function defineUpgradeCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.requiredOption("--to <FILE>", "path of the new epochd binary")
     .option("--no-install", "do not replace the installed binary; the next start runs the old version")
     .option("--dry-run", "run all checks without starting the new epochd")
@@ -45,7 +45,7 @@ export function addUpgradeOptions(command: Command, terminal: Terminal, setExitC
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", upgradeExamples)
-    .action(async (flags: Flags) => setExitCode(await upgradeCommand(flags, terminal)));
+    .action(async (flags: Flags) => setExitCode(await upgradeEpochdCommand(flags, terminal)));
 }
 
 /** The installed epochd binary, and the staged copy that will replace it. */
@@ -55,7 +55,7 @@ interface StagedInstall {
 }
 
 /** Runs `epochd upgrade` and resolves to the exit code. */
-export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<number> {
+export async function upgradeEpochdCommand(flags: Flags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
   if (flags.to === "") {
     terminal.err("error: --to is empty, expected the path of an executable\n");
@@ -68,7 +68,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   };
   const checked = await checkExecutableAndReadVersion(file);
   if (checked.kind === "refused") return refuse(checked.refusal.name, checked.refusal.detail);
-  const client = connectWithReason(flags);
+  const client = createClientWithAuditReason(flags);
   const status = await client.status();
   if (status.kind !== "ok") return reportFailure(status, terminal, json);
   const { pid, version, executable = "" } = status.value;
@@ -96,7 +96,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
     );
     return exitCode.ok;
   }
-  const progress = json ? undefined : openProgress(terminal);
+  const progress = json ? undefined : startProgressDisplay(terminal);
   progress?.step(`${file} is epochd ${checked.version}, ${version} runs with pid ${pid}`, "copying");
   let staging: StagedInstall | undefined;
   if (!skipsInstall) {
@@ -117,7 +117,7 @@ export async function upgradeCommand(flags: Flags, terminal: Terminal): Promise<
   }
   const newPid = response.value.pid ?? 0;
   progress?.step(`epochd ${response.value.version} started with pid ${newPid}`, "taking over");
-  const ended = await followUpgrade({ socket: getApiSocket(flags), oldPid: pid, newPid, progress });
+  const ended = await pollUntilUpgradeEnds({ socket: getApiSocketPath(flags), oldPid: pid, newPid, progress });
   if (ended.kind === "failed") {
     progress?.end();
     if (staging !== undefined && !ended.isAlive) await discardStagedExecutable(staging.staged);

@@ -5,7 +5,7 @@ import { exitCode } from "../exit_code.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 /** Defines `epochd version`, which prints the build information of this binary without contacting a supervisor. */
-export function addVersionOptions(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
+export function defineVersionCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--json", "print the result as JSON").action(({ json }: { json?: true }) => {
     const build = readBuild();
     const info = {

@@ -8,12 +8,12 @@ import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
 import { formatDuration } from "../../observe/format.ts";
-import { apiSocketOption, connectWithReason, getApiSocket, reasonOption } from "../options.ts";
+import { apiSocketOption, createClientWithAuditReason, getApiSocketPath, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatFleetLock } from "../output/status_text.ts";
 import { createPainter, type Paint, type Terminal } from "../output/terminal.ts";
-import { formatQueueStatus } from "../output/waiting_text.ts";
+import { explainQueuedRestart } from "../output/waiting_text.ts";
 import { chooseService } from "../choose_service.ts";
 
 interface GateFlags {
@@ -28,7 +28,7 @@ export function addGateCommands(parent: Command, terminal: Terminal, setExitCode
   parent.addHelpText("after", examples);
   parent.command("status").description("show this node's fleet lock and any hot restart that is waiting for approval")
     .option("--json", "print the result as JSON").addOption(apiSocketOption()).addHelpText("after", examples)
-    .action(async (flags: GateFlags) => setExitCode(await printGateStatus(flags, terminal)));
+    .action(async (flags: GateFlags) => setExitCode(await printFleetLockStatus(flags, terminal)));
   parent.command("release").description(
     "release this node's fleet lock, even after a failed handoff, so that other nodes can proceed",
   )
@@ -40,8 +40,8 @@ export function addGateCommands(parent: Command, terminal: Terminal, setExitCode
     .action(async (flags: GateFlags) => setExitCode(await releaseFleetLock(flags, terminal)));
 }
 
-async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<number> {
-  const response = await createApiClient(getApiSocket(flags)).status();
+async function printFleetLockStatus(flags: GateFlags, terminal: Terminal): Promise<number> {
+  const response = await createApiClient(getApiSocketPath(flags)).status();
   if (response.kind !== "ok") return reportFailure(response, terminal, flags.json === true);
   const services = Object.entries(response.value.services);
   if (flags.json) {
@@ -54,23 +54,25 @@ async function printGateStatus(flags: GateFlags, terminal: Terminal): Promise<nu
     return exitCode.ok;
   }
   const paint = createPainter(terminal.colour);
-  for (const [name, service] of services) terminal.out(`${paint("bold", name)}: ${formatGateStatus(service, paint)}\n`);
+  for (const [name, service] of services) {
+    terminal.out(`${paint("bold", name)}: ${formatFleetLockAndQueuedRestart(service, paint)}\n`);
+  }
   return exitCode.ok;
 }
 
-function formatGateStatus({ gate, waiting }: ServiceStatus, paint: Paint): string {
+function formatFleetLockAndQueuedRestart({ gate, waiting }: ServiceStatus, paint: Paint): string {
   if (gate === undefined) return "has no gate (--gate-url, --gate-approved)";
   const lockText = formatFleetLock(gate, paint);
   if (waiting?.reason !== "gate") return `${lockText}, no restart is waiting`;
   const { sources, forMs } = waiting;
   return `${lockText}\n  a restart triggered by ${sources.join(", ")} has waited ${formatDuration(forMs)}: ${
-    formatQueueStatus(waiting)
+    explainQueuedRestart(waiting)
   }`;
 }
 
 async function releaseFleetLock(flags: GateFlags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
-  const client = connectWithReason(flags);
+  const client = createClientWithAuditReason(flags);
   const chosen = await chooseService(client, { ...flags, json }, terminal);
   if (typeof chosen === "number") return chosen;
   const response = await client.releaseFleetLock(chosen.service);

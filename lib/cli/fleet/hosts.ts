@@ -3,7 +3,7 @@ import { readTextSync } from "../../base/content.ts";
 import { describeError, getErrorMessage } from "../../base/errors.ts";
 import { type ListenAddress, parseListenAddress } from "../../settings/address.ts";
 import { parseFirstServiceStatus, parseServiceStatuses } from "../../fleet/status_parser.ts";
-import { type Member, slotStatusToMember } from "../../fleet/status.ts";
+import { containerStatusToNodeEntry, type Member } from "../../fleet/status.ts";
 
 /** The flags of `epochd fleet status --hosts`. Each value is a file path. */
 export interface HostsFlags {
@@ -69,8 +69,12 @@ export async function queryHosts(flags: HostsFlags): Promise<HostsResult> {
  */
 function toFleetMembers(node: string, status: unknown): readonly Member[] {
   const readings = parseServiceStatuses(status);
-  if (readings.size < 2) return [{ node, ...slotStatusToMember(parseFirstServiceStatus(status), Date.now()) }];
-  return [...readings].map(([service, reading]) => ({ node, service, ...slotStatusToMember(reading, Date.now()) }));
+  if (readings.size < 2) return [{ node, ...containerStatusToNodeEntry(parseFirstServiceStatus(status), Date.now()) }];
+  return [...readings].map(([service, reading]) => ({
+    node,
+    service,
+    ...containerStatusToNodeEntry(reading, Date.now()),
+  }));
 }
 
 interface HostEntry extends Pick<ListenAddress, "host" | "port"> {

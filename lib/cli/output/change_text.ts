@@ -2,7 +2,7 @@ import type { ConfigChangeResponse } from "../../api/client/client.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import { formatCount, formatDuration } from "../../observe/format.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
-import { formatQueueStatus } from "./waiting_text.ts";
+import { explainQueuedRestart } from "./waiting_text.ts";
 
 /** The additional fields of a service's result when the request waited for the new epoch. */
 interface WaitResult {
@@ -38,7 +38,7 @@ export function formatConfigChange(changed: ConfigChangeResponse, terminal: Term
       : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${formatDuration(tookMs)}`}${
         outcome === "drained" ? `, epoch ${from} has exited` : verdict === undefined ? "" : `, verdict: ${verdict}`
       }`;
-    const queued = service.waiting === undefined ? "" : `, queued: ${formatQueueStatus(service.waiting)}`;
+    const queued = service.waiting === undefined ? "" : `, queued: ${explainQueuedRestart(service.waiting)}`;
     return `  ${name} ${actions[service.action]}${connections}${epochs}${queued}`;
   });
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this configuration is already running\n`;

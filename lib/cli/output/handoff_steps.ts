@@ -26,7 +26,7 @@ type Stage = "elsewhere" | "waiting" | "running" | "draining";
  * Returns a function that takes the event stream's records in order and returns a progress step for those that belong
  * to this request.
  */
-export function createStepTracker(
+export function createEventToProgressStepMapper(
   service: string,
   request: string,
 ): (record: RecordedFact) => ProgressStep | undefined {

@@ -4,7 +4,7 @@ import { createPainter, type Terminal } from "./terminal.ts";
 export interface Progress {
   /** Prints the completed step `done`, and shows `next` as the current activity. */
   step(done: string, next: string | undefined): void;
-  /** Clears the line with the current activity and stops its timer. */
+  /** Clears the progress line from the terminal and stops redrawing it. */
   end(): void;
 }
 
@@ -13,7 +13,7 @@ const REDRAW_MS = 100;
 /**
  * Starts a progress display that prints one line per step. On a terminal it also shows a timer for the current step.
  */
-export function openProgress(terminal: Terminal, nowMs: () => number = () => performance.now()): Progress {
+export function startProgressDisplay(terminal: Terminal, nowMs: () => number = () => performance.now()): Progress {
   const paint = createPainter(terminal.colour);
   const beganMs = nowMs();
   let current: string | undefined;

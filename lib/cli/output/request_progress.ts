@@ -9,8 +9,8 @@ import { createRestartOutcomeMatcher, type Outcome, type WaitFlagValue } from ".
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "./failure.ts";
-import { createStepTracker } from "./handoff_steps.ts";
-import { openProgress } from "./progress.ts";
+import { createEventToProgressStepMapper } from "./handoff_steps.ts";
+import { startProgressDisplay } from "./progress.ts";
 import { createPainter, type Terminal } from "./terminal.ts";
 
 /** A restart request that the supervisor has accepted. */
@@ -39,10 +39,10 @@ export async function waitForRestarts(
   const followed = accepted.map(({ service, request }) => ({
     label: accepted.length === 1 ? "" : `${service}: `,
     outcomeOf: createRestartOutcomeMatcher(service, request, wait),
-    phaseOf: createStepTracker(service, request),
+    phaseOf: createEventToProgressStepMapper(service, request),
   }));
   const outcomes = new Map<typeof followed[number], Outcome>();
-  const progress = options.json ? undefined : openProgress(terminal);
+  const progress = options.json ? undefined : startProgressDisplay(terminal);
   if (followed.length > 0) {
     for await (const record of options.events.records) {
       for (const one of followed) {
@@ -57,12 +57,12 @@ export async function waitForRestarts(
   }
   progress?.end();
   const codes = followed.map((one, at) =>
-    reportOutcome(accepted[at]!, one.label, outcomes.get(one), options, terminal)
+    printRestartOutcome(accepted[at]!, one.label, outcomes.get(one), options, terminal)
   );
   return Math.max(exitCode.ok, ...codes);
 }
 
-function reportOutcome(
+function printRestartOutcome(
   { service, request }: AcceptedRequest,
   label: string,
   outcome: Outcome | undefined,

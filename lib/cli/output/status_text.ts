@@ -9,7 +9,7 @@ import type { ConfigSummary } from "../../runtime/configuration/config_summary.t
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";
-import { formatQueueStatus } from "./waiting_text.ts";
+import { explainQueuedRestart } from "./waiting_text.ts";
 
 /** Formats a supervisor's status for `epochd status`. `nowMs` is the current Unix time in milliseconds. */
 export function formatStatus(status: SupervisorStatus, nowMs: number, paint: Paint): string {
@@ -54,8 +54,8 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedHotRestartSockets(service.keptSockets)}`);
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
-  if (service.drain !== undefined) lines.push(`  ${formatDrain(service.drain)}`);
-  if (service.verdict !== undefined) lines.push(`  ${formatTrafficCheckResult(service.verdict, paint)}`);
+  if (service.drain !== undefined) lines.push(`  ${formatDrainStatus(service.drain)}`);
+  if (service.verdict !== undefined) lines.push(`  ${formatErrorRateVerdict(service.verdict, paint)}`);
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
@@ -65,7 +65,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.waiting !== undefined) {
     const { sources, forMs } = service.waiting;
     const since = `has waited ${formatDuration(forMs)}`;
-    lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${formatQueueStatus(service.waiting)}`);
+    lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${explainQueuedRestart(service.waiting)}`);
   }
   for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
     const of = [
@@ -78,14 +78,14 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   for (const { subject, mode, content } of service.watch) {
     lines.push(
       `  watching the ${subject === "binary" ? "executable" : subject} by ${formatWatchMode(mode)}: ${
-        formatWatchedContent(content)
+        formatDigestOrError(content)
       }`,
     );
   }
   return lines.join("\n");
 }
 
-function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
+function formatDrainStatus({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
   const why = {
     connections: `drains until it is empty, ${formatCount(connections, "connection")} left`,
     listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
@@ -95,7 +95,7 @@ function formatDrain({ epoch, heldBy, connections, problem }: NonNullable<Servic
   return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${sanitiseLine(problem)}`}`;
 }
 
-function formatTrafficCheckResult(
+function formatErrorRateVerdict(
   { epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus,
   paint: Paint,
 ): string {
@@ -166,7 +166,7 @@ function formatHandoffCounts({ handoffs, refusals }: ServiceStatus): string {
 }
 
 /** Formats a watched file's state, which is either its digest (shortened here) or the reason why it is unusable. */
-function formatWatchedContent(digestOrError: string): string {
+function formatDigestOrError(digestOrError: string): string {
   return /^[0-9a-f]{64}$/.test(digestOrError) ? shortDigest(digestOrError) : sanitiseLine(digestOrError);
 }
 

@@ -23,7 +23,7 @@ export class OutputError extends Error {
 const encoder = new TextEncoder();
 
 /** Returns the process's terminal. Colour is used only on a TTY, and not with NO_COLOR or TERM=dumb. */
-export function openTerminal(): Terminal {
+export function createStdioTerminal(): Terminal {
   const interactive = Deno.stdout.isTerminal();
   let isPipeClosed = false;
   return {

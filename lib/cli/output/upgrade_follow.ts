@@ -12,7 +12,9 @@ export type UpgradeResult =
   | { readonly kind: "failed"; readonly detail: string; readonly isAlive: boolean };
 
 export interface FollowUpgradeOptions {
-  /** The API socket's symlink, which moves from the old supervisor to the new one. */
+  /**
+   * The path of the API socket. It is a symlink, which is repointed from the old supervisor's socket to the new one's.
+   */
   readonly socket: string;
   readonly oldPid: number;
   readonly newPid: number;
@@ -23,7 +25,7 @@ export interface FollowUpgradeOptions {
 }
 
 /** Follows an epochd upgrade until it succeeds or fails. Polls the old supervisor while it runs, then the new one. */
-export async function followUpgrade(
+export async function pollUntilUpgradeEnds(
   { socket, oldPid, newPid, progress, pollIntervalMs = 150, unresponsiveTimeoutMs = 15_000 }: FollowUpgradeOptions,
 ): Promise<UpgradeResult> {
   const location = parseSocketLocation(socket);

@@ -2,7 +2,7 @@ import type { WaitingStatus } from "../../core/status/status.ts";
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 
 /** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
-export function formatQueueStatus(waiting: WaitingStatus): string {
+export function explainQueuedRestart(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
   const text = `${formatQueueReason(waiting)}${
     startsInMs === undefined ? "" : `, starts in about ${formatDuration(startsInMs)}`

@@ -38,7 +38,7 @@ export interface GivenFlag extends Flag {
 export type Variables = Readonly<Record<string, string | undefined>>;
 
 /** Returns the environment variable for a flag: `EPOCHD_DRAIN_TIME` for `drain-time`. */
-export function toVariableName(flag: string): string {
+export function flagToEnvVarName(flag: string): string {
   return `${PREFIX}${flag.toUpperCase().replaceAll("-", "_")}`;
 }
 
@@ -48,7 +48,7 @@ export function toVariableName(flag: string): string {
  *
  * @param names The spelling to use in error messages, for flags that the user gave under another name.
  */
-export function collectGivenFlags(
+export function collectSettingsFromFlagsAndEnv(
   values: FlagValues,
   variables: Variables,
   names: Readonly<Record<string, string>> = {},
@@ -57,14 +57,18 @@ export function collectGivenFlags(
     const { field } = flag;
     const value = values[field.flag];
     if (value !== undefined) {
-      return [{ ...flag, value: convertFlagValue(field, value), source: names[field.flag] ?? `--${field.flag}` }];
+      return [{
+        ...flag,
+        value: convertToNumberIfIntegerSetting(field, value),
+        source: names[field.flag] ?? `--${field.flag}`,
+      }];
     }
-    const source = toVariableName(field.flag);
+    const source = flagToEnvVarName(field.flag);
     const text = variables[source];
     // An empty variable counts as unset, because that is how a container spec clears one.
     return text === undefined || text === ""
       ? []
-      : [{ ...flag, value: convertFlagValue(field, parseVariableValue(field, text)), source }];
+      : [{ ...flag, value: convertToNumberIfIntegerSetting(field, parseEnvVarValue(field, text)), source }];
   });
 }
 
@@ -72,7 +76,7 @@ export function collectGivenFlags(
  * Parses an environment variable: `true` or `false` for a boolean, one item per line for a list. An invalid value is
  * returned unchanged for the schema to reject.
  */
-function parseVariableValue({ form }: FieldDescription, text: string): string | boolean | readonly string[] {
+function parseEnvVarValue({ form }: FieldDescription, text: string): string | boolean | readonly string[] {
   if (form === "list") return text.split("\n").filter((line) => line !== "");
   return form === "switch" && (text === "true" || text === "false") ? text === "true" : text;
 }
@@ -89,8 +93,8 @@ const SERVICE_LINK = /_(?:SERVICE_HOST|SERVICE_PORT|PORT)(?:_|$)/;
  * Returns the unknown EPOCHD_* variables whose names are close to a setting's. Other unknown variables are assumed to
  * belong to another program.
  */
-export function findMistypedVariables(variables: Variables): readonly MistypedVariable[] {
-  const known = [...runFlags.map(({ field }) => toVariableName(field.flag)), CONFIG_VARIABLE];
+export function findMisspelledEnvVars(variables: Variables): readonly MistypedVariable[] {
+  const known = [...runFlags.map(({ field }) => flagToEnvVarName(field.flag)), CONFIG_VARIABLE];
   return Object.keys(variables).flatMap((name) => {
     if (!name.startsWith(PREFIX) || known.includes(name) || SERVICE_LINK.test(name)) return [];
     const meant = findClosestMatch(name.slice(PREFIX.length), known.map((one) => one.slice(PREFIX.length)));
@@ -102,6 +106,9 @@ export function findMistypedVariables(variables: Variables): readonly MistypedVa
  * Converts the value of an integer setting to a number. An invalid value stays a string, so that the error can quote
  * it.
  */
-function convertFlagValue(field: FieldDescription, value: string | boolean | readonly string[]): unknown {
+function convertToNumberIfIntegerSetting(
+  field: FieldDescription,
+  value: string | boolean | readonly string[],
+): unknown {
   return field.form === "integer" && typeof value === "string" && /^[+-]?\d{1,15}$/.test(value) ? Number(value) : value;
 }

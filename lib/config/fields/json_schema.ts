@@ -12,7 +12,7 @@ const INTERNAL_KEYS = ["group", "placeholder", "flag", "expected", "staticWhy", 
 export function configJsonSchema(): JsonSchema {
   const schema = z.toJSONSchema(configSchema, {
     io: "input",
-    override: ({ zodSchema, jsonSchema }) => exportFieldMeta(jsonSchema, z.globalRegistry.get(zodSchema)),
+    override: ({ zodSchema, jsonSchema }) => convertMetaToSchemaExtensions(jsonSchema, z.globalRegistry.get(zodSchema)),
   });
   const { services, ...sections } = schema.properties as Readonly<Record<string, JsonSchema>>;
   annotateWithFlagNames(services!.additionalProperties as JsonSchema, serviceFieldDescriptions);
@@ -28,7 +28,7 @@ function annotateWithFlagNames({ properties = {} }: JsonSchema, fields: readonly
  * Cleans up the setting metadata that zod copies into a JSON Schema: public keys get an `x-` name, and internal keys
  * are removed.
  */
-export function exportFieldMeta(jsonSchema: JsonSchema, meta: unknown): void {
+export function convertMetaToSchemaExtensions(jsonSchema: JsonSchema, meta: unknown): void {
   const { ...given } = (meta ?? {}) as Partial<FieldMeta>;
   for (const [key, name] of Object.entries(EXTENSION_NAMES)) {
     const value = given[key as keyof typeof EXTENSION_NAMES];

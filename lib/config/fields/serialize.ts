@@ -56,11 +56,11 @@ function serializeValue(unit: "ms" | undefined, value: unknown): SerializedValue
   if (typeof value === "number") return unit === "ms" ? formatDuration(value) : value;
   if (typeof value === "string" || typeof value === "boolean") return value;
   if (Array.isArray(value)) return value.map((one) => String(serializeValue(undefined, one)));
-  return serializeObject(value as object);
+  return formatStructuredSetting(value as object);
 }
 
-function serializeObject(value: object): SerializedValue {
-  if ("withinMs" in value || ("kind" in value && value.kind === "off")) return serializeRollback(value as Rollback);
+function formatStructuredSetting(value: object): SerializedValue {
+  if ("withinMs" in value || ("kind" in value && value.kind === "off")) return formatRollbackSetting(value as Rollback);
   if ("percent" in value) return `${value.percent}%`;
   if ("windowMs" in value) {
     const { restarts, windowMs } = value as CrashBudget;
@@ -70,6 +70,6 @@ function serializeObject(value: object): SerializedValue {
   return formatAddress(value as AdminAddress);
 }
 
-function serializeRollback(rule: Rollback): string {
+function formatRollbackSetting(rule: Rollback): string {
   return rule.kind === "off" ? "off" : `on-crash-within ${formatDuration(rule.withinMs)}`;
 }

@@ -31,7 +31,7 @@ export async function readConfigFile(path: string): Promise<FileContent> {
   const text = await readText(path);
   if (typeof text !== "string") return createConfigFileError("--config", path, text.problem);
   const digest = sha256(text);
-  const parsed = parseConfig(text, path);
+  const parsed = parseConfigYaml(text, path);
   return parsed.kind === "parsed"
     ? { kind: "read", sections: parsed.sections, text, digest }
     : { kind: "refused", problems: parsed.problems, digest };
@@ -42,7 +42,7 @@ export type ParsedConfig =
   | { readonly kind: "refused"; readonly problems: readonly Problem[] };
 
 /** Parses the text of epochd.yaml into its top-level sections. `path` is used only in error messages. */
-export function parseConfig(text: string, path: string): ParsedConfig {
+export function parseConfigYaml(text: string, path: string): ParsedConfig {
   // The parser's own duplicate key check is quadratic (yaml 2): a file of 469 KB took 25 s.
   const document = parseDocument(text, { prettyErrors: true, uniqueKeys: false });
   const errors = [...document.errors, ...document.warnings];

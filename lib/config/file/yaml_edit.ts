@@ -33,7 +33,7 @@ export function editYaml(text: string, edits: readonly Edit[]): { readonly text:
     }
     const wanted: unknown = document.toJS();
     if (spliced !== undefined && parsesTo(spliced, wanted)) return { text: spliced };
-    return { text: document.toString({ lineWidth: 0, ...detectStyle(text) }) };
+    return { text: document.toString({ lineWidth: 0, ...detectIndentStyle(text) }) };
   } catch (error) {
     return { why: getErrorMessage(error) };
   }
@@ -52,7 +52,7 @@ interface Replacement {
 function spliceEdits(document: Document, text: string, edits: readonly Edit[]): string | undefined {
   const cuts: Replacement[] = [];
   for (const { dottedKey: path, value } of edits) {
-    const cut = findReplacement(document, text, path, value);
+    const cut = computeTextReplacementForEdit(document, text, path, value);
     if (cut === undefined) return undefined;
     cuts.push(cut);
   }
@@ -63,7 +63,7 @@ function spliceEdits(document: Document, text: string, edits: readonly Edit[]): 
     .reduce((whole, { cut: { from, to, text } }) => whole.slice(0, from) + text + whole.slice(to), text);
 }
 
-function findReplacement(
+function computeTextReplacementForEdit(
   document: Document,
   text: string,
   path: readonly string[],
@@ -75,7 +75,7 @@ function findReplacement(
   const first = map.items[0]!.key;
   if (!isScalar(first) || !first.range) return undefined;
   const indent = first.range[0] - findLineStart(text, first.range[0]);
-  if (value !== undefined && pair !== undefined) return replaceScalar(text, pair, value);
+  if (value !== undefined && pair !== undefined) return computeScalarReplacement(text, pair, value);
   if (value !== undefined) {
     const end = findPairEnd(map.items.at(-1)!);
     if (end === undefined) return undefined;
@@ -96,7 +96,7 @@ function findReplacement(
   };
 }
 
-function replaceScalar(text: string, { value: node }: Pair, value: unknown): Replacement | undefined {
+function computeScalarReplacement(text: string, { value: node }: Pair, value: unknown): Replacement | undefined {
   if (!isScalar(node) || !node.range || node.anchor !== undefined) return undefined;
   if (typeof value !== "string" && typeof value !== "number" && typeof value !== "boolean") return undefined;
   const [from, to] = node.range;
@@ -148,7 +148,7 @@ function setIn(document: Document, path: readonly string[], value: unknown): voi
 }
 
 /** Detects the indentation style of existing YAML text. */
-function detectStyle(text: string): { readonly indent?: number; readonly indentSeq: boolean } {
+function detectIndentStyle(text: string): { readonly indent?: number; readonly indentSeq: boolean } {
   const [, indent] = /^[^\s#-][^\n]*:[^\S\n]*(?:#[^\n]*)?\n(?:[^\S\n]*(?:#[^\n]*)?\n)*( {1,8})\S/m.exec(text) ?? [];
   const isFlush = /^( *)[^\s#-][^\n]*:[^\S\n]*(?:#[^\n]*)?\n\1- /m.test(text);
   return { indentSeq: !isFlush, ...(indent === undefined ? {} : { indent: indent.length }) };

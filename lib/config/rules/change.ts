@@ -39,7 +39,7 @@ export interface ConfigRefusal {
   readonly problems?: readonly Problem[];
   readonly fields?: readonly StaticField[];
   readonly service?: string;
-  /** The name of the preflight's refusal, if preflight failed. */
+  /** The error code of the failed preflight check, such as `binary_missing`. Only set if preflight failed. */
   readonly refusal?: string;
 }
 
@@ -68,7 +68,7 @@ export interface ChangeDone {
 export type ChangeOutcome = ChangeDone | { readonly kind: "refused"; readonly refusal: ConfigRefusal };
 
 /** Builds the outcome of a refused configuration change. */
-export function refuseChange(
+export function buildRefusedChangeOutcome(
   name: ConfigRefusalName,
   detail: string,
   more: Omit<ConfigRefusal, "name" | "detail"> = {},

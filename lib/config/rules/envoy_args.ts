@@ -15,13 +15,13 @@ export interface ArgProblem {
 
 /** Returns the value of the first occurrence of `flag` in Envoy's arguments, or undefined. */
 export function findFlagValue(userArgs: readonly string[], flag: string): string | undefined {
-  return splitArgs(userArgs).find((item) => item.flag === flag)?.value;
+  return groupArgsIntoFlags(userArgs).find((item) => item.flag === flag)?.value;
 }
 
 /** Returns the problem with the first argument that epochd or Envoy would reject, or undefined if all are valid. */
 export function checkEnvoyArgs(userArgs: readonly string[]): ArgProblem | undefined {
   const seen = new Set<string>();
-  for (const { flag, value, items } of splitArgs(userArgs)) {
+  for (const { flag, value, items } of groupArgsIntoFlags(userArgs)) {
     const given = items.join(" ");
     const problem = (expected: string): ArgProblem => ({ field: "--envoy-arg", value: given, expected });
     if (flag === "--" || flag === "--ignore_rest") {
@@ -56,7 +56,7 @@ export interface EnvoyArg {
  * Groups arguments into flags and values as Envoy's parser does (TCLAP, Envoy 1.38 to 1.40). A flag that takes a value
  * consumes the next argument, whatever it looks like. A single argument `--flag value` also counts as both.
  */
-export function splitArgs(args: readonly string[]): EnvoyArg[] {
+export function groupArgsIntoFlags(args: readonly string[]): EnvoyArg[] {
   const found: EnvoyArg[] = [];
   for (let i = 0; i < args.length; i++) {
     const item = args[i] ?? "";
@@ -78,5 +78,5 @@ export function splitArgs(args: readonly string[]): EnvoyArg[] {
 
 /** Whether Envoy's arguments contain `flag`. */
 export function hasFlag(args: readonly string[], flag: string): boolean {
-  return splitArgs(args).some((item) => item.flag === flag);
+  return groupArgsIntoFlags(args).some((item) => item.flag === flag);
 }

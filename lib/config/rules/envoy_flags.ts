@@ -7,7 +7,7 @@
 export interface EnvoyFlag {
   readonly takesValue: boolean;
   readonly repeatable?: boolean;
-  /** The long form of this flag. */
+  /** The long form of a short flag, such as `--log-level` for `-l`. */
   readonly alias?: string;
   /**
    * Set if users may not pass the flag, because epochd sets it or it breaks hot restart. The text completes "expected

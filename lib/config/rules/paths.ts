@@ -33,7 +33,7 @@ export function findExecutable(name: string, searchPath: string): string | undef
  * @param executable The resolved binary, or undefined if it was not found in PATH.
  * @param configuredPath The value of `envoy_path`, for the error message.
  */
-export function checkPaths(
+export function checkBootstrapAndBinaryPaths(
   bootstrap: string,
   executable: string | undefined,
   configuredPath: string,

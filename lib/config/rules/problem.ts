@@ -19,7 +19,7 @@ export interface Problem {
  * Rewrites an error about the `--config` flag so that it names the file instead, for commands that take the file as an
  * argument.
  */
-export function attributeToFile(problem: Problem): Problem {
+export function replaceConfigFlagWithFileName(problem: Problem): Problem {
   const { where, value, expected } = problem;
   return where === "--config" && value !== undefined ? { where: value, expected } : problem;
 }
@@ -47,7 +47,7 @@ const MAX_PROBLEMS = 50;
 /** Converts zod's validation issues into problems, with suggestions for misspelled keys. */
 export function toProblems(issues: readonly z.core.$ZodIssue[], context: IssueContext): readonly Problem[] {
   const problems: Problem[] = [];
-  for (const issue of issues.slice(0, MAX_PROBLEMS)) problems.push(...convertIssue(issue, context));
+  for (const issue of issues.slice(0, MAX_PROBLEMS)) problems.push(...zodIssueToProblems(issue, context));
   const count = issues.reduce((sum, issue) => sum + (issue.code === "unrecognized_keys" ? issue.keys.length : 1), 0);
   return truncateProblems(problems, context.nameOf, count);
 }
@@ -67,7 +67,7 @@ export function truncateProblems(
   return [...problems.slice(0, MAX_PROBLEMS), { where: where === "" ? "configuration" : where, expected }];
 }
 
-function convertIssue(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
+function zodIssueToProblems(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
   if (issue.code === "unrecognized_keys") {
     return issue.keys.slice(0, MAX_PROBLEMS).map((key) => {
       const meant = findClosestMatch(key, context.keysAt(issue.path));

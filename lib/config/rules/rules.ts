@@ -8,7 +8,7 @@ import type { ServiceFields } from "../../settings/service_schema.ts";
 const serviceNamePattern = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/;
 
 /** Checks the rules that involve several settings or several services, which the schema cannot express. */
-export function checkRules(config: ConfigFields, nameOf: SourceNamer): readonly Problem[] {
+export function checkCrossSettingRules(config: ConfigFields, nameOf: SourceNamer): readonly Problem[] {
   const services = Object.entries(config.services);
   const problems: Problem[] = [];
   if (services.length === 0) {

@@ -9,7 +9,8 @@ import { formatDuration } from "../../base/duration.ts";
 import type { ServiceFields } from "../../settings/service_schema.ts";
 
 /**
- * Time that a shutdown needs after the drain, for Envoy to exit and the ready marker to be handed over on a busy node.
+ * Time that a shutdown needs after the drain on a busy node, for Envoy to exit and for the readiness file to pass to
+ * the next supervisor.
  */
 export const STOP_MARGIN_MS = 5_000;
 
@@ -40,7 +41,7 @@ export function findTimingProblems(
     problems.push({
       key: "parent_shutdown_time",
       value: formatDuration(parent_shutdown_time),
-      expected: `must be greater than ${shortenSourceName(nameOf("drain_time"))} (${
+      expected: `must be greater than ${stripConfigPathFromSettingName(nameOf("drain_time"))} (${
         formatDuration(drain_time)
       }), or the old epoch is terminated before it has drained`,
     });
@@ -52,7 +53,9 @@ export function findTimingProblems(
       key: "grace_period",
       value: formatDuration(grace_period),
       expected: `must be greater than ${
-        [...names.map((name) => shortenSourceName(nameOf(name))), formatDuration(STOP_MARGIN_MS)].join(" plus ")
+        [...names.map((name) => stripConfigPathFromSettingName(nameOf(name))), formatDuration(STOP_MARGIN_MS)].join(
+          " plus ",
+        )
       } (${formatDuration(leastMs)}), or kubelet kills ${what}`,
     });
   };
@@ -64,6 +67,6 @@ export function findTimingProblems(
 }
 
 /** Shortens `epochd.yaml: services.edge.drain_time` to `drain_time`. Returns a flag unchanged. */
-function shortenSourceName(name: string): string {
+function stripConfigPathFromSettingName(name: string): string {
   return name.startsWith("--") ? name : name.slice(name.lastIndexOf(".") + 1);
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type ConfigRefusal, refuseChange, type StaticField } from "../../config/rules/change.ts";
+import { buildRefusedChangeOutcome, type ConfigRefusal, type StaticField } from "../../config/rules/change.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
 import {
   type ConfigDiff,
@@ -55,16 +55,20 @@ export function validateAndDiffConfigChange(
   const checked = validateConfigSections(sections, origin, sourceName);
   if (checked.kind === "refused") {
     const { problems } = checked;
-    return refuseChange("config_invalid", `nothing was changed: ${problems.map(formatProblem).join("; ")}`, {
-      problems,
-    });
+    return buildRefusedChangeOutcome(
+      "config_invalid",
+      `nothing was changed: ${problems.map(formatProblem).join("; ")}`,
+      {
+        problems,
+      },
+    );
   }
   const written = serializeConfig(checked.fields);
   const pinned = isApiEdit ? findOverriddenChanges(running, sections, checked.pinned) : [];
   const diff = diffConfigs(running.written, written);
   const guarded = isApiEdit ? findSignatureBypasses(running.written, diff) : [];
   const fields = [...pinned, ...findStaticChanges(diff).map(explainStaticChange), ...guarded];
-  if (fields.length > 0) return refuseChange("static_parameter", formatStaticRefusal(fields), { fields });
+  if (fields.length > 0) return buildRefusedChangeOutcome("static_parameter", formatStaticRefusal(fields), { fields });
   return { kind: "may", requested: { config: checked.config, document: sections, written }, diff };
 }
 
@@ -105,5 +109,5 @@ export async function preflightChange(
   const first = refusals.find((found) => found !== undefined);
   if (first === undefined) return undefined;
   const detail = `nothing was changed: service ${first.name} would not start: ${first.no.detail}`;
-  return refuseChange("preflight_failed", detail, { service: first.name, refusal: first.no.name }).refusal;
+  return buildRefusedChangeOutcome("preflight_failed", detail, { service: first.name, refusal: first.no.name }).refusal;
 }

@@ -5,14 +5,14 @@
  * @module
  */
 
-import { refuseChange } from "../../config/rules/change.ts";
+import { buildRefusedChangeOutcome } from "../../config/rules/change.ts";
 import { computeEdits } from "../../config/file/edits.ts";
-import { parseConfig, readConfigFile } from "../../config/file/file.ts";
+import { parseConfigYaml, readConfigFile } from "../../config/file/file.ts";
 import { diffConfigs, isUnchanged } from "../../config/rules/lifecycle.ts";
 import { type ConfigOrigin, type Sections, validateConfigSections } from "../../config/load.ts";
 import { replaceConfigFile } from "../../config/file/persist.ts";
 import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
-import { attributeToFile, formatProblem } from "../../config/rules/problem.ts";
+import { formatProblem, replaceConfigFlagWithFileName } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
 
@@ -22,7 +22,7 @@ export interface KnownFile {
   readonly written: SerializedConfig;
 }
 
-type Refused = ReturnType<typeof refuseChange>;
+type Refused = ReturnType<typeof buildRefusedChangeOutcome>;
 
 /** Reads and parses the configuration file. Returns a `config_invalid` refusal if that fails. */
 export async function readSections(
@@ -34,8 +34,8 @@ export async function readSections(
   const file = await readConfigFile(path);
   if (file.kind === "read") return file;
   const { problems } = file;
-  const texts = problems.map(attributeToFile).map(formatProblem);
-  const refused = refuseChange("config_invalid", `nothing was changed: ${texts.join("; ")}`, { problems });
+  const texts = problems.map(replaceConfigFlagWithFileName).map(formatProblem);
+  const refused = buildRefusedChangeOutcome("config_invalid", `nothing was changed: ${texts.join("; ")}`, { problems });
   return { ...refused, fileDigest: file.digest ?? "" };
 }
 
@@ -56,18 +56,18 @@ export async function writeBack(
   if (isUnchanged(diff)) return { kind: "same" };
   const now = await readConfigFile(path);
   if (now.digest !== undefined && now.digest !== known.digest) {
-    return refuseChange(
+    return buildRefusedChangeOutcome(
       "config_file_changed",
       `${path} has been edited since epochd loaded it: reload it first, or use --no-persist (API: persist=false)`,
     );
   }
   if (now.kind === "refused") {
-    return refuseChange("config_read_only", `cannot read ${path}: ${now.problems[0]?.expected}`);
+    return buildRefusedChangeOutcome("config_read_only", `cannot read ${path}: ${now.problems[0]?.expected}`);
   }
   const edited = editYaml(now.text, computeEdits(diff, requested.document));
   if ("why" in edited) return buildCannotEditFileRefusal(path, edited.why);
   // Parse the result again, because YAML anchors and merge keys can make an edit affect other fields.
-  const parsed = parseConfig(edited.text, path);
+  const parsed = parseConfigYaml(edited.text, path);
   const checked = parsed.kind === "parsed" ? validateConfigSections(parsed.sections, origin) : undefined;
   if (parsed.kind !== "parsed" || checked?.kind !== "checked") {
     return buildCannotEditFileRefusal(path, "the result would not be a valid configuration");
@@ -77,12 +77,12 @@ export async function writeBack(
     return buildCannotEditFileRefusal(path, "its YAML anchors or merge keys would change the result");
   }
   const done = await replaceConfigFile(path, edited.text, now.digest);
-  if (done.kind === "refused") return refuseChange(done.name, done.detail);
+  if (done.kind === "refused") return buildRefusedChangeOutcome(done.name, done.detail);
   return { kind: "written", file: { digest: done.digest, written }, document: parsed.sections };
 }
 
 function buildCannotEditFileRefusal(path: string, reason: string): Refused {
-  return refuseChange(
+  return buildRefusedChangeOutcome(
     "config_read_only",
     `cannot edit ${path} (${reason}): edit it by hand and reload, or use --no-persist (API: persist=false)`,
   );

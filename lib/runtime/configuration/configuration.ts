@@ -1,4 +1,4 @@
-import { type ChangeDone, type ChangeOutcome, refuseChange } from "../../config/rules/change.ts";
+import { buildRefusedChangeOutcome, type ChangeDone, type ChangeOutcome } from "../../config/rules/change.ts";
 import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/file/history.ts";
 import { type ConfigDiff, diffConfigs, getServiceAction, isUnchanged } from "../../config/rules/lifecycle.ts";
 import type { ConfigOrigin, LoadedConfig, Sections } from "../../config/load.ts";
@@ -119,7 +119,7 @@ export class Configuration {
 
   /** Reports that the watched file cannot be read. The running configuration stays in effect. */
   onFileUnusable(problem: string): void {
-    const refused = refuseChange("config_invalid", `${problem}; keeping the running configuration`);
+    const refused = buildRefusedChangeOutcome("config_invalid", `${problem}; keeping the running configuration`);
     const options = { who: "watched file", source: "file" } as const;
     this.#recordAndLogRefusal(this.#rememberRefusedFile("", refused, options), options);
   }
@@ -146,8 +146,11 @@ export class Configuration {
         if (entry !== undefined) return { kind: "asked", sections: entry.document, why: `rollback to ${entry.id}` };
         const known = entries.map(({ id }) => id).join(", ");
         return to === undefined
-          ? refuseChange("history_unknown", "there is no previous configuration")
-          : refuseChange("history_unknown", `configuration ${to} is not in the history, expected one of: ${known}`);
+          ? buildRefusedChangeOutcome("history_unknown", "there is no previous configuration")
+          : buildRefusedChangeOutcome(
+            "history_unknown",
+            `configuration ${to} is not in the history, expected one of: ${known}`,
+          );
       },
       options,
       false,
@@ -175,9 +178,14 @@ export class Configuration {
     restartAll: boolean,
   ): Promise<ChangeOutcome> {
     const { runningServices, isStopping } = this.options;
-    if (isStopping()) return refuseChange("stopping", "epochd is stopping and no longer accepts configuration changes");
+    if (isStopping()) {
+      return buildRefusedChangeOutcome("stopping", "epochd is stopping and no longer accepts configuration changes");
+    }
     if (options.ifMatch !== undefined && !options.ifMatch(this.digest, this.serviceDigests())) {
-      return refuseChange("etag_differs", `the running configuration has changed (now ${this.digest}): read it again`);
+      return buildRefusedChangeOutcome(
+        "etag_differs",
+        `the running configuration has changed (now ${this.digest}): read it again`,
+      );
     }
     const given = await request(this.#running);
     if (given.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, given, options);
@@ -194,7 +202,7 @@ export class Configuration {
     const { diff, requested } = checked;
     const leaving = diff.added.find((name) => runningServices.getServiceState(name) === "leaving");
     if (leaving !== undefined) {
-      return refuseChange(
+      return buildRefusedChangeOutcome(
         "service_leaving",
         `service ${leaving} was removed and is still draining: add it again after it has stopped`,
         {
@@ -248,7 +256,7 @@ export class Configuration {
     if (configPath === undefined || this.#file === undefined) {
       const nothing = isUnchanged(diffConfigs(this.#running.written, requested.written));
       if (nothing) return { kind: "kept" };
-      return refuseChange(
+      return buildRefusedChangeOutcome(
         "config_no_file",
         "epochd was started without --config, so the change cannot be saved: " +
           "use --no-persist (API: persist=false) to apply it until epochd exits",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { translateEnvoyArgs } from "../../../lib/app/drop_in/command_line.ts";
-import { addAdminAddress } from "../../../lib/app/drop_in/admin.ts";
+import { buildConfigYamlWithAdminAddress } from "../../../lib/app/drop_in/admin.ts";
 import { formatProblem } from "../../../lib/config/rules/problem.ts";
 
 function translateToFlags(...args: string[]): Readonly<Record<string, unknown>> {
@@ -71,13 +71,18 @@ Deno.test("drop-in mode adds an admin address if the bootstrap has none, and pic
   const file = (text: string) => ({ file: { path: "envoy.yaml", text } });
   const makeAdminYaml = (port: number) =>
     `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
-  assert.equal(addAdminAddress(file(makeAdminYaml(9901)), "/admin.sock"), undefined);
-  assert.equal(addAdminAddress({ ...file("{}"), configYaml: makeAdminYaml(9901) }, "/admin.sock"), undefined);
-  assert.equal(addAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
-  const added = JSON.parse(addAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!);
+  assert.equal(buildConfigYamlWithAdminAddress(file(makeAdminYaml(9901)), "/admin.sock"), undefined);
+  assert.equal(
+    buildConfigYamlWithAdminAddress({ ...file("{}"), configYaml: makeAdminYaml(9901) }, "/admin.sock"),
+    undefined,
+  );
+  assert.equal(buildConfigYamlWithAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
+  const added = JSON.parse(
+    buildConfigYamlWithAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!,
+  );
   assert.deepEqual(added, { node: { id: "no" }, admin: { address: { pipe: { path: "/admin.sock", mode: 0o600 } } } });
   const { socket_address } =
-    JSON.parse(addAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
+    JSON.parse(buildConfigYamlWithAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
   assert.equal(socket_address.address, "127.0.0.1");
   assert.ok(socket_address.port_value > 0);
 });

@@ -3,7 +3,7 @@ import { statusCommand } from "../../../lib/cli/commands/status_command.ts";
 import { formatStatus } from "../../../lib/cli/output/status_text.ts";
 import { createPainter } from "../../../lib/cli/output/terminal.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
-import { formatQueueStatus } from "../../../lib/cli/output/waiting_text.ts";
+import { explainQueuedRestart } from "../../../lib/cli/output/waiting_text.ts";
 import type { ServiceStatus, WaitingStatus } from "../../../lib/core/status/status.ts";
 import type { SupervisorStatus } from "../../../lib/runtime/control.ts";
 import { FakeControl } from "../api/support/fake_control.ts";
@@ -88,7 +88,7 @@ Deno.test("the status text counts refusals separately from handoffs", () => {
 });
 
 Deno.test("the status text explains each reason why a trigger is queued, with the delay if known", () => {
-  const text = (waiting: Partial<WaitingStatus>) => formatQueueStatus({ sources: ["api"], forMs: 5, ...waiting });
+  const text = (waiting: Partial<WaitingStatus>) => explainQueuedRestart({ sources: ["api"], forMs: 5, ...waiting });
   assert.deepEqual([
     text({ reason: "jitter", startsInMs: 40_700 }),
     text({ reason: "min_gap", startsInMs: 400 }),

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { findMistypedVariables, runFlags, toVariableName } from "../../../lib/config/fields/flags.ts";
+import { findMisspelledEnvVars, flagToEnvVarName, runFlags } from "../../../lib/config/fields/flags.ts";
 import { chooseHotRestartSockets, MAX_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
 import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -105,8 +105,8 @@ Deno.test("EPOCHD_* variables used internally, by tests or by Kubernetes are not
     ...["EPOCHD_TEST_PROGRAM", "EPOCHD_TEST_LOGS", "EPOCHD_PROPERTY_RUNS", "EPOCHD_FUZZ_RUNS", "EPOCHD_CHAOS_SEED"],
     ...["EPOCHD_SERVICE_HOST", "EPOCHD_SERVICE_PORT", "EPOCHD_PORT", "EPOCHD_PORT_80_TCP", "EPOCHD_API_PORT"],
   ];
-  assert.deepEqual(findMistypedVariables(Object.fromEntries(others.map((name) => [name, "x"]))), []);
-  const settings = runFlags.map(({ field }) => toVariableName(field.flag));
+  assert.deepEqual(findMisspelledEnvVars(Object.fromEntries(others.map((name) => [name, "x"]))), []);
+  const settings = runFlags.map(({ field }) => flagToEnvVarName(field.flag));
   assert.deepEqual(settings.filter((name) => others.includes(name)), []);
   assert.equal(new Set(settings).size, settings.length);
 });

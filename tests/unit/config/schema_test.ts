@@ -4,7 +4,7 @@ import { formatDuration } from "../../../lib/base/duration.ts";
 import { runFlags } from "../../../lib/config/fields/flags.ts";
 import { configSchema } from "../../../lib/config/fields/schema.ts";
 import { defaultServiceName, serviceSchema } from "../../../lib/settings/service_schema.ts";
-import { toSettings } from "../../../lib/config/core_settings.ts";
+import { toCoreSettings } from "../../../lib/config/core_settings.ts";
 import { toServiceConfig } from "../../../lib/settings/service_config.ts";
 
 const minimalService = { envoy_config: "/etc/envoy/envoy.yaml" };
@@ -17,7 +17,7 @@ function assertIncludes<T extends object>(actual: T, expected: Partial<T>): void
 
 Deno.test("every setting with a default reaches the core under its camel-case name", () => {
   const fields = serviceSchema.parse(minimalService);
-  const settings = toSettings(toServiceConfig(defaultServiceName, fields), false);
+  const settings = toCoreSettings(toServiceConfig(defaultServiceName, fields), false);
   for (const { field: { key, unit } } of runFlags.filter(({ section }) => section === "service")) {
     const name = key.replaceAll(/_(.)/g, (_, letter) => letter.toUpperCase()) + (unit === "ms" ? "Ms" : "");
     assert.ok(!(key in fields) || name in settings, name);
@@ -25,7 +25,7 @@ Deno.test("every setting with a default reaches the core under its camel-case na
 });
 
 Deno.test("the schema has the documented defaults", () => {
-  const settings = toSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService)), false);
+  const settings = toCoreSettings(toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService)), false);
   assertIncludes(settings, {
     debounceMs: 500,
     debounceMaxMs: 5_000,
@@ -72,7 +72,7 @@ Deno.test("the schema has the documented defaults", () => {
 });
 
 Deno.test("slot implies cross_pod, and the core's settings include the slot and its failover mode", () => {
-  const settings = toSettings(
+  const settings = toCoreSettings(
     toServiceConfig(defaultServiceName, serviceSchema.parse({ ...minimalService, slot: "a" })),
     true,
   );
@@ -84,7 +84,7 @@ Deno.test("on_supervisor_death: serve implies cross_pod", () => {
     defaultServiceName,
     serviceSchema.parse({ ...minimalService, on_supervisor_death: "serve" }),
   );
-  assert.deepEqual([config.crossPod, toSettings(config, false).crossPod], [true, true]);
+  assert.deepEqual([config.crossPod, toCoreSettings(config, false).crossPod], [true, true]);
 });
 
 Deno.test("every field of the schema is mapped to the service configuration", () => {
@@ -196,7 +196,7 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     verdictInterruptDrain: true,
     retryLimit: 9,
   });
-  const settings = toSettings(toServiceConfig("edge", serviceSchema.parse(given)));
+  const settings = toCoreSettings(toServiceConfig("edge", serviceSchema.parse(given)));
   assert.equal(settings.minGapMs, 0);
   assert.equal(settings.rollbackWithinMs, 30_000);
   assert.equal(settings.crashBudget, 2);

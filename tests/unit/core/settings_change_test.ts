@@ -5,10 +5,10 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { serviceSchema } from "../../../lib/settings/service_schema.ts";
-import { toSettings } from "../../../lib/config/core_settings.ts";
+import { toCoreSettings } from "../../../lib/config/core_settings.ts";
 import { toServiceConfig } from "../../../lib/settings/service_config.ts";
 
-const settings: Settings = toSettings(toServiceConfig("envoy", serviceSchema.parse({ envoy_config: "/x" })), false);
+const settings: Settings = toCoreSettings(toServiceConfig("envoy", serviceSchema.parse({ envoy_config: "/x" })), false);
 
 const epoch: Epoch = {
   attempt: 1,

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { checkBootstrap } from "../../../lib/doctor/bootstrap.ts";
+import { checkUdpListenersAndFetchTimeouts } from "../../../lib/doctor/bootstrap.ts";
 import type { Finding } from "../../../lib/doctor/check.ts";
 import { createFakeMachine } from "./fake_machine.ts";
 
@@ -12,7 +12,7 @@ async function checkBootstrapAndGetFindingLookup(
   const path = host.dir.write("envoy.json", JSON.stringify(bootstrap));
   const service = host.running({}, { envoy_config: path, ...config });
   const identity = { ...service.serving!.identity!, version };
-  const findings = await checkBootstrap({ ...service, serving: { ...service.serving!, identity } });
+  const findings = await checkUdpListenersAndFetchTimeouts({ ...service, serving: { ...service.serving!, identity } });
   return (check: string): Finding => findings.find((finding) => finding.check === check) ?? assert.fail(check);
 }
 
@@ -102,6 +102,8 @@ Deno.test("doctor includes --config-yaml and reports unknown for an unreadable b
   const more = { envoy_args: ["--config-yaml", JSON.stringify(plainUdpBootstrap)] };
   assert.equal((await checkBootstrapAndGetFindingLookup({}, "x/1.39.3/y", more))("udp").verdict, "fail");
   await using host = createFakeMachine();
-  const findings = await checkBootstrap(host.running({}, { envoy_config: host.dir.at("absent.yaml") }));
+  const findings = await checkUdpListenersAndFetchTimeouts(
+    host.running({}, { envoy_config: host.dir.at("absent.yaml") }),
+  );
   assert.deepEqual(findings.map(({ verdict }) => verdict), ["unknown", "unknown"]);
 });

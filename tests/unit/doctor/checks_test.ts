@@ -1,14 +1,17 @@
 import assert from "node:assert/strict";
-import { checkBaseId, checkHotRestartSockets, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
+import { checkBaseId, checkHotRestartSocketKind, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "../../../lib/doctor/files.ts";
 import type { CheckResult } from "../../../lib/doctor/check.ts";
-import { checkMemory } from "../../../lib/doctor/memory.ts";
-import { checkReferencedFiles } from "../../../lib/doctor/referenced_files.ts";
+import { checkMemoryFitsTwoEnvoys } from "../../../lib/doctor/memory.ts";
+import { checkReferencedFilesAreReloaded } from "../../../lib/doctor/referenced_files.ts";
 import { checkSharedMemorySegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
-import { checkStandIn } from "../../../lib/doctor/stand_in.ts";
-import { checkSupervisorDeath, checkTiming } from "../../../lib/doctor/lifecycle.ts";
+import { checkStandInHelperInstalled } from "../../../lib/doctor/stand_in.ts";
+import {
+  checkDrainAndShutdownTimeouts,
+  checkEnvoyOutlivesSupervisorIfConfigured,
+} from "../../../lib/doctor/lifecycle.ts";
 import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
-import { checkThreads, checkWorkers } from "../../../lib/doctor/workers.ts";
+import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "../../../lib/doctor/workers.ts";
 import {
   createFakeMachine,
   ENVOY_PID,
@@ -85,16 +88,16 @@ Deno.test("doctor detects a shared memory segment that is missing, stuck in INIT
 
 Deno.test("doctor warns if the hot restart sockets in use differ from the configured kind", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkHotRestartSockets(host.service()), "ok", /^socket files in .*, not accessible to other users$/);
-  assertFinding(checkHotRestartSockets(host.service({}, { cross_pod: true })), "ok", /^socket files in /);
+  assertFinding(checkHotRestartSocketKind(host.service()), "ok", /^socket files in .*, not accessible to other users$/);
+  assertFinding(checkHotRestartSocketKind(host.service({}, { cross_pod: true })), "ok", /^socket files in /);
   const abstract = { hot_restart_sockets: "abstract" } as const;
-  assertFinding(checkHotRestartSockets(host.service({}, abstract)), "ok", /^abstract sockets: any process/);
+  assertFinding(checkHotRestartSocketKind(host.service({}, abstract)), "ok", /^abstract sockets: any process/);
   assertFinding(
-    checkHotRestartSockets(host.running()),
+    checkHotRestartSocketKind(host.running()),
     "warn",
     /^epoch 4 inherited abstract sockets.*configured: files$/,
   );
-  assertFinding(checkHotRestartSockets(host.running({}, abstract)), "ok", /^abstract sockets/);
+  assertFinding(checkHotRestartSocketKind(host.running({}, abstract)), "ok", /^abstract sockets/);
 });
 
 Deno.test("doctor detects that epochd and Envoy see different /dev/shm mounts", async () => {
@@ -149,7 +152,7 @@ Deno.test("doctor detects that epochd and Envoy are in different network namespa
 Deno.test("doctor detects drain and shutdown times that conflict with each other or with the grace period", async () => {
   await using host = createFakeMachine();
   const checkTimingWith = (config: Record<string, unknown>, inPod = false) =>
-    checkTiming(host.service({ inPod }, config));
+    checkDrainAndShutdownTimeouts(host.service({ inPod }, config));
   assertFinding(checkTimingWith({})[0]!, "ok", /drain_time 30s < parent_shutdown_time 45s, shutdown has no deadline/);
   assertFinding(checkTimingWith({ grace_period: "60s" }, true)[0]!, "ok", /grace_period 60s|grace_period 1m/);
   assertFinding(checkTimingWith({}, true)[0]!, "warn", /grace_period is not set in this pod/);
@@ -165,57 +168,65 @@ Deno.test("doctor detects drain and shutdown times that conflict with each other
 
 Deno.test("doctor compares the worker count with the usable CPUs and with the serving epoch", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkWorkers(host.service()), "ok", /4 workers on 4 usable CPUs/);
+  assertFinding(checkWorkerCount(host.service()), "ok", /4 workers on 4 usable CPUs/);
   assertFinding(
-    checkWorkers(host.service({}, { concurrency: 8 })),
+    checkWorkerCount(host.service({}, { concurrency: 8 })),
     "warn",
     /8 workers on 4 usable CPUs: the workers are throttled/,
   );
-  assertFinding(checkWorkers(host.running({}, { concurrency: 4 })), "fail", /runs 2 workers, the next one would run 4/);
-  assertFinding(checkWorkers(host.running()), "warn", /2 workers on 4 usable CPUs: the CPU limit was raised/);
-  assertFinding(checkWorkers(host.running({}, { concurrency: 2 })), "ok", /2 workers on 4/);
+  assertFinding(
+    checkWorkerCount(host.running({}, { concurrency: 4 })),
+    "fail",
+    /runs 2 workers, the next one would run 4/,
+  );
+  assertFinding(checkWorkerCount(host.running()), "warn", /2 workers on 4 usable CPUs: the CPU limit was raised/);
+  assertFinding(checkWorkerCount(host.running({}, { concurrency: 2 })), "ok", /2 workers on 4/);
   host.write("/proc/self/cgroup", "0::/\n");
   host.write("/proc/self/mountinfo", "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
   host.write("/sys/fs/cgroup/cpu.max", "100000 100000\n");
-  assertFinding(checkWorkers(host.running()), "warn", /2 workers on 1 usable CPU: the workers are throttled/);
+  assertFinding(checkWorkerCount(host.running()), "warn", /2 workers on 1 usable CPU: the workers are throttled/);
 });
 
 Deno.test("doctor checks that pids.max leaves room for the threads of a second Envoy", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkThreads(host.service()), "unknown", /no serving Envoy was found/);
+  assertFinding(checkPidLimitFitsTwoEnvoys(host.service()), "unknown", /no serving Envoy was found/);
   host.write(`/proc/${ENVOY_PID}/status`, "Threads:\t20\n");
-  assertFinding(checkThreads(host.running()), "ok", /20 threads, no limit/);
+  assertFinding(checkPidLimitFitsTwoEnvoys(host.running()), "ok", /20 threads, no limit/);
   host.write("/proc/self/cgroup", "0::/\n");
   host.write("/proc/self/mountinfo", "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
   host.write("/sys/fs/cgroup/pids.max", "64\n");
   host.write("/sys/fs/cgroup/pids.current", "30\n");
-  assertFinding(checkThreads(host.running()), "ok", /room for 34 more/);
+  assertFinding(checkPidLimitFitsTwoEnvoys(host.running()), "ok", /room for 34 more/);
   host.write("/sys/fs/cgroup/pids.current", "50\n");
-  assertFinding(checkThreads(host.running()), "fail", /50 of the 64/);
+  assertFinding(checkPidLimitFitsTwoEnvoys(host.running()), "fail", /50 of the 64/);
 });
 
 Deno.test("doctor checks that two Envoys fit into the memory limit of cgroup v1 and v2", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkMemory(host.service()), "unknown", /no serving Envoy was found/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.service()), "unknown", /no serving Envoy was found/);
   host.write(`/proc/${ENVOY_PID}/status`, "VmRSS:\t  102400 kB\n");
   host.write(`/proc/${EPOCHD_PID}/status`, "VmRSS:\t  51200 kB\n");
   host.write("/proc/meminfo", "MemAvailable:    900000 kB\n");
-  assertFinding(checkMemory(host.running()), "ok", /two epochs of 100 MiB and epochd take 250 MiB; no limit/);
+  assertFinding(
+    checkMemoryFitsTwoEnvoys(host.running()),
+    "ok",
+    /two epochs of 100 MiB and epochd take 250 MiB; no limit/,
+  );
   host.write("/proc/meminfo", "MemAvailable:    90000 kB\n");
-  assertFinding(checkMemory(host.running()), "fail", /88 MiB available/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.running()), "fail", /88 MiB available/);
   host.write(`/proc/${EPOCHD_PID}/cgroup`, "4:memory:/pod/x\n0::/\n");
   host.write("/proc/self/mountinfo", "35 31 0:32 /pod/x /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n");
   const limit = (bytes: number) => host.write("/sys/fs/cgroup/memory/memory.limit_in_bytes", `${bytes}\n`);
   limit(512 * 1_048_576);
-  assertFinding(checkMemory(host.running()), "ok", /250 MiB of 512 MiB/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.running()), "ok", /250 MiB of 512 MiB/);
   limit(270 * 1_048_576);
-  assertFinding(checkMemory(host.running()), "warn", /of 270 MiB/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.running()), "warn", /of 270 MiB/);
   limit(200 * 1_048_576);
-  assertFinding(checkMemory(host.running()), "fail", /the next handoff would run out of memory/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.running()), "fail", /the next handoff would run out of memory/);
   host.write(`/proc/${EPOCHD_PID}/cgroup`, "0::/\n");
   host.write("/proc/self/mountinfo", "41 31 0:38 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n");
   host.write("/sys/fs/cgroup/memory.max", `${200 * 1_048_576}\n`);
-  assertFinding(checkMemory(host.running()), "fail", /of 200 MiB/);
+  assertFinding(checkMemoryFitsTwoEnvoys(host.running()), "fail", /of 200 MiB/);
 });
 
 Deno.test("doctor checks the open file limits of the process and the system", async () => {
@@ -255,7 +266,7 @@ Deno.test("doctor reports whether changes to the files that the bootstrap refere
   await using host = createFakeMachine();
   const { dir } = host;
   const checkBootstrapText = (text: string, more = {}) =>
-    checkReferencedFiles(host.service({}, { envoy_config: dir.write("envoy.yaml", text), ...more }));
+    checkReferencedFilesAreReloaded(host.service({}, { envoy_config: dir.write("envoy.yaml", text), ...more }));
   assertFinding(checkBootstrapText("{}")[0]!, "ok", /refers to no files/);
   const makeLdsYaml = (path: string) => `lds_config: {path_config_source: {path: ${path}}}\n`;
   assertFinding(checkBootstrapText("a: {filename: /etc/tls.crt}")[0]!, "ok", /reads \/etc\/tls\.crt only at startup/);
@@ -295,20 +306,32 @@ Deno.test("doctor checks that the state directory and ready marker are writable,
 Deno.test("doctor warns if epochd-stand-in is missing or not executable", async () => {
   await using host = createFakeMachine();
   const program = host.dir.write("epochd-stand-in", "");
-  assertFinding(checkStandIn(program), "warn", /cannot be executed/);
+  assertFinding(checkStandInHelperInstalled(program), "warn", /cannot be executed/);
   Deno.chmodSync(program, 0o755);
-  assertFinding(checkStandIn(program), "ok", /is there/);
-  assertFinding(checkStandIn(`${program}-not`), "warn", /is missing: the serving Envoy will abort/);
+  assertFinding(checkStandInHelperInstalled(program), "ok", /is there/);
+  assertFinding(checkStandInHelperInstalled(`${program}-not`), "warn", /is missing: the serving Envoy will abort/);
 });
 
 Deno.test("doctor uses Envoy's actual parent pid to check whether Envoy outlives epochd", async () => {
   await using host = createFakeMachine();
   const serve = { on_supervisor_death: "serve" };
-  assertFinding(checkSupervisorDeath(host.running()), "ok", /exits when epochd does/);
-  assertFinding(checkSupervisorDeath(host.running({}, serve)), "unknown", /cannot determine/);
+  assertFinding(checkEnvoyOutlivesSupervisorIfConfigured(host.running()), "ok", /exits when epochd does/);
+  assertFinding(checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)), "unknown", /cannot determine/);
   host.write(`/proc/${ENVOY_PID}/status`, `Name:\tenvoy\nPPid:\t${EPOCHD_PID}\n`);
-  assertFinding(checkSupervisorDeath(host.running({}, serve)), "fail", /a child of epochd and exits with it/);
+  assertFinding(
+    checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)),
+    "fail",
+    /a child of epochd and exits with it/,
+  );
   host.write(`/proc/${ENVOY_PID}/status`, "Name:\tenvoy\nPPid:\t1\n");
-  assertFinding(checkSupervisorDeath(host.running({}, serve)), "ok", /child of process 1 and outlives epochd/);
-  assertFinding(checkSupervisorDeath(host.service({ inPod: true }, serve)), "fail", /Kubernetes pod/);
+  assertFinding(
+    checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)),
+    "ok",
+    /child of process 1 and outlives epochd/,
+  );
+  assertFinding(
+    checkEnvoyOutlivesSupervisorIfConfigured(host.service({ inPod: true }, serve)),
+    "fail",
+    /Kubernetes pod/,
+  );
 });

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import type { V1PodSpec } from "@kubernetes/client-node";
 import {
+  buildImagePrePullContainer,
   buildPodPatch,
-  buildPullContainer,
   findBootstrapSource,
   formatSelector,
   isControlledBy,
@@ -84,7 +84,7 @@ Deno.test("an image pulled for an earlier rollout is pulled again, because the n
       metadata: { annotations: Record<string, string> };
     };
   };
-  const container = buildPullContainer("envoy:2", { spec }, mark);
+  const container = buildImagePrePullContainer("envoy:2", { spec }, mark);
   const ephemeralContainerStatuses = [{ name: container.name, state: { terminated: { exitCode: 0 } } }] as never;
   const getPullStates = (sinceMs: number) => {
     const metadata = { name: "p", ...makePullPatch(sinceMs).metadata };
@@ -94,7 +94,10 @@ Deno.test("an image pulled for an earlier rollout is pulled again, because the n
       status: { ephemeralContainerStatuses },
     };
     // A new leader that finds the rollout annotation but no pull container must choose the same container name.
-    assert.equal(buildPullContainer("envoy:2", pod, undefined).name === container.name, sinceMs === mark.sinceMs);
+    assert.equal(
+      buildImagePrePullContainer("envoy:2", pod, undefined).name === container.name,
+      sinceMs === mark.sinceMs,
+    );
     return toFleetPod(pod, { spec }, {}).pulls;
   };
   assert.deepEqual(getPullStates(mark.sinceMs), { "envoy:2": { kind: "done" } });

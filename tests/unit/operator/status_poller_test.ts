@@ -23,7 +23,7 @@ Deno.test("the operator polls a pod again as soon as it becomes Ready, and then 
   for (
     const one of [makePod(false), makePod(false, "127.0.0.1"), makePod(true, "127.0.0.1"), makePod(true, "127.0.0.1")]
   ) {
-    const { a } = (await poller.read([one], () => false))(one);
+    const { a } = (await poller.refreshAndGetStatusLookup([one], () => false))(one);
     reads.push(a?.kind === "silent" ? a.problem : "the pod responded");
   }
   assert.deepEqual(reads, ["the pod has no IP address yet", "the pod has no IP address yet", "request 2", "request 2"]);
@@ -36,7 +36,7 @@ Deno.test("polling one fleet keeps the cached results of another", async () => {
   };
   const poller = new PodStatusPoller({ port: 1, serverName: "epochd", authority: () => undefined, key });
   for (const uid of ["a", "b", "a", "b"]) {
-    await poller.read([{ ...makePod(true, "127.0.0.1"), metadata: { uid } }], () => false);
+    await poller.refreshAndGetStatusLookup([{ ...makePod(true, "127.0.0.1"), metadata: { uid } }], () => false);
   }
   assert.equal(requests, 2);
 });
