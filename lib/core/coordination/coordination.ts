@@ -52,7 +52,8 @@ export function publishChangesToPeers(b: StepBuilder, before: State): void {
   const pollsPeers = phase.kind === "serving" || phase.kind === "replacing";
   if (is !== undefined && was === undefined && pollsPeers) b.setTimer("observe_peers", PEER_POLL_MS);
   if (is === undefined && was !== undefined) b.stopTimer("heartbeat");
-  // Also release a lock that was only requested, so that it is not granted later.
+  // Release handoff.lock even if it was only requested and not yet granted, so that a late grant does not leave it
+  // held.
   if (!needsHandoffLock(phase) && (b.state.handoffLock || needsHandoffLock(before.phase))) {
     b.set({ handoffLock: false });
     b.addEffects({ kind: "release_handoff_lock" });

@@ -43,7 +43,7 @@ export function reportTakeoverLive(
   return undefined;
 }
 
-/** Reports a failed takeover and returns this slot to standby. */
+/** Reports a failed takeover from the pod's other Envoy container, and returns this container to standby. */
 export function failTakeover(
   b: StepBuilder,
   { handoff, from, isPeerStopping }: Takeover,
@@ -71,7 +71,10 @@ export function failTakeover(
   });
 }
 
-/** Drains and stops our epoch and then goes on standby, because the other slot takes over with a cold restart. */
+/**
+ * Drains and stops our Envoy and then goes on standby, because the pod's other container takes over with a cold
+ * restart.
+ */
 export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
   dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report({ kind: "stopping_for_takeover", slot, epoch: epoch.number });
@@ -89,8 +92,8 @@ export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): vo
 }
 
 /**
- * Fails a takeover whose epoch died while the other slot's was still draining. The other slot then restarts its own
- * binary and bootstrap.
+ * Fails a takeover whose new Envoy died while the Envoy of the pod's other container was still draining. That container
+ * then restarts its own binary and bootstrap.
  */
 export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {

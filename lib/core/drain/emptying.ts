@@ -1,6 +1,7 @@
 /**
  * Terminates a predecessor before the parent shutdown time: when it has no connections (`drain: until_empty`), or on
- * `epochd drain --finish`. A stand-in must be ready first, or the successor would abort.
+ * `epochd drain --finish`. A helper process (the stand-in) must first be ready to answer hot restart RPCs in its place,
+ * or the successor would abort.
  *
  * @module
  */
@@ -45,8 +46,9 @@ export function queryRemainingConnections(b: StepBuilder): void {
 }
 
 /**
- * Queries the remaining connections of an epoch that a peer's Envoy succeeds, once the peer's stand-in is ready.
- * Terminates the epoch immediately if the peer received `epochd drain --finish`.
+ * Queries the remaining connections of our epoch while a peer's Envoy succeeds it, once the peer has a helper process
+ * (the stand-in) ready to answer hot restart RPCs in its place. Terminates the epoch immediately if the peer received
+ * `epochd drain --finish`.
  */
 export function queryRemainingDuringHandover(
   b: StepBuilder,
@@ -76,7 +78,10 @@ export function queryRemainingDuringHandover(
   return emptying;
 }
 
-/** Records the predecessor's remaining connections, and starts a stand-in if there are none. */
+/**
+ * Records the predecessor's remaining connections. If there are none, starts the helper process (the stand-in) that
+ * will answer hot restart RPCs in its place.
+ */
 export function onRemainingConnections(b: StepBuilder, { attempt, held }: Extract<Event, { kind: "held" }>): void {
   const { phase } = b.state;
   if (phase.kind === "handing_over" && phase.epoch.attempt === attempt) {
@@ -96,8 +101,8 @@ export function onRemainingConnections(b: StepBuilder, { attempt, held }: Extrac
 }
 
 /**
- * Like `onRemainingConnections`, for an epoch whose stand-in runs at a peer. The setting may have changed since the
- * query.
+ * Like `onRemainingConnections`, for our epoch whose successor belongs to a peer supervisor. The `drain` setting may
+ * have changed since the query.
  */
 function onRemainingDuringHandover(b: StepBuilder, phase: HandingOver, held: RemainingConnections | undefined): void {
   if (b.settings.drain !== "until_empty" || phase.emptying?.isEnding || phase.vanishedSinceMs !== undefined) return;
@@ -184,8 +189,8 @@ export function finishDrain(b: StepBuilder): void {
 }
 
 /**
- * Terminates the predecessor now that its stand-in is ready, if that is still wanted. A peer's epoch is terminated by
- * the peer, which learns of the stand-in from owner.json.
+ * Terminates the predecessor, if that is still wanted, now that a helper process (the stand-in) is ready to answer hot
+ * restart RPCs in its place. A peer's epoch is terminated by the peer, which learns of the helper from owner.json.
  */
 export function onStandInReady(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
@@ -220,7 +225,10 @@ export function onStandInReady(b: StepBuilder): void {
   b.setTimer("predecessor", KILL_AFTER_MS);
 }
 
-/** Lets the predecessor keep draining after its stand-in failed to start. Reports the problem once. */
+/**
+ * Lets the predecessor keep draining, because the helper process (the stand-in) that would answer hot restart RPCs in
+ * its place failed to start. Reports the problem once.
+ */
 export function onStandInFailed(b: StepBuilder, failed: StandIn | undefined, end: StandInEnd): void {
   const { peerEpoch, predecessor } = b.state.envoys;
   if (failed?.early !== "preparing" || failed.step.kind === "ending" || !("problem" in end)) return;
@@ -237,7 +245,7 @@ export function onStandInFailed(b: StepBuilder, failed: StandIn | undefined, end
 }
 
 /**
- * Returns the healthy successor of the draining epoch, or undefined if there is none or a third generation is still
+ * Returns the healthy successor of the draining epoch, or undefined if there is none or an even older epoch is still
  * running.
  */
 function healthySuccessor(state: State, { onSupervisorDeath }: Settings): Epoch | undefined {

@@ -79,7 +79,7 @@ export function sendSigcontToOrphanedPeerEpoch(b: StepBuilder): void {
   if (pid !== undefined) b.addEffects({ kind: "signal_orphan", pid, signal: "SIGCONT", unlessLive: false });
 }
 
-/** Reports a slot takeover as done, because the other slot's epoch has exited. */
+/** Reports a takeover from the pod's other Envoy container as done, because that container's epoch has exited. */
 function reportTakeoverDone(b: StepBuilder, { takeover, sinceMs }: PeerEpoch, to: number): void {
   if (takeover === undefined) return;
   const { handoff: { id, requests }, from } = takeover;

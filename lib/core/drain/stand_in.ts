@@ -21,9 +21,11 @@ function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
 }
 
 /**
- * Starts a stand-in if a predecessor exited before its successor sent Terminate.
+ * Starts a helper process (the stand-in) to answer hot restart RPCs in place of a predecessor that exited before its
+ * successor sent Terminate.
  *
- * @param mayHaveSentTerminate Whether the successor may have sent Terminate early, because it is being replaced or stopped.
+ * @param mayHaveSentTerminate Whether the successor may have sent Terminate early, because it is being replaced or
+ *   stopped.
  */
 export function standInIfExitedEarly(
   b: StepBuilder,
@@ -33,7 +35,8 @@ export function standInIfExitedEarly(
   mayHaveSentTerminate: boolean,
 ): void {
   const { standIn: now } = b.state.envoys;
-  // The predecessor was terminated because it was empty, and its stand-in is already running.
+  // epochd itself terminated the predecessor early, so the stand-in process that answers in its place is already
+  // running.
   if (now?.early === "needed" && now.epoch === epoch && now.step.kind !== "ending") return;
   const isOrderly = exit.code === 0 && exit.signal === undefined;
   const atMs = terminatesAtMs(b, successor);
@@ -44,11 +47,12 @@ export function standInIfExitedEarly(
 }
 
 /**
- * Starts a stand-in for `epoch` that runs until `successor` sends Terminate. With `early`, the epoch is still running.
+ * Starts a helper process (the stand-in) that answers hot restart RPCs in place of `epoch` until `successor` sends
+ * Terminate. With `early`, that epoch is still running.
  */
 export function startStandIn(b: StepBuilder, epoch: number, successor: Child | Epoch, early?: "preparing"): void {
   const before = b.state.envoys.standIn;
-  // An existing stand-in is for an older epoch and is no longer needed.
+  // A stand-in process that is already running answers for an older dead epoch, and is no longer needed.
   if (before !== undefined) b.addEffects({ kind: "end_stand_in", attempt: before.attempt });
   const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
   spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, early });
@@ -93,7 +97,8 @@ export function onStandInEvent(
   if (now.step.kind !== "starting") return;
   const { epoch, early, isPrecaution, tries, untilMs } = now;
   b.setEnvoys({ standIn: { ...now, step: { kind: "standing", pid: event.pid, sinceMs: b.nowMs } } });
-  // A planned stand-in is reported only if an earlier attempt failed.
+  // A stand-in process for an Envoy that epochd terminates on purpose is routine, so report it only if an earlier
+  // attempt failed.
   const isPlanned = early !== undefined && tries === 0;
   if (isPrecaution !== true && !isPlanned) {
     b.report({ kind: "stand_in_began", epoch, pid: event.pid, timeoutMs: untilMs - b.nowMs });
@@ -111,7 +116,7 @@ function onStandInExited(b: StepBuilder, now: StandIn, end: StandInEnd): void {
   const { early, epoch, isPrecaution = false, sinceMs, step, tries, untilMs } = now;
   const isEnding = step.kind === "ending";
   const hasFailed = end.kind === "failed" || end.kind === "name_taken";
-  // The epoch is still running and responds for itself.
+  // The parent Envoy is still running and answers hot restart RPCs itself, so it needs no stand-in process.
   const hasWaitedInVain = early === "needed" && end.kind === "name_taken" && b.nowMs >= untilMs;
   if (early === "preparing" || hasWaitedInVain) return b.setEnvoys({ standIn: undefined });
   // A precautionary stand-in may be unnecessary, or a dead supervisor's stand-in may already hold the socket name.
@@ -159,7 +164,10 @@ export function shortenStandInDeadline(b: StepBuilder, timeoutMs: number): void 
   b.setTimer("stand_in", timeoutMs);
 }
 
-/** Returns the peer's epoch for which a stand-in is ready to take over, if any. */
+/**
+ * Returns the number of the peer's draining epoch if our stand-in process is ready to answer hot restart RPCs in its
+ * place.
+ */
 export function peerEpochWithStandIn({ envoys: { peerEpoch, standIn: now } }: State): number | undefined {
   const isReady = now?.early === "needed" && (now.step.kind === "starting" || now.step.kind === "standing");
   return isReady && now.epoch === peerEpoch?.epoch ? now.epoch : undefined;
@@ -175,7 +183,10 @@ export function stopUnneededStandIn(b: StepBuilder): void {
   if (hasSaidAll || !runningEnvoys(b.state).some(([{ number }]) => number === now.epoch + 1)) stopStandIn(b);
 }
 
-/** Whether the stand-in serves an orphan that this supervisor is joining. */
+/**
+ * Whether the stand-in process answers for the dead parent of an Envoy that has lost its supervisor and that this
+ * supervisor is about to succeed.
+ */
 function isForJoinedOrphan(phase: Phase, { epoch }: StandIn): boolean {
   switch (phase.kind) {
     case "joining":

@@ -7,7 +7,7 @@
 
 /** The approved bootstraps available for the first start, as file names of their snapshots. */
 export interface ApprovedBootstraps {
-  /** The last approved bootstrap that ran on this node without crashing during its probation period. */
+  /** The last approved bootstrap that ran on this node without crashing soon after LIVE. */
   readonly own?: string;
   /** The last bootstrap that was rolled out to the whole fleet. */
   readonly fleet?: string;

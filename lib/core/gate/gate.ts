@@ -252,8 +252,8 @@ export function clearFailureHold(b: StepBuilder): void {
 }
 
 /**
- * Starts the probation period in which a newly LIVE epoch must not crash. Until it ends, other nodes wait and a restart
- * uses the previous bootstrap.
+ * Starts the period in which a newly LIVE epoch is watched for an early crash. Until it ends, other nodes wait and a
+ * restart uses the previous bootstrap.
  */
 export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
   if (isRequested) clearFailureHold(b);

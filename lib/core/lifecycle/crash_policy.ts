@@ -39,7 +39,8 @@ export function decideRecovery(state: State, settings: Settings, nowMs: number, 
 }
 
 /**
- * Chooses between restarting at epoch 0, failing over to the pod's other slot, and exiting, within the crash budget.
+ * Chooses between restarting at epoch 0, failing over to the pod's standby container, and exiting, within the crash
+ * budget.
  */
 export function applyCrashPolicy(state: State, settings: Settings, nowMs: number): CrashDecision {
   const { onCrash, crashWindowMs, crashBudget, slot } = settings;

@@ -179,7 +179,8 @@ function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
 function finishShutdown(b: StepBuilder, phase: Stopping): void {
   if (b.state.envoys.thirdGenerations.length === 0) {
     if (phase.after === "stand_by") {
-      // This slot starts Envoy again if the other slot's Envoy fails to start.
+      // Go on standby instead of exiting. This container starts Envoy again if the pod's other container fails to start
+      // its own.
       return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
     }
     if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
@@ -299,7 +300,8 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen
   if (step.kind !== "awaiting_successor" || sentAtMs < step.sinceMs) return;
   const timeoutMs = successorWaitTimeoutMs(b);
   const waitedMs = b.nowMs - step.sinceMs;
-  // The pod's other slot reads in owner.json that this one is stopping, and takes over unless it is stopping too.
+  // The pod's standby container reads in owner.json that this one is stopping, and takes over unless it is stopping
+  // too.
   const mayCome = b.settings.slot?.failover === true && isAwaitingTakeover({ phase }) &&
     waitedMs < SLOT_TAKEOVER_WAIT_MS;
   if (seen.handoffUnderWay !== true && mayCome) return b.setTimer("observe_peers", STANDBY_POLL_MS);

@@ -125,7 +125,7 @@ export type Effect =
    */
   | { readonly kind: "take_handoff_lock"; readonly attempt: number; readonly waitMs: number }
   | { readonly kind: "release_handoff_lock" }
-  /** Set or withdraw the request that the pod's other slot stop its Envoy. */
+  /** Set or withdraw the request that the pod's other container (slot) stop its Envoy. */
   | { readonly kind: "request_slot_stop"; readonly isRequested: boolean }
   /** Read the peers' heartbeat, owner.json, hot restart sockets and admin endpoint. */
   | ({ readonly kind: "observe_peers" } & PeerQuery)
@@ -161,7 +161,7 @@ export type Effect =
   | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
   /** Save the rolled-back bootstraps. The next supervisor starts the snapshot `good` instead of any of them. */
   | { readonly kind: "save_rolled_back"; readonly refused: readonly RefusedBootstrap[]; readonly good: string }
-  /** Read the rolled-back bootstraps that the pod's other slot has saved. */
+  /** Read the list of rolled-back bootstraps that the pod's other Envoy container has saved. */
   | { readonly kind: "read_rolled_back" }
   /**
    * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. `refused` lists

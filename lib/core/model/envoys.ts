@@ -117,11 +117,14 @@ export interface PeerEpoch {
    * ready to respond in that epoch's place.
    */
   readonly isFinishRequested?: true;
-  /** The slot takeover that replaced this epoch. The takeover is done when the epoch exits. */
+  /** The takeover between the pod's two Envoy containers that replaced this epoch. It is done when the epoch exits. */
   readonly takeover?: Takeover;
 }
 
-/** The draining Envoys and the stand-in process, which are tracked across the phases of the service. */
+/**
+ * The draining Envoys, and the helper process (`standIn`) that answers hot restart RPCs for a dead one. They are
+ * tracked across the phases of the service.
+ */
 export interface Envoys {
   /** The draining epoch, which the serving epoch will terminate. */
   readonly predecessor: Predecessor | undefined;
@@ -153,20 +156,23 @@ export interface StartGoal {
   readonly gapSinceMs: number | undefined;
   readonly tries: number;
   readonly drained?: ColdRestart;
-  /** The slot takeover that this start belongs to. */
+  /** Set if this start is a takeover from the pod's other Envoy container. */
   readonly takeover?: Takeover;
-  /** Set if the pod's other slot may start its Envoy instead. */
+  /** Set if the pod's standby container gets the first chance to start Envoy after this crash. */
   readonly defersToOtherSlot?: true;
 }
 
-/** A handoff from the pod's other slot to this one. */
+/** A handoff from the pod's other Envoy container (slot) to this one. */
 export interface Takeover {
   readonly handoff: Handoff;
-  /** The number of the epoch that was serving in the other slot. */
+  /** The number of the epoch that was serving in the pod's other container. */
   readonly from: number;
-  /** True if the other slot is stopping, so that there is nothing to fall back to. */
+  /** True if the pod's other container is shutting down, so that there is nothing to fall back to. */
   readonly isPeerStopping: boolean;
-  /** The recent traffic of the other slot's epoch, as the baseline for checking the new epoch's error rates. */
+  /**
+   * The recent traffic of the Envoy in the pod's other container, as the baseline for checking the new epoch's error
+   * rates.
+   */
   readonly traffic?: Traffic;
 }
 

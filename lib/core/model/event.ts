@@ -16,7 +16,7 @@ import type { TrafficCounters } from "./traffic.ts";
  * - `files`: a file that the bootstrap references changed.
  * - `recovery`, `retry`: epochd itself.
  * - `push`, `rollback`: a switch of the binary.
- * - `slot`: the slot file, or the shutdown of the pod's other slot.
+ * - `slot`: the file that names the pod's serving container, or the shutdown of the pod's other container.
  * - `verdict`: the rollback of an epoch with too many errors.
  */
 export type TriggerSource =
@@ -192,7 +192,8 @@ export type EventData =
   /** The slot file names which of the pod's two Envoy containers should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
   /**
-   * Bootstraps that the previous supervisor or the other slot rolled back. `first` is the snapshot to start instead.
+   * Bootstraps that the previous supervisor or the pod's other Envoy container rolled back. `first` is the snapshot to
+   * start instead.
    */
   | {
     readonly kind: "refused_found";

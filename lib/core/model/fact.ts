@@ -64,7 +64,7 @@ export type Fact =
     readonly to: number;
     readonly source: TriggerSource;
     readonly requests: readonly string[];
-    /** The slot that takes over, if this handoff is a slot takeover. */
+    /** The container that takes over, if this is a handoff between the pod's two Envoy containers. */
     readonly slot?: PodSlot;
   }
   | {
@@ -291,13 +291,13 @@ export type Fact =
     readonly successor: number;
     readonly policy: "wait" | "exit" | "stand_by";
   }
-  /** This slot is on standby, because the pod's other slot is serving or about to. */
+  /** This container is on standby, because the pod's other Envoy container is serving or about to. */
   | { readonly kind: "standby_began"; readonly slot: PodSlot; readonly epoch?: number }
-  /** The result of a standby slot's preflight of its own binary and bootstrap. */
+  /** The result of the standby container's preflight check of its own binary and bootstrap. */
   | { readonly kind: "standby_checked"; readonly slot: PodSlot; readonly refusal?: Refusal }
-  /** This slot drains and stops its epoch, because the other slot takes over with a cold restart. */
+  /** This container drains and stops its Envoy, because the pod's other container takes over with a cold restart. */
   | { readonly kind: "stopping_for_takeover"; readonly slot: PodSlot; readonly epoch: number }
-  /** This standby slot starts Envoy, because none is serving. */
+  /** The pod's standby container starts Envoy, because no Envoy is serving. */
   | { readonly kind: "failover_began"; readonly slot: PodSlot; readonly epoch?: number }
   /** This container was restarted after another pod took over from it, so it does not replace that pod's epoch. */
   | { readonly kind: "successor_left_alone"; readonly epoch: number; readonly pod: string }

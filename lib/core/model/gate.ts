@@ -20,7 +20,7 @@ export type GateResponse =
 export interface GateRecord {
   /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
   readonly lock?: { readonly keptFor?: string } | undefined;
-  /** The snapshot file name of the last approved bootstrap that ran without crashing during its probation period. */
+  /** The snapshot file name of the last approved bootstrap that ran without crashing soon after LIVE. */
   readonly approved?: string;
   /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
@@ -72,6 +72,6 @@ export interface GateState {
   readonly isByDigest?: true;
   /** True while the serving epoch is new and being watched for an early crash, during which other nodes must wait. */
   readonly isOnProbation: boolean;
-  /** The snapshot file name of the last bootstrap that ran without crashing during its probation period. */
+  /** The snapshot file name of the last bootstrap that ran without crashing soon after LIVE. */
   readonly approved: string | undefined;
 }

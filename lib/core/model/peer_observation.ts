@@ -18,13 +18,13 @@ export interface OwnerSlot {
    * further takeover.
    */
   readonly settled?: PodSlot;
-  /** The file name of the bootstrap snapshot that the slot runs. */
+  /** The file name of the bootstrap snapshot that the serving container runs. */
   readonly bootstrap: string;
-  /** True if the slot is stopping, so that the other slot may take over. */
+  /** True if the serving container is shutting down, so that the pod's standby container may take over. */
   readonly leaves?: boolean;
   /**
-   * This slot's traffic in the last `verdict_window`. After a takeover, the other slot compares its error rates with
-   * it.
+   * The serving container's traffic in the last `verdict_window`. After a takeover, the pod's other container compares
+   * its error rates with it.
    */
   readonly traffic?: Traffic;
 }
@@ -90,7 +90,7 @@ export interface PeerQuery {
   readonly queryOwnerAdmin?: boolean;
   /** Check whether another supervisor holds handoff.lock. */
   readonly probeLock: boolean;
-  /** Check whether the pod's other slot is asking this one to stop its Envoy. */
+  /** Check whether the pod's other container is asking this one to stop its Envoy. */
   readonly probeTakeover?: boolean;
 }
 
@@ -110,7 +110,7 @@ export interface PeerObservation {
   readonly identity?: Pick<Identity, "epoch" | "state" | "hotRestartVersion" | "concurrency">;
   /** True if another supervisor holds handoff.lock, which means that it is starting an Envoy. */
   readonly handoffUnderWay?: boolean;
-  /** True if the other slot asks this one to stop its Envoy, for a takeover by cold restart. */
+  /** True if the pod's other container asks this one to stop its Envoy, for a takeover by cold restart. */
   readonly isStopRequested?: boolean;
   /** The starting and orphaned Envoys on this base id. Absent if Envoys exit with their supervisor. */
   readonly launches?: Launches;

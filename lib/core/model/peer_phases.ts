@@ -1,5 +1,6 @@
 /**
- * Types for the phases of a service that shares its base id with another pod, or with its own pod's other slot.
+ * Types for the phases of a service that shares its base id with another pod, or with the other Envoy container (slot)
+ * of its own pod.
  *
  * @module
  */
@@ -22,7 +23,7 @@ export interface Joining {
   readonly restartGoal: StartGoal | undefined;
   /** The worker count (--concurrency) that was copied from the peer's Envoy before the preflight. */
   readonly adopted: number | undefined;
-  /** The takeover in progress, if this slot was asked to serve. */
+  /** The takeover in progress, if this container was asked to serve instead of the pod's other one. */
   readonly takeover: Takeover | undefined;
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
@@ -95,29 +96,38 @@ export interface Superseded {
   readonly vanishedSinceMs: number | undefined;
 }
 
-/** The requests for which slot of the pod should serve. */
+/** The requests for which of the pod's two Envoy containers (slots) should serve. */
 export interface DesiredSlot {
   /** The container that should serve, according to the watched slot file. */
   readonly named: PodSlot | undefined;
   /**
-   * True if the slot file's value has not been acted on. Undefined if the value is older than this standby period;
-   * owner.json then shows whether it has been.
+   * True if the file that names the container that should serve has a value that has not been acted on. Undefined if
+   * the value was set before this container went on standby; owner.json then shows whether it has been acted on.
    */
   readonly isPending: boolean | undefined;
-  /** The slot file's value that has been acted on. It is published in owner.json while this slot serves. */
+  /**
+   * The last container name in the watched slot file that has been acted on. It is published in owner.json while this
+   * container serves.
+   */
   readonly settled: PodSlot | undefined;
-  /** A takeover requested through the API. It is queued until this slot is on standby. */
+  /**
+   * An API request that this container take over from the pod's other one. It is queued until this container is on
+   * standby.
+   */
   readonly requested: TakeoverRequest | undefined;
 }
 
-/** A takeover requested through the API. With `drained`, the other slot stops its Envoy first. */
+/**
+ * An API request that the pod's standby container take over. With `drained`, the serving container stops its Envoy
+ * first.
+ */
 export interface TakeoverRequest {
   readonly requests: readonly string[];
   readonly force: boolean;
   readonly drained?: boolean;
 }
 
-/** The initial value, in which no slot has been requested. */
+/** The initial value, in which neither of the pod's two containers has been asked to serve. */
 export const NO_DESIRED_SLOT: DesiredSlot = {
   named: undefined,
   isPending: undefined,
@@ -125,55 +135,64 @@ export const NO_DESIRED_SLOT: DesiredSlot = {
   requested: undefined,
 };
 
-/** The phase of a slot without an Envoy, while the pod's other slot is serving or about to. */
+/** The phase of a container without an Envoy, while the pod's other container is serving or about to. */
 export interface StandingBy {
   readonly kind: "standing_by";
   readonly sinceMs: number;
-  /** The earliest time at which this slot may start Envoy if none is serving. Undefined until the first poll. */
+  /**
+   * The earliest time at which this standby container may start Envoy if none is serving. Undefined until the first
+   * poll.
+   */
   readonly mayStartAtMs: number | undefined;
-  /** The number of the epoch that the other slot last served. */
+  /** The number of the epoch that the pod's other container last served. */
   readonly epoch: number | undefined;
-  /** The hot restart version that the other slot's Envoy last reported. */
+  /** The hot restart version that the Envoy in the pod's other container last reported. */
   readonly hotRestartVersion: string | undefined;
   /** True if an Envoy was running at the last poll. */
   readonly isServed: boolean;
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
-  /** The preflight that shows whether this slot could take over. */
+  /** The preflight check that shows whether this standby container could take over. */
   readonly check: StandbyCheck;
-  /** The number of consecutive failed takeovers from a slot that is stopping. */
+  /** The number of consecutive failed attempts to take over from the pod's other container while it shuts down. */
   readonly misses: number;
   readonly drained?: DrainedTakeover;
 }
 
-/** A takeover by cold restart: the other slot's Envoy exits before this slot's Envoy starts. */
+/** A takeover by cold restart: the Envoy in the pod's other container exits before this container's Envoy starts. */
 export interface DrainedTakeover {
   readonly takeover: Takeover;
   /**
-   * The binary and bootstrap to start, once they have passed preflight. From then on the other slot is asked to stop
-   * its Envoy.
+   * The binary and bootstrap to start, once they have passed preflight. From then on the pod's other container is asked
+   * to stop its Envoy.
    */
   readonly plan: Plan | undefined;
   readonly sinceMs: number;
 }
 
-/** The circumstances in which a slot returns to standby. */
+/** The circumstances in which one of a pod's two Envoy containers returns to standby. */
 export interface StandbyEntry {
   readonly mayStartAtMs: number;
   readonly gapSinceMs?: number;
-  /** Why this slot's takeover failed, if it returns to standby for that reason. */
+  /** Why this container's takeover failed, if it returns to standby for that reason. */
   readonly refusal?: Refusal;
   readonly misses?: number;
 }
 
-/** The state of a standby slot's preflight. `seenAtMs` identifies the version of the watched files that it checked. */
+/**
+ * The state of a standby container's preflight check. `seenAtMs` identifies the version of the watched files that it
+ * checked.
+ */
 export type StandbyCheck =
   | { readonly kind: "due" }
   | { readonly kind: "running"; readonly attempt: number; readonly seenAtMs: number }
   | { readonly kind: "able"; readonly seenAtMs: number }
   | { readonly kind: "unable"; readonly seenAtMs: number; readonly refusal: Refusal; readonly recheck?: Recheck };
 
-/** The next preflight of content that has failed. The slot stays `unable` while it runs, so that alerts do not flap. */
+/**
+ * The next preflight of content that has failed one. Meanwhile the standby container is still reported as unable to
+ * take over, so that alerts do not flap.
+ */
 export interface Recheck {
   readonly pauseMs: number;
   readonly atMs: number;
@@ -181,7 +200,7 @@ export interface Recheck {
   readonly attempt?: number;
 }
 
-/** Returns the attempt id of the standby's running preflight, if any. */
+/** Returns the attempt id of the preflight that the standby container is running, if any. */
 export function standbyPreflightAttempt(check: StandbyCheck): number | undefined {
   return check.kind === "running" ? check.attempt : check.kind === "unable" ? check.recheck?.attempt : undefined;
 }

@@ -38,6 +38,9 @@ interface ComputedSettings {
   readonly verdict?: VerdictSettings;
   /** Whether the supervisor exits or waits for SIGTERM after a peer has taken over. */
   readonly whenSuperseded: "wait" | "exit";
-  /** This container's slot, and whether it starts Envoy if the other slot dies. Undefined in a pod without slots. */
+  /**
+   * Which of the pod's two Envoy containers (slots) this is, and whether it starts Envoy if the other one dies.
+   * Undefined if the pod has only one.
+   */
   readonly slot?: { readonly name: PodSlot; readonly failover: boolean };
 }

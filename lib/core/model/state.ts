@@ -191,7 +191,10 @@ export interface Stopping {
   /** A child that is not LIVE. It is killed first, so that no Envoy has an attached successor. */
   readonly child: Child | undefined;
   readonly newest: Epoch | undefined;
-  /** What follows instead of exiting once the last Envoy is gone: a cold restart, or standby. */
+  /**
+   * What follows instead of exiting once the last Envoy is gone: a cold restart, or standby while the pod's other
+   * container serves.
+   */
   readonly after?: ColdRestart | "stand_by";
   /** True while a dead child's INITIALIZING flag is being cleared, during which handoff.lock is held. */
   readonly isRepairing?: boolean;

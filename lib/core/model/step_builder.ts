@@ -97,7 +97,7 @@ export type PhaseChange =
     readonly drained?: Predecessor;
     readonly hasClosedListeners?: boolean;
   }
-  /** Put this slot on standby and leave serving to the other one. */
+  /** Put this container on standby and leave serving to the pod's other Envoy container. */
   | ({ readonly kind: "stand_by" } & StandbyEntry)
   /** The serving epoch exited cleanly, probably terminated by a peer's successor that has not been seen yet. */
   | { readonly kind: "supersede"; readonly epoch: Epoch; readonly exit: Exit };

@@ -97,15 +97,24 @@ export const PEER_POLL_MS = 500;
 export const PEER_POLL_FAST_MS = 200;
 /** How long a start keeps polling when it finds hot restart sockets but cannot tell which epoch owns them. */
 export const PREDECESSOR_SEARCH_MS = 5_000;
-/** Interval at which a standby slot polls the serving slot. On average half of it is added to a failover. */
+/**
+ * Interval at which a pod's standby container polls the serving container. On average half of it is added to a
+ * failover.
+ */
 export const STANDBY_POLL_MS = 100;
-/** Initial backoff before a standby slot repeats a failed preflight. It doubles after each failure. */
+/** Initial backoff before a pod's standby container repeats a failed preflight. It doubles after each failure. */
 export const RECHECK_FIRST_MS = 5_000;
-/** Upper limit of the standby's preflight backoff. Each preflight runs a full Envoy validation. */
+/** Upper limit of the backoff between a standby container's preflights. Each one runs a full Envoy validation. */
 export const RECHECK_MAX_MS = 60_000;
-/** Head start of the slot that should serve in a new pod, where the containers start one after another. */
+/**
+ * How long the standby container of a new pod waits for the preferred container to start Envoy first. The containers
+ * start one after another.
+ */
 export const SLOT_PRECEDENCE_MS = 2_000;
-/** How long a stopping slot waits for the other slot to begin a takeover. This covers a few standby polls. */
+/**
+ * How long a container that is shutting down waits for the pod's standby container to begin a takeover. This covers a
+ * few of that container's polls.
+ */
 export const SLOT_TAKEOVER_WAIT_MS = 500;
 /**
  * How long a joining supervisor leaves handoff.lock free for a peer whose serving epoch has died. The peer tries every

@@ -1,6 +1,6 @@
 /**
- * A slot takeover by cold restart, as the incoming slot runs it: preflight, ask the other slot to stop its Envoy, then
- * start epoch 0. `stopForTakeover` is the other slot's part.
+ * A takeover by cold restart, as the pod's standby container runs it: preflight, ask the serving container to stop its
+ * Envoy, then start epoch 0. `stopEnvoyForOtherContainerTakeover` is the serving container's part.
  *
  * @module
  */
@@ -16,7 +16,10 @@ import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
 import { failTakeover } from "../coordination/takeover.ts";
 
-/** Starts a takeover by cold restart with a preflight. The other slot is not asked to stop until that has passed. */
+/**
+ * Starts a takeover by cold restart with a preflight. The pod's serving container is not asked to stop its Envoy until
+ * that has passed.
+ */
 export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
   const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
@@ -63,8 +66,8 @@ export function onDrainedTakeoverPreflight(
 }
 
 /**
- * Starts Envoy once the other slot's has exited. Fails the takeover if that takes longer than the other slot's drain
- * plus that of its predecessor.
+ * Starts Envoy once the Envoy in the pod's other container has exited. Fails the takeover if that takes longer than
+ * that Envoy's drain plus that of its predecessor.
  */
 export function awaitOtherSlotExit(
   b: StepBuilder,

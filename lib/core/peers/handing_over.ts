@@ -257,12 +257,13 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
 
 function restartAfterPeerVanished(b: StepBuilder, epoch: Epoch, peerServedLast: boolean): void {
   b.report({ kind: "successor_vanished", epoch: epoch.number + 1, wasLive: true });
-  // If this slot's own Envoy was the last to serve, restart it here regardless of the failover setting.
+  // If this container's own Envoy was the last to serve, restart it here, even if failover between the pod's containers
+  // is off.
   if (b.settings.slot !== undefined && peerServedLast) b.requestPhase(buildStandbyPhaseChange(b));
   else beginJoining(b, 0);
 }
 
-/** Returns the phase change that puts this slot on standby. Without failover the slot never starts Envoy by itself. */
+/** Returns the phase change that puts this container on standby. Without failover it never starts Envoy by itself. */
 function buildStandbyPhaseChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
   return { kind: "stand_by", mayStartAtMs: slot?.failover ? nowMs : Infinity };
 }

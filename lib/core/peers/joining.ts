@@ -33,11 +33,12 @@ import { failTakeover } from "../coordination/takeover.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
-/** What a join is for: restarting a dead epoch, a slot takeover, or neither. */
+/** What a join is for: restarting a dead epoch, taking over from the pod's other Envoy container, or neither. */
 export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "gapSinceMs">>;
 
 /**
- * Enters the `joining` phase and requests handoff.lock. A slot succeeds a running Envoy only if `takeover` is given.
+ * Enters the `joining` phase and requests handoff.lock. In a pod with two Envoy containers, a running Envoy is
+ * succeeded only if `takeover` is given.
  */
 export function beginJoining(
   b: StepBuilder,
@@ -130,7 +131,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
   }
 }
 
-/** Fails the join. A slot that was taking over returns to standby; any other supervisor exits. */
+/** Fails the join. A standby container that was taking over returns to standby; any other supervisor exits. */
 function failJoin(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason: string, why?: Refusal): void {
   if (takeover === undefined) return endService(b, exitCode, reason);
   b.set({ refusals: b.state.refusals + 1 });
@@ -191,7 +192,7 @@ function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservatio
     return repairSharedMemoryThenStart(b, phase, restartGoal);
   }
   abandonColdRestart(b, phase, "superseded");
-  // The other slot started Envoy first.
+  // The pod's other container started Envoy first, so this one goes on standby.
   if (b.settings.slot !== undefined && takeover === undefined) {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
@@ -207,7 +208,10 @@ function isReplacedByLivePod(seen: PeerObservation): boolean {
     classifyObservation(seen).heartbeat === "fresh";
 }
 
-/** Starts epoch 0 and drops any settings adopted from a peer. A slot uses the bootstrap that served last. */
+/**
+ * Starts epoch 0 and drops any settings adopted from a peer. In a pod with two Envoy containers, it uses the bootstrap
+ * that served last.
+ */
 function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
   b.addEffects({ kind: "adopt" });
   beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
@@ -241,8 +245,8 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = decideJoin(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
-  // A requested takeover uses the current bootstrap, as a restart does. A takeover from a stopping slot keeps that
-  // slot's bootstrap.
+  // A requested takeover uses the current bootstrap, as a restart does. A takeover from a container that is shutting
+  // down keeps that container's bootstrap.
   const snapshot = takeover === undefined
     ? b.state.firstSnapshot
     : takeover.isPeerStopping

@@ -1,5 +1,5 @@
 /**
- * Runs preflights on a standby slot, to show whether its binary and bootstrap could take over.
+ * Runs preflight checks in a pod's standby container, to show whether it could take over with its binary and bootstrap.
  *
  * @module
  */
@@ -25,7 +25,7 @@ export function needsVersionCheck({ check, hotRestartVersion }: StandingBy, vers
   return version !== hotRestartVersion && (check.kind === "able" || standbyPreflightAttempt(check) !== undefined);
 }
 
-/** Starts a standby preflight, cancelling any that is running. */
+/** Starts a preflight of the standby container's binary and bootstrap, cancelling any that is running. */
 export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
   cancelStandbyCheck(b, phase);
   const { check: last, hotRestartVersion } = phase;
@@ -38,7 +38,7 @@ export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
   b.addEffects({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, hotRestartVersion });
 }
 
-/** Records the result of a standby preflight. A repeated refusal is reported only once. */
+/** Records the result of the standby container's preflight. A repeated refusal is reported only once. */
 export function finishStandbyCheck(
   b: StepBuilder,
   phase: StandingBy,
@@ -57,7 +57,7 @@ export function finishStandbyCheck(
   b.setPhase({ ...phase, check: { kind: "unable", seenAtMs, refusal, recheck: { pauseMs, atMs: b.nowMs + pauseMs } } });
 }
 
-/** Cancels the standby preflight, if one is running. */
+/** Cancels the standby container's preflight, if one is running. */
 export function cancelStandbyCheck(b: StepBuilder, { check }: StandingBy): void {
   const attempt = standbyPreflightAttempt(check);
   if (attempt !== undefined) b.addEffects({ kind: "cancel_preflight", attempt });

@@ -1,6 +1,6 @@
 /**
- * The `standing_by` phase of a slot without an Envoy. Decides when to take over or fail over; joining.ts then starts
- * Envoy.
+ * The `standing_by` phase of a container (slot) without an Envoy, in a pod with two Envoy containers. Decides when to
+ * take over or fail over; joining.ts then starts Envoy.
  *
  * @module
  */
@@ -34,14 +34,14 @@ import {
 } from "./standby_check.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
-/** The `--slot` settings. */
+/** The `--slot` settings: which of the pod's two Envoy containers this is, and whether failover is on. */
 type Slot = NonNullable<Settings["slot"]>;
 
 /** Enters the `standing_by` phase. The second argument is omitted when the supervisor has just started. */
 export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {}): void {
   const { mayStartAtMs, gapSinceMs, refusal, misses = 0 } = entry;
   if (refusal === undefined) b.set({ desiredSlot: { ...b.state.desiredSlot, isPending: undefined } });
-  // After a failed start, repeating the preflight would wrongly report that this slot can take over.
+  // After a failed start, repeating the preflight would wrongly report that this container can take over.
   const failedAtStart = refusal !== undefined && refusalPolicy(refusal).decidedBy === "start";
   const check: StandbyCheck = failedAtStart
     ? { kind: "unable", seenAtMs: b.state.seenChangedAtMs, refusal }
@@ -49,7 +49,7 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
   b.setPhase({
     kind: "standing_by",
     sinceMs: b.nowMs,
-    // After a failed start, give the other slot a head start: its binary and bootstrap are known to work.
+    // After a failed start, give the pod's other container a head start: its binary and bootstrap are known to work.
     mayStartAtMs: failedAtStart && mayStartAtMs !== undefined ? mayStartAtMs + SLOT_PRECEDENCE_MS : mayStartAtMs,
     epoch: undefined,
     hotRestartVersion: undefined,
@@ -66,7 +66,7 @@ function pollOtherSlot(b: StepBuilder, queryAdmin: boolean): void {
   b.setTimer("observe_peers", STANDBY_POLL_MS);
 }
 
-/** Handles an event while this slot has no Envoy. */
+/** Handles an event while this container is on standby and has no Envoy. */
 export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event): void {
   const { check, drained } = phase;
   const { slot } = b.settings;
@@ -105,7 +105,7 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
     hotRestartVersion: identity?.hotRestartVersion ?? phase.hotRestartVersion,
     isServed: true,
     gapSinceMs: undefined,
-    // Until the other slot has published a LIVE epoch, this slot is its fallback even without failover.
+    // Until the pod's other container has published a LIVE epoch, this container is its fallback even without failover.
     mayStartAtMs: slot.failover || seen.isOwnRecord ? b.nowMs + (hasFailed ? SLOT_PRECEDENCE_MS : 0) : Infinity,
   };
   b.setPhase(now);
@@ -118,7 +118,8 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
   const byName = { source: "slot", requests: [], force: false, traffic } as const;
   if (isRequestedBySlotFile(b, owner)) return beginTakeover(b, now, { ...byName, isPeerStopping: false });
   const isPeerStopping = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
-  // Back off after a failed takeover. An immediate retry would fail again and delay the other slot's shutdown.
+  // Back off after a failed takeover. An immediate retry would fail again and delay the shutdown of the pod's other
+  // container.
   const mayTry = phase.misses === 0 || b.nowMs - phase.sinceMs >= backoffMs(phase.misses);
   if (isPeerStopping && mayTry && slot.failover && phase.check.kind !== "unable") {
     return beginTakeover(b, now, { ...byName, isPeerStopping });
@@ -126,7 +127,10 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
   if (isCheckDue(b, now.check) || needsVersionCheck(phase, now.hotRestartVersion)) beginStandbyCheck(b, now);
 }
 
-/** Handles a poll that found no Envoy. The preferred slot starts one immediately, and the other after a delay. */
+/**
+ * Handles a poll that found no Envoy. The pod's preferred container starts one immediately, and the other after a
+ * delay.
+ */
 function onNoEnvoyRunning(
   b: StepBuilder,
   phase: StandingBy,
@@ -146,7 +150,7 @@ function onNoEnvoyRunning(
   const mayStartAtMs = phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.setPhase({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });
-  // Do not start while the other slot's takeover by cold restart is in progress.
+  // Do not start Envoy while the pod's other container is taking over by cold restart.
   if (isStopRequested || b.nowMs < mayStartAtMs) return;
   if (phase.isServed || phase.epoch !== undefined) {
     b.report({ kind: "failover_began", slot: slot.name, epoch: phase.epoch });

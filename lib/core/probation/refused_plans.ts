@@ -32,7 +32,8 @@ export function blockRolledBackPlan(
   const served: Pick<RefusedContent, "hasServed" | "mark"> = isBootstrapAtFault ? { hasServed: true, ...mark } : {};
   // Allow no retries: this plan has already harmed clients.
   const entry = { refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit, ...served };
-  // If the binary is new and still on probation, discard every plan that uses it, whatever the bootstrap.
+  // If the binary is new and still being watched for an early crash, discard every plan that uses it, whatever the
+  // bootstrap.
   const isBad = ({ key, binaryDigest }: Plan) => key === failedPlan.key || binaryDigest === b.state.trial?.binaryDigest;
   const proven = [rollbackPlan, ...b.state.proven.filter((p) => !isBad(p) && p.key !== rollbackPlan.key)].slice(0, 2);
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED), proven });
@@ -46,7 +47,7 @@ export function saveRolledBackBootstraps(b: StepBuilder, { bootstrapPath }: Plan
   b.addEffects({ kind: "save_rolled_back", refused: rolledBackBootstraps(b.state), good });
 }
 
-/** Loads the bootstraps that the previous supervisor, or the pod's other slot, rolled back. */
+/** Records the bootstraps that the previous supervisor, or the pod's other Envoy container, rolled back. */
 export function onRolledBackBootstrapsLoaded(
   b: StepBuilder,
   rolledBack: readonly RefusedBootstrap[],

@@ -1,6 +1,6 @@
 /**
- * Probation of a new binary: how long it must run, what replaces it if it dies, and whether the binary store's links
- * are kept.
+ * Watches a new Envoy binary for an early crash (its probation): how long it must run, what replaces it if it dies, and
+ * whether the binary store's symlinks are kept.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import type { Refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { QueuedTriggers, State } from "../model/state.ts";
 
-/** Whether the queued triggers may start a new binary that needs probation. */
+/** Whether the queued triggers may start a new binary that must be watched for an early crash. */
 export function needsBinaryTrial({ binaryTrialMs }: Settings, { sources }: QueuedTriggers): boolean {
   return binaryTrialMs > 0 && (sources.includes("push") || sources.includes("binary"));
 }
@@ -25,18 +25,23 @@ export function recordBinarySwitch(b: StepBuilder, { source, requests: [request]
   if (isSwitch && request !== undefined) b.set({ switched: { kind: "asked", request } });
 }
 
-/** Reverts the links if one of these failed requests changed them. `serving` is the plan that keeps serving. */
+/**
+ * Reverts the binary store's `current` and `previous` symlinks if one of these failed requests changed them. `serving`
+ * is the plan that keeps serving.
+ */
 export function revertFailedSwitch(b: StepBuilder, requests: readonly string[], why: Refusal, serving?: Plan): void {
   const { switched } = b.state;
   if (switched?.kind === "asked" && requests.includes(switched.request)) revertLinks(b, why.detail, serving);
 }
 
 /**
- * Starts the probation of a new binary at LIVE. A later epoch of the same binary continues it; another binary ends it.
+ * Starts the period after LIVE in which a new binary is rolled back if it crashes. A later epoch of the same binary
+ * continues the period; another binary ends it.
  */
 export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { binaryDigest }: Plan): void {
   const { pending, switched, trial } = b.state;
-  // A push changes the link before it sends its trigger. A handoff that began in between has the new binary too.
+  // A push changes the `current` symlink before it sends its trigger. A handoff that began in between has the new
+  // binary too.
   const isNew = handoff.onTrial || (pending !== undefined && needsBinaryTrial(b.settings, pending));
   if (isNew && before.binaryDigest !== binaryDigest) {
     b.set({ trial: { binaryDigest, before, drained: handoff.drained ?? false } });
@@ -48,8 +53,8 @@ export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { bin
 }
 
 /**
- * Returns the rollback plan if this epoch's binary is on probation. `afresh` is true if the rollback needs a cold
- * restart.
+ * Returns the plan to roll back to if this epoch's binary is new and still being watched for a crash. `afresh` is true
+ * if the rollback needs a cold restart.
  */
 export function trialRollback(
   { trial }: State,
@@ -59,14 +64,14 @@ export function trialRollback(
   return { back: trial.before, afresh: trial.drained };
 }
 
-/** Reverts the links after a rollback to another binary, unless a newer push has changed them. */
+/** Reverts the binary store's symlinks after a rollback to another binary, unless a newer push has changed them. */
 export function onRolledBack(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
   if (bad.binaryDigest === back.binaryDigest) return;
   b.set({ trial: undefined });
   if (b.state.switched?.kind !== "asked") revertLinks(b, why, back, bad);
 }
 
-/** Keeps or reverts the links once the probation of a pushed binary is over. */
+/** Keeps or reverts the binary store's symlinks once a pushed binary is no longer being watched for an early crash. */
 export function finishBinarySwitch(b: StepBuilder): void {
   const { phase, switched, trial } = b.state;
   if (switched?.kind !== "on_trial") return;

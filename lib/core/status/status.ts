@@ -145,7 +145,7 @@ export interface ServiceStatus {
   readonly exitCode?: number;
 }
 
-/** Whether this slot is on standby and is not known to be unable to take over. */
+/** Whether this is a pod's standby container and it is not known to be unable to take over. */
 export function isHealthyStandby({ phase, step }: ServiceStatus): boolean {
   return phase === "standing_by" && step !== "unable";
 }

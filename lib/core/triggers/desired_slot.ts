@@ -1,6 +1,6 @@
 /**
- * Tracks which of a pod's two slots has been requested to serve, by the slot file or the API. standing_by.ts acts on
- * it.
+ * Tracks which of a pod's two Envoy containers (slots) has been requested to serve, by the slot file or the API.
+ * standing_by.ts acts on it.
  *
  * @module
  */
@@ -11,17 +11,19 @@ import type { DesiredSlot, TakeoverRequest } from "../model/peer_phases.ts";
 import { refusal } from "../model/refusal.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-/** Records the slot that the watched slot file names, or undefined if it names none. */
+/** Records which container the watched slot file asks to serve, or undefined if it names none. */
 export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): void {
   const { desiredSlot, phase } = b.state;
   if (named === desiredSlot.named) return;
-  // The slot file's value at startup may already have caused a takeover. That is determined later from owner.json.
+  // The file that names the serving container may have caused a takeover before this supervisor started. That is
+  // determined later from owner.json.
   const isPending = phase.kind === "idle" ? undefined : true;
   b.set({ desiredSlot: { ...desiredSlot, named, isPending, settled: undefined } });
 }
 
 /**
- * Queues a takeover requested through the API, or refuses it. It stays queued while this slot is still handing over.
+ * Queues an API request that this container take over from the pod's other one, or refuses it. It stays queued while
+ * this container is still handing over.
  */
 export function queueTakeover(b: StepBuilder, { source, requests, force, drained }: Trigger): void {
   const { phase, desiredSlot } = b.state;
@@ -51,29 +53,35 @@ export function queueTakeover(b: StepBuilder, { source, requests, force, drained
   b.set({ desiredSlot: { ...desiredSlot, requested } });
 }
 
-/** Whether the slot file names this slot and no takeover has been attempted for it yet. */
+/** Whether the watched slot file asks this container to serve and no takeover has been attempted for that yet. */
 export function isRequestedBySlotFile(b: StepBuilder, owner: Owner | undefined): boolean {
   const { named, isPending } = b.state.desiredSlot;
   if (named === undefined || named !== b.settings.slot?.name) return false;
-  // If owner.json still names this slot, it is out of date: the other slot has not written it yet.
+  // If owner.json still names this container, it is out of date: the pod's other container has not written it yet.
   return isPending ?? (owner?.slot?.name !== named && owner?.slot?.settled !== named);
 }
 
-/** Returns the slot that starts first when no Envoy is serving: the requested one, else the last to serve, else `a`. */
+/**
+ * Returns which of the pod's two containers starts first when no Envoy is serving: the requested one, else the last to
+ * serve, else `a`.
+ */
 export function preferredSlot({ named, isPending }: DesiredSlot, owner: Owner | undefined): PodSlot {
   const isOver = !(isPending ?? owner?.slot?.settled !== named);
   return (isOver ? undefined : named) ?? owner?.slot?.name ?? "a";
 }
 
-/** Marks the slot file's current value as handled, so that it causes no further takeover. */
+/**
+ * Marks the current value of the file that names the serving container as handled, so that it causes no further
+ * takeover.
+ */
 export function markSlotFileHandled(b: StepBuilder): void {
   const { desiredSlot } = b.state;
   b.set({ desiredSlot: { ...desiredSlot, isPending: false, settled: desiredSlot.named } });
 }
 
 /**
- * Updates the slot request after the other slot's Envoy has died. A request for that slot counts as handled only if the
- * slot did serve.
+ * Updates the request for which container should serve, after the Envoy in the pod's other container has died. A
+ * request for that container counts as handled only if it did serve.
  */
 export function onOtherSlotDied(b: StepBuilder, owner: Owner | undefined): void {
   const { desiredSlot } = b.state;
@@ -82,7 +90,7 @@ export function onOtherSlotDied(b: StepBuilder, owner: Owner | undefined): void 
   b.set({ desiredSlot: { ...desiredSlot, isPending: false, settled } });
 }
 
-/** Drops a queued takeover request once this slot is serving again. */
+/** Drops a queued request that this container take over, because it is serving again. */
 export function dropFulfilledTakeover(b: StepBuilder): void {
   const { phase, desiredSlot } = b.state;
   const { requested } = desiredSlot;

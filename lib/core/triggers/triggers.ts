@@ -178,7 +178,10 @@ function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, strin
   return [digest("bootstrap"), digest("binary")];
 }
 
-/** Remembers that an early check refused the watched content, if a later preflight would certainly refuse it too. */
+/**
+ * Remembers that a background check refused the changed bootstrap or binary, if the handoff's own preflight would
+ * certainly refuse it too.
+ */
 export function onEarlyCheckRefused(
   b: StepBuilder,
   reason: Refusal,

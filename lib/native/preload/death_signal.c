@@ -2,7 +2,7 @@
  * If EPOCHD_SUPERVISOR_PID is set, changes Envoy's parent-death signal from SIGTERM to SIGKILL. It depends only on the
  * kernel and the C library's environment, and intercepts no other call.
  *
- * By SIGTERM an Envoy (1.38.3 to 1.40.0) tells its parent to terminate as well, from before it is LIVE until the parent has ended.
+ * On SIGTERM, an Envoy (1.38.3 to 1.40.0) also terminates its hot restart parent, even before it is LIVE itself.
  */
 #include "environment.h"
 
@@ -10,7 +10,7 @@
 #define SIGKILL 9
 #define SIGTERM 15
 
-/* Of the kernel's numbers, those of prctl, getppid, getpid and kill. */
+/* The system call numbers of prctl, getppid, getpid and kill. */
 #if defined(__x86_64__)
 enum { PRCTL = 157, GETPPID = 110, GETPID = 39, KILL = 62 };
 #elif defined(__aarch64__)
@@ -45,8 +45,9 @@ static long ask_kernel(long number, long a, long b, long c, long d, long e) {
 static int follows = 0;
 
 /*
- * Envoy asks for the signal some 20 ms after its exec: until then the death of its supervisor would leave it behind. So it is asked for here,
- * before Envoy's first instruction, and a supervisor that has died by then is not waited for.
+ * Requests the parent-death signal before Envoy's code runs, and kills the process if the supervisor has already died.
+ * Envoy itself requests the signal only about 20 ms after exec, and would be orphaned if the supervisor died before
+ * that.
  */
 __attribute__((constructor)) static void follow_supervisor(void) {
   char *value = variable("EPOCHD_SUPERVISOR_PID");
@@ -55,7 +56,7 @@ __attribute__((constructor)) static void follow_supervisor(void) {
   long supervisor = 0;
   for (char *digit = value; *digit >= '0' && *digit <= '9'; digit++) supervisor = supervisor * 10 + (*digit - '0');
   if (supervisor == 0) return;
-  /* The pid is for this process alone: one that it starts has another parent. */
+  /* Clear the variable, so that child processes do not compare their own parent with the supervisor's pid. */
   *value = 0;
   ask_kernel(PRCTL, PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0);
   if (ask_kernel(GETPPID, 0, 0, 0, 0, 0) != supervisor) ask_kernel(KILL, ask_kernel(GETPID, 0, 0, 0, 0, 0), SIGKILL, 0, 0, 0);
@@ -64,6 +65,6 @@ __attribute__((constructor)) static void follow_supervisor(void) {
 __attribute__((visibility("default"))) int prctl(int option, long a, long b, long c, long d) {
   if (follows && option == PR_SET_PDEATHSIG && a == SIGTERM) a = SIGKILL;
   long result = ask_kernel(PRCTL, option, a, b, c, d);
-  /* Without errno, which would be the C library's: Envoy asserts on the result alone. */
+  /* Do not set errno, which would need the C library. Envoy checks only the return value. */
   return result < 0 ? -1 : (int)result;
 }

@@ -4,7 +4,7 @@
  */
 extern char **environ __attribute__((weak));
 
-/* Its value, or 0 where there is none. */
+/* Returns the value of an environment variable, or a null pointer if it is not set. */
 static char *variable(const char *name) {
   if (&environ == 0 || environ == 0) return 0;
   for (char **each = environ; *each != 0; each++) {

@@ -2,7 +2,7 @@
  * Saves the last message that Envoy writes to stderr before it exits or aborts, in the file named by
  * EPOCHD_LAST_MESSAGE. It only keeps a copy: Envoy's own output is never changed or delayed.
  *
- * Before it exits with 1, Envoy (1.38.3 to 1.40.0) writes the bare reason, by one fwrite; before it aborts, the line with its `panic: `.
+ * Envoy (1.38.3 to 1.40.0) writes the reason in a single fwrite before it exits with 1, and a `panic: ` line before it aborts.
  */
 #include "environment.h"
 
@@ -10,8 +10,8 @@ typedef struct stream stream;
 typedef unsigned long size;
 
 /*
- * Of the C library that Envoy brings; the flags are the kernel's, equal on both processors. Weak, since the loader ends a program that has
- * none, as a launcher in Go that is position independent.
+ * Declarations from Envoy's C library. They are weak so that the loader also accepts a program without one, such as a
+ * position-independent Go launcher. The open flags are the same on x86-64 and arm64.
  */
 #define WEAK __attribute__((weak))
 extern stream *stderr WEAK;
@@ -32,7 +32,10 @@ static size length;
 
 __attribute__((constructor)) static void take_path(void) { path = variable("EPOCHD_LAST_MESSAGE"); }
 
-/* O_EXCL: through a link of others nothing is written, and the first reason stands. */
+/*
+ * Saves the last stderr message to the file. O_EXCL avoids following another user's symlink, and keeps the first saved
+ * message.
+ */
 __attribute__((destructor)) static void leave_message(void) {
   if (path == 0 || length == 0) return;
   int file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -43,7 +46,7 @@ __attribute__((destructor)) static void leave_message(void) {
 
 __attribute__((visibility("default"))) size fwrite(const void *data, size width, size count, stream *to) {
   flockfile(to);
-  /* The end of a line is written by itself. */
+  /* Ignore one-byte writes, because Envoy writes the trailing newline separately. */
   if (to == stderr && path != 0 && width * count > 1) {
     length = width * count < sizeof message ? width * count : sizeof message;
     for (size i = 0; i < length; i++) message[i] = ((const char *)data)[i];

@@ -11,12 +11,14 @@ import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { LIBRARY } from "./library.ts";
 
 const NAME = "libepochd-preload.so";
-/** What the loader takes LD_PRELOAD apart by, and `$ORIGIN` and the like, which it replaces. */
+/**
+ * Characters that the dynamic loader treats specially in LD_PRELOAD: separators, and the `$` of `$ORIGIN` and the like.
+ */
 const SPLITS = /[\s:$]/;
 
 /**
- * The library in the first of these directories that lets programs run, compared byte by byte and written where it is another one. Where none
- * does (/run is `noexec` on Debian), in this process' memory; undefined where that can't be had either.
+ * Writes the preload library to the first usable directory, unless an identical file is there, and returns its path. If
+ * none is usable (/run is `noexec` on Debian), it falls back to a memfd. Returns undefined if that fails too.
  */
 export function writeLibrary(directories: Iterable<string>, mountInfo = readMountInfo()): string | undefined {
   const bytes = Buffer.from(LIBRARY[Deno.build.arch], "base64");
@@ -26,12 +28,12 @@ export function writeLibrary(directories: Iterable<string>, mountInfo = readMoun
     try {
       if (SPLITS.test(path) || isNoExec(Deno.realPathSync(directory), mountInfo)) continue;
       if (holds(path, bytes)) return path;
-      // Anew by rename: another supervisor's Envoy may be starting with the one that is there.
+      // Replace the library atomically, because another supervisor's Envoy may be loading the existing file.
       Deno.writeFileSync(temporary, bytes, { mode: 0o755, createNew: true });
       Deno.renameSync(temporary, path);
       return path;
     } catch {
-      // The next one may be writable.
+      // Try the next directory, which may be writable.
     }
   }
   return inMemory ??= keepInMemory(bytes);
@@ -39,7 +41,10 @@ export function writeLibrary(directories: Iterable<string>, mountInfo = readMoun
 
 let inMemory: string | undefined;
 
-/** Only the second choice: the loader does not find it if this process dies just before Envoy's exec. */
+/**
+ * Writes the library to a memfd and returns its /proc path. This is only a fallback: the path disappears if this
+ * process dies just before Envoy's exec.
+ */
 function keepInMemory(bytes: Buffer): string | undefined {
   try {
     const libc = Deno.dlopen("libc.so.6", { memfd_create: { parameters: ["buffer", "u32"], result: "i32" } });
@@ -54,7 +59,7 @@ function keepInMemory(bytes: Buffer): string | undefined {
   }
 }
 
-/** Its own file, and no link to one of others. */
+/** Whether the path is a regular file with exactly these bytes that this user owns and no other user can write. */
 function holds(path: string, bytes: Buffer): boolean {
   try {
     const { isFile, uid, mode } = Deno.lstatSync(path);
@@ -65,15 +70,15 @@ function holds(path: string, bytes: Buffer): boolean {
 }
 
 export interface Preloaded {
-  /** The file for its last message. */
+  /** The file in which the library saves Envoy's last stderr message. */
   readonly lastMessage: string;
-  /** Gets SIGKILL, not SIGTERM, when this process dies. */
+  /** If true, Envoy gets SIGKILL instead of SIGTERM when epochd dies. */
   readonly followsSupervisor: boolean;
 }
 
 /**
- * The environment that preloads it, behind what is preloaded already: a sanitizer has to be the first. LD_PRELOAD that is set and empty is
- * an operator's wish that nothing is preloaded.
+ * Returns the environment variables that preload the library into Envoy. It is appended to LD_PRELOAD, because a
+ * sanitizer must come first. An operator can set LD_PRELOAD to an empty string to disable preloading.
  */
 export function preloadEnv(
   library: string | undefined,
@@ -93,13 +98,13 @@ export function followSupervisorEnv(): Record<string, string> {
   return { EPOCHD_SUPERVISOR_PID: String(Deno.pid) };
 }
 
-/** By the mount that is nearest above the directory: the loader could not map the library from a `noexec` one. */
+/** Whether the directory is on a `noexec` mount, from which the dynamic loader could not map the library. */
 export function isNoExec(directory: string, mountInfo: string): boolean {
   let [longest, found] = [-1, false];
   for (const line of mountInfo.split("\n")) {
     const [, , , , point, options = ""] = line.split(" ");
     if (point === undefined) continue;
-    // Later ones of the same place lie on top.
+    // Of several mounts at the same mount point, the last one listed is the visible one.
     const isAbove = point === "/" || directory === point || directory.startsWith(`${point}/`);
     if (!isAbove || point.length < longest) continue;
     [longest, found] = [point.length, options.split(",").includes("noexec")];

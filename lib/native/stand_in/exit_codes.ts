@@ -6,7 +6,9 @@
 
 export const exitCodes = { terminated: 0, failed: 1, misuse: 2, boundOver: 3, nameTaken: 4 } as const;
 
-/** Written to stdout by one that awaits the end of the Envoy whose name it takes. */
+/**
+ * The line that epochd-stand-in prints when it starts waiting for a running Envoy to release its hot restart socket.
+ */
 export const readyLine = "ready\n";
-/** Written to stdout once the name is taken. */
+/** The line that epochd-stand-in prints once it has bound the dead Envoy's hot restart socket. */
 export const upLine = "up\n";

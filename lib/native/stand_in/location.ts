@@ -9,12 +9,18 @@ import { dirname, join, resolve } from "node:path";
 
 const NAME = "epochd-stand-in";
 
-/** Beside the executable; from source where tools/native/stand_in.ts puts it. */
+/**
+ * Returns the path of epochd-stand-in: next to the epochd executable or, when running from source, where
+ * tools/native/stand_in.ts builds it.
+ */
 export function standInProgram(): string {
   return Deno.build.standalone ? join(dirname(Deno.realPathSync(Deno.execPath())), NAME) : sourceProgram();
 }
 
-/** Named by its source: several copies of the project may share one folder of tools. */
+/**
+ * Returns the cache path of epochd-stand-in when running from source. It includes the hash of the C source, because
+ * several checkouts may share one tools directory.
+ */
 export function sourceProgram(): string {
   const source = Deno.readFileSync(new URL("./stand_in.c", import.meta.url));
   const digest = createHash("sha256").update(source).digest("hex").slice(0, 16);
