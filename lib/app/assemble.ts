@@ -39,7 +39,7 @@ import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
 import { preloadEnv, writeLibrary } from "../native/preload/preload.ts";
 import { launcherPath } from "../native/launch/launcher.ts";
-import { standInProgram } from "../native/stand_in/location.ts";
+import { standInExecutablePath } from "../native/stand_in/location.ts";
 import { chooseHotRestartSockets, type ServiceConfig } from "../settings/service_config.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/telemetry_source.ts";
@@ -243,7 +243,7 @@ export function createServiceAdapters(
   const refused = new RefusedBootstrapsFile(config.stateDir);
   const standIns = new NativeStandIns(
     config.baseId,
-    standInProgram,
+    standInExecutablePath,
     (epoch) => sockets.getSuccessorSocketPath(epoch),
     () => config.onSupervisorDeath === "serve",
   );

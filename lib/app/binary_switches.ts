@@ -1,7 +1,7 @@
 import { runProgramWithTimeout } from "../adapters/processes/run_with_timeout.ts";
 import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
-import { envoyVersion } from "../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";
 import { EnvoyBinarySwitcher } from "../runtime/binaries/binary_switch.ts";
 import type { BinarySymlinkManager } from "../runtime/binaries/switched_links.ts";
 import type { Binaries, BinarySwitchRequestOptions, SwitchResult, Upload } from "../runtime/binaries/binaries.ts";
@@ -125,5 +125,5 @@ async function preflightEnvoyBinary(
     hotRestartVersion,
   }, clientDisconnected);
   await adapters.closeBinaries();
-  return outcome.kind === "refused" ? outcome.refusal : { version: envoyVersion(version) };
+  return outcome.kind === "refused" ? outcome.refusal : { version: extractEnvoyReleaseNumber(version) };
 }

@@ -8,7 +8,7 @@ import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
-import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
+import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
 import type { RunningServices } from "../runtime/configuration/running_services.ts";
@@ -53,7 +53,7 @@ export class Services implements RunningServices {
    */
   async createServiceWithoutStarting(name: string, config: ServiceConfig): Promise<string | undefined> {
     if (config.onSupervisorDeath === "serve") {
-      const problem = checkEnvoyCanOutliveEpochd(readLaunchEnvironment());
+      const problem = explainWhyEnvoyCannotOutliveEpochd(readLaunchEnvironment());
       if (problem !== undefined) return problem;
     }
     const adapters = this.#createAdapters(name, config);

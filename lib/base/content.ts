@@ -18,7 +18,7 @@ export type FileContent =
 const MAX_BYTES = 268_435_456;
 
 /** Reads and hashes a regular file. Never rejects: a missing, unreadable or empty file is returned as `unusable`. */
-export async function readContent(path: string): Promise<FileContent> {
+export async function readAndHashFile(path: string): Promise<FileContent> {
   const unusable = (why: "missing" | "unreadable" | "empty", text: string): FileContent => {
     return { kind: "unusable", why, problem: `read ${path}: ${text}` };
   };

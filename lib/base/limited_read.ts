@@ -1,6 +1,6 @@
 import { Buffer } from "node:buffer";
 
-/** Thrown by `readLimited` when a response body exceeds its size limit. */
+/** Thrown by `readBodyTextWithSizeLimit` when a response body exceeds its size limit. */
 export class BodyTooLarge extends Error {
   constructor(maxBytes: number) {
     super(`the response is larger than ${maxBytes} bytes`);
@@ -13,7 +13,10 @@ export class BodyTooLarge extends Error {
  *
  * @throws {BodyTooLarge} As soon as the body exceeds `maxBytes`. The rest is cancelled.
  */
-export async function readLimited(body: AsyncIterable<Uint8Array> | null, maxBytes: number): Promise<string> {
+export async function readBodyTextWithSizeLimit(
+  body: AsyncIterable<Uint8Array> | null,
+  maxBytes: number,
+): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body ?? []) {

@@ -86,7 +86,7 @@ export function parseSignature(text: string): Signature | undefined {
  * Verifies a signature against the trusted keys. Returns undefined if it is valid, or else the problem as a phrase that
  * follows "the signature".
  */
-export async function verifySignature(
+export async function findSignatureProblem(
   { keyId, over, signature, trustedComment, globalSignature }: Signature,
   keys: readonly MinisignKey[],
   signed: SignedContent,

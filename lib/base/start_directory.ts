@@ -18,7 +18,7 @@ function readWorkingDirectory(): string {
 }
 
 /** Resolves a path relative to the directory that epochd was started in. */
-export function absolutePath(path: string): string {
+export function resolveFromStartDirectory(path: string): string {
   return resolve(startedIn, path);
 }
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { absolutePath } from "../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../base/start_directory.ts";
 import { checkEnvoyArgs } from "./rules/envoy_args.ts";
 import { checkSocketPath } from "./api_socket.ts";
 import { checkApiRules } from "./rules/api_rules.ts";
@@ -102,7 +102,7 @@ export async function loadRunConfig(
     return { kind: "refused", problems };
   }
   const givenPath = typeof values.config === "string" ? values.config : variables[CONFIG_VARIABLE] ?? "";
-  const configPath = givenPath === "" ? undefined : absolutePath(givenPath);
+  const configPath = givenPath === "" ? undefined : resolveFromStartDirectory(givenPath);
   // Import lazily, because loading the YAML library adds at least 20 ms to startup.
   const file = configPath === undefined ? undefined : await (await import("./file/file.ts")).readConfigFile(configPath);
   if (file?.kind === "refused") return file;
@@ -200,10 +200,15 @@ function checkAndBuildConfig(
     }
     problems.push(...checkPublicKeys(service.binary_public_keys, nameOfField("binary_public_keys")));
     const found = findExecutable(service.envoy_path, searchPath);
-    const envoyPath = found === undefined ? undefined : absolutePath(found);
+    const envoyPath = found === undefined ? undefined : resolveFromStartDirectory(found);
     services[name] = toServiceConfig(name, resolveServicePaths(service, envoyPath));
     problems.push(
-      ...checkBootstrapAndBinaryPaths(absolutePath(service.envoy_config), envoyPath, service.envoy_path, nameOfField),
+      ...checkBootstrapAndBinaryPaths(
+        resolveFromStartDirectory(service.envoy_config),
+        envoyPath,
+        service.envoy_path,
+        nameOfField,
+      ),
     );
   }
   if (problems.length > 0) return { kind: "refused", problems: truncateProblems(problems, nameOf) };
@@ -242,14 +247,14 @@ function resolveServicePaths(service: ServiceFields, envoyPath: string | undefin
   return {
     ...service,
     envoy_path: envoyPath ?? envoy_path,
-    envoy_config: absolutePath(envoy_config),
-    state_dir: state_dir && absolutePath(state_dir),
-    ready_marker: ready_marker && absolutePath(ready_marker),
-    gate_approved: gate_approved && absolutePath(gate_approved),
-    gate_bootstrap: gate_bootstrap && absolutePath(gate_bootstrap),
-    binary_dir: binary_dir && absolutePath(binary_dir),
+    envoy_config: resolveFromStartDirectory(envoy_config),
+    state_dir: state_dir && resolveFromStartDirectory(state_dir),
+    ready_marker: ready_marker && resolveFromStartDirectory(ready_marker),
+    gate_approved: gate_approved && resolveFromStartDirectory(gate_approved),
+    gate_bootstrap: gate_bootstrap && resolveFromStartDirectory(gate_bootstrap),
+    binary_dir: binary_dir && resolveFromStartDirectory(binary_dir),
     ...(admin_address?.kind === "unix"
-      ? { admin_address: { ...admin_address, path: absolutePath(admin_address.path) } }
+      ? { admin_address: { ...admin_address, path: resolveFromStartDirectory(admin_address.path) } }
       : {}),
   };
 }
@@ -258,11 +263,11 @@ function resolveApiPaths(api: ConfigFields["api"]): ConfigFields["api"] {
   const { socket, tls_cert, tls_key, client_ca, keys_file } = api;
   return {
     ...api,
-    socket: absolutePath(socket),
-    tls_cert: tls_cert && absolutePath(tls_cert),
-    tls_key: tls_key && absolutePath(tls_key),
-    client_ca: client_ca && absolutePath(client_ca),
-    keys_file: keys_file && absolutePath(keys_file),
+    socket: resolveFromStartDirectory(socket),
+    tls_cert: tls_cert && resolveFromStartDirectory(tls_cert),
+    tls_key: tls_key && resolveFromStartDirectory(tls_key),
+    client_ca: client_ca && resolveFromStartDirectory(client_ca),
+    keys_file: keys_file && resolveFromStartDirectory(keys_file),
   };
 }
 

@@ -10,16 +10,16 @@ import type { Settings } from "./model/settings.ts";
 import type { State } from "./model/state.ts";
 import { type PhaseChange, type Step, StepBuilder } from "./model/step_builder.ts";
 import { isEventStillRelevant } from "./envoys/stale_events.ts";
-import { onPredecessorOverdue, onThirdGenerationOverdue, reapDrainingEnvoy } from "./drain/draining.ts";
+import { killPredecessorAtDrainDeadline, onThirdGenerationOverdue, reapDrainingEnvoy } from "./drain/draining.ts";
 import {
-  finishDrain,
+  beginForcedEndOfDrain,
   onRemainingConnections,
   onStandInFailed,
-  onStandInReady,
   queryRemainingConnections,
+  terminatePredecessorOnceStandInIsReady,
 } from "./drain/emptying.ts";
 import { successorOfPredecessor } from "./envoys/running.ts";
-import { checkDrainingPeerEpoch, dropObsoletePeerEpoch } from "./drain/peer_epoch.ts";
+import { dropObsoletePeerEpoch, handlePeerEpochExitOrDrainTimeout } from "./drain/peer_epoch.ts";
 import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
@@ -29,42 +29,47 @@ import {
   withdrawVerdictIfRollbackDidNotHelp,
 } from "./probation/judgement.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
-import { dropFulfilledTakeover, onSlotFileChanged } from "./triggers/desired_slot.ts";
+import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import { enterHandingOver, enterSuperseded, handleHandingOver, handleSuperseded } from "./peers/handing_over.ts";
 import { refreshReadyMarker, updateReadiness } from "./status/readiness.ts";
-import { beginFirstStart, handleRestartBackoff, handleStarting } from "./lifecycle/starting.ts";
-import { handleReplacing, inferLiveFromParentExit } from "./handoff/replacing.ts";
-import { handleServing, reopenLogs } from "./serving/serving.ts";
+import { beginFirstStart, handleEventInStartingPhase, handleRestartBackoff } from "./lifecycle/starting.ts";
+import { handleEventDuringHandoff, inferLiveFromParentExit } from "./handoff/replacing.ts";
+import { forwardPendingLogReopenSignal, handleServing } from "./serving/serving.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
-import { finishBinarySwitch, onLinksWritten } from "./probation/trial.ts";
+import { commitOrRevertBinarySymlinks, onLinksWritten } from "./probation/trial.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
-import { onHandoffDelayElapsed, startQueuedHandoff } from "./handoff/scheduling.ts";
+import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
 import {
+  endCrashWatchAndSaveApprovedBootstrap,
   forceReleaseFleetLock,
   onFleetLockReleased,
   onGateBackoffElapsed,
-  onGateProbationElapsed,
   onGateRecordLoaded,
   onGateResponse,
   releaseUnneededFleetLock,
 } from "./gate/gate.ts";
-import { onStandInEvent, onStandInTimer, standInIfExitedEarly, stopUnneededStandIn } from "./drain/stand_in.ts";
+import {
+  onStandInEvent,
+  onStandInTimer,
+  startStandInIfParentExitedEarly,
+  stopUnneededStandIn,
+} from "./drain/stand_in.ts";
 import {
   enterStopping,
-  handleStopping,
+  handleEventDuringShutdown,
   onPredecessorExited,
   onStopRequested,
   onThirdGenerationExited,
 } from "./lifecycle/shutdown.ts";
 import {
-  isContentUnchanged,
+  doWatchedFilesMatchCurrentPlan,
   onContentRead,
   onDebounceElapsed,
-  onEarlyCheckRefused,
   onReferencedFileChanged,
   queueTrigger,
   recheckWatchedFiles,
+  recordBackgroundCheckFailure,
 } from "./triggers/triggers.ts";
 
 /**
@@ -72,26 +77,26 @@ import {
  * that the event handlers need not. `before` is the state before the event.
  */
 const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = [
-  // Cleanup comes first, because whatever is left over would block the next handoff. `dropFulfilledTakeover` must see
-  // the `serving` phase, which `startQueuedHandoff` may leave again in the same step.
-  dropFulfilledTakeover,
+  // Cleanup comes first, because whatever is left over would block the next handoff. The first step must see the
+  // `serving` phase, which `startQueuedHandoffIfUnblocked` may leave again in the same step.
+  dropTakeoverRequestIfAlreadyServing,
   // Forget a peer's draining epoch once it is obsolete, since it blocks handoffs.
   dropObsoletePeerEpoch,
   // The stand-in process that responds in place of a dead Envoy may hold the hot restart socket that the next epoch
   // must bind.
   stopUnneededStandIn,
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
-  finishBinarySwitch,
+  commitOrRevertBinarySymlinks,
   // An error rate check that was just disabled must not start a rollback, or keep holding the fleet lock.
   closeObsoleteErrorRateCheck,
 
   // The only step that can change the phase. All that follow must see the phase that it chose.
-  startQueuedHandoff,
+  startQueuedHandoffIfUnblocked,
 
   // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
   releaseUnneededFleetLock,
   // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.
-  reopenLogs,
+  forwardPendingLogReopenSignal,
 
   // The last two steps publish the difference between `before` and the final state. The ready marker is written first,
   // because a peer removes its own marker when it reads that this supervisor is Ready.
@@ -102,18 +107,18 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
 /** Handles one event. A service that has ended ignores all events. */
 export function transition(state: State, event: Event, settings: Settings): Step {
   const b = new StepBuilder(state, event.atMs, settings);
-  if (state.phase.kind === "ended") return b.step();
-  if (isEventStillRelevant(state, event)) dispatch(b, event);
+  if (state.phase.kind === "ended") return b.build();
+  if (isEventStillRelevant(state, event)) routeEventToHandler(b, event);
   else {
     b.set({ staleEvents: state.staleEvents + 1 });
     b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   }
   for (let change = b.takePhaseChange(); change !== undefined; change = b.takePhaseChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
-  return b.step();
+  return b.build();
 }
 
-function dispatch(b: StepBuilder, event: Event): void {
+function routeEventToHandler(b: StepBuilder, event: Event): void {
   switch (event.kind) {
     case "start":
       if (b.state.phase.kind !== "idle") return;
@@ -126,7 +131,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "referenced_file_changed":
       return onReferencedFileChanged(b, event.path, event.jitter);
     case "checked_early":
-      return onEarlyCheckRefused(b, event.refusal, event.checkedDigests);
+      return recordBackgroundCheckFailure(b, event.refusal, event.checkedDigests);
     case "watch":
       b.set({ watch: { ...b.state.watch, [event.subject]: event.mode } });
       return b.report({ kind: "watch_changed", subject: event.subject, mode: event.mode, why: event.why });
@@ -149,7 +154,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "stop":
       return onStopRequested(b, event.source);
     case "finish_drain":
-      return finishDrain(b);
+      return beginForcedEndOfDrain(b);
     case "reopen_logs":
       return b.set({ reopenWanted: true });
     case "handoff_lock":
@@ -164,7 +169,7 @@ function dispatch(b: StepBuilder, event: Event): void {
     case "published":
       return onPeerFilesWriteResult(b, event.problem);
     case "peers_observed":
-      checkDrainingPeerEpoch(b, event.sentAtMs, event.observation);
+      handlePeerEpochExitOrDrainTimeout(b, event.sentAtMs, event.observation);
       return dispatchToPhase(b, event);
     case "timer":
       return onTimer(b, event, event.name);
@@ -177,7 +182,7 @@ function dispatch(b: StepBuilder, event: Event): void {
       if (withdrawVerdictIfRollbackDidNotHelp(b)) recheckWatchedFiles(b);
       return issueVerdictIfDue(b);
     case "stand_in_ready":
-      return onStandInReady(b);
+      return terminatePredecessorOnceStandInIsReady(b);
     case "stand_in_began":
     case "stand_in_ended": {
       const { standIn } = b.state.envoys;
@@ -201,7 +206,13 @@ function onChildExited(b: StepBuilder, event: Extract<Event, { kind: "child_exit
   if (role === "third_generation") return onThirdGenerationExited(b);
   const successor = successorOfPredecessor(phase);
   if (predecessor !== undefined && successor !== undefined) {
-    standInIfExitedEarly(b, predecessor.epoch.number, successor.epoch, exit, successor.mayHaveTerminatedParent);
+    startStandInIfParentExitedEarly(
+      b,
+      predecessor.epoch.number,
+      successor.epoch,
+      exit,
+      successor.mayHaveTerminatedParent,
+    );
   }
   if (phase.kind === "stopping") return onPredecessorExited(b, phase);
 }
@@ -213,11 +224,11 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
       return onDebounceElapsed(b);
     case "jitter":
     case "min_gap":
-      return onHandoffDelayElapsed(b);
+      return clearQueuedTriggersWaitReason(b);
     case "gate":
       return onGateBackoffElapsed(b);
     case "proving":
-      return onGateProbationElapsed(b, isContentUnchanged(b.state));
+      return endCrashWatchAndSaveApprovedBootstrap(b, doWatchedFilesMatchCurrentPlan(b.state));
     case "marker":
       return refreshReadyMarker(b);
     case "heartbeat":
@@ -227,7 +238,7 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
     case "trial":
       return b.set({ trial: undefined });
     case "predecessor":
-      return onPredecessorOverdue(b);
+      return killPredecessorAtDrainDeadline(b);
     case "third_generation":
       return onThirdGenerationOverdue(b);
     case "held":
@@ -248,15 +259,15 @@ function dispatchToPhase(b: StepBuilder, event: Event): void {
     case "ended":
       return;
     case "starting":
-      return handleStarting(b, phase, event);
+      return handleEventInStartingPhase(b, phase, event);
     case "pausing":
       return handleRestartBackoff(b, phase, event);
     case "serving":
       return handleServing(b, phase, event);
     case "replacing":
-      return handleReplacing(b, phase, event);
+      return handleEventDuringHandoff(b, phase, event);
     case "stopping":
-      return handleStopping(b, phase, event);
+      return handleEventDuringShutdown(b, phase, event);
     case "joining":
       return handleJoining(b, phase, event);
     case "handing_over":

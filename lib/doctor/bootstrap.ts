@@ -10,7 +10,7 @@ import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
-import { envoyVersion } from "../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../base/proto_json.ts";
 
@@ -106,7 +106,7 @@ function checkUdpListeners(
       `${summary}; whether a handoff interrupts it depends on the Envoy version, which could not be determined${caveat}`,
     );
   }
-  const shown = envoyVersion(version);
+  const shown = extractEnvoyReleaseNumber(version);
   if (hasLosslessUdpHandoff(shown)) return ok(`${summary}: Envoy ${shown} serves it through a handoff${caveat}`);
   return fail(
     `${summary}: with Envoy ${shown} as the predecessor, clients get no responses from LIVE until the predecessor exits (parent_shutdown_time ${

@@ -7,7 +7,7 @@
 import { formatDuration } from "../base/duration.ts";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
-import { checkEnvoyCanOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
+import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
@@ -52,7 +52,7 @@ export function checkEnvoyOutlivesSupervisorIfConfigured(
 ): CheckResult {
   if (config.onSupervisorDeath === "end") return ok("Envoy exits when epochd does (--on-supervisor-death end)");
   if (supervisor === undefined || serving === undefined) {
-    const problem = checkEnvoyCanOutliveEpochd({ ...readLaunchEnvironment(), inPod });
+    const problem = explainWhyEnvoyCannotOutliveEpochd({ ...readLaunchEnvironment(), inPod });
     if (problem !== undefined) return fail(problem, "meet this requirement, or use --on-supervisor-death end");
     return ok("Envoy will be started so that it outlives epochd (--on-supervisor-death serve)");
   }

@@ -1,12 +1,12 @@
 import { accessSync, constants } from "node:fs";
-import { standInProgram } from "../native/stand_in/location.ts";
+import { standInExecutablePath } from "../native/stand_in/location.ts";
 import { type CheckResult, ok, warn } from "./check.ts";
 
 /**
  * Checks that the stand-in program is installed next to this executable. The stand-in is a helper process that answers
  * hot restart RPCs in place of an old Envoy that dies while draining.
  */
-export function checkStandInHelperInstalled(program: string = standInProgram()): CheckResult {
+export function checkStandInHelperInstalled(program: string = standInExecutablePath()): CheckResult {
   try {
     accessSync(program, constants.X_OK);
     return ok(`${program} is installed, and protects the serving Envoy if its draining predecessor dies`);

@@ -23,7 +23,7 @@ import {
 } from "@kubernetes/client-node";
 import { Buffer } from "node:buffer";
 import { getErrorMessage } from "../base/errors.ts";
-import { readLimited } from "../base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../base/limited_read.ts";
 import { GROUP, KIND, PLURAL, VERSION, type Workload } from "../fleet/resource.ts";
 import type { FleetStatus } from "../fleet/status.ts";
 import { formatSelector, isControlledBy } from "./objects.ts";
@@ -229,7 +229,7 @@ function createTransport(config: KubeConfig) {
           signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
           client,
         });
-        const text = await readLimited(response.body, MAX_BODY_BYTES);
+        const text = await readBodyTextWithSizeLimit(response.body, MAX_BODY_BYTES);
         return new ResponseContext(response.status, Object.fromEntries(response.headers), {
           text: () => Promise.resolve(text),
           binary: () => Promise.resolve(Buffer.from(text)),

@@ -8,7 +8,7 @@
  */
 import { basename, dirname, join } from "node:path";
 import { existsSync } from "node:fs";
-import { sourceProgram } from "../../lib/native/stand_in/location.ts";
+import { standInBuildCachePath } from "../../lib/native/stand_in/location.ts";
 import { compileC, type NativeTarget, nativeTargets, zig } from "./probe.ts";
 import { projectDir } from "../toolchain.ts";
 
@@ -30,7 +30,7 @@ export async function compileStandInWithCustomCompiler(
 
 /** Returns the path of the epochd-stand-in helper program for running epochd from source. Builds it if missing. */
 export async function ensureStandInExecutableBuilt(): Promise<string> {
-  const path = sourceProgram();
+  const path = standInBuildCachePath();
   if (existsSync(path)) return path;
   await Deno.mkdir(dirname(path), { recursive: true });
   // Build in a temporary directory, because several processes may build this helper program concurrently.

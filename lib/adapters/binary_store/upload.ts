@@ -9,7 +9,7 @@ import { statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { Upload } from "../../runtime/binaries/binaries.ts";
-import { type MinisignKey, parseSignature, verifySignature } from "../../base/minisign.ts";
+import { findSignatureProblem, type MinisignKey, parseSignature } from "../../base/minisign.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { syncDirectory } from "../../base/sync_directory.ts";
 
@@ -117,7 +117,7 @@ async function writeAndVerify(directory: string, upload: Upload, rules: UploadPo
 export async function checkSignature(
   text: string | undefined,
   keys: readonly MinisignKey[],
-  signed: Parameters<typeof verifySignature>[2],
+  signed: Parameters<typeof findSignatureProblem>[2],
   signedFileName: string,
 ): Promise<Refusal | undefined> {
   if (keys.length === 0) return undefined;
@@ -131,7 +131,7 @@ export async function checkSignature(
   const signature = parseSignature(text);
   const problem = signature === undefined
     ? "is not a minisign signature"
-    : await verifySignature(signature, keys, signed).catch((error) => describeError(error));
+    : await findSignatureProblem(signature, keys, signed).catch((error) => describeError(error));
   return problem === undefined
     ? undefined
     : refusal("signature_invalid", `the signature of ${signedFileName} ${problem}`);

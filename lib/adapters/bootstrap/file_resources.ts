@@ -6,7 +6,7 @@
  */
 
 import { readTextSync } from "../../base/content.ts";
-import { absolutePath } from "../../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
@@ -147,7 +147,7 @@ function disableRouteClusterValidation(tree: JsonObject): void {
 function getConfigSourcePath(source: unknown): string | undefined {
   const tree = asJsonObject(source);
   const path = getProtoField(asJsonObject(getProtoField(tree, "path_config_source")), "path");
-  return typeof path === "string" && path !== "" ? absolutePath(path) : undefined;
+  return typeof path === "string" && path !== "" ? resolveFromStartDirectory(path) : undefined;
 }
 
 /**

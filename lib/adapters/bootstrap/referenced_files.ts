@@ -5,7 +5,7 @@
  */
 
 import { readTextSync } from "../../base/content.ts";
-import { absolutePath } from "../../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
 
@@ -45,7 +45,7 @@ export function findReferencedFiles(bootstrapPath: string, configYaml = ""): rea
   const resources: string[] = [];
   const addFiles = (tree: unknown, isSdsSecret: boolean) => {
     for (const file of collectReferencedFiles(tree, isSdsSecret, new Set())) {
-      const path = absolutePath(file.path);
+      const path = resolveFromStartDirectory(file.path);
       if (found.has(path)) continue;
       found.set(path, { ...file, path });
       if (file.hasResources) resources.push(path);

@@ -7,7 +7,7 @@ import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { dirname, join } from "node:path";
 import { inlineFileResources } from "../bootstrap/file_resources.ts";
 import { type Bootstrap, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
-import { buildStatKey, readContent, sha256 } from "../../base/content.ts";
+import { buildStatKey, readAndHashFile, sha256 } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
@@ -85,7 +85,7 @@ export class EnvoyPreflight implements Preflight {
     if (executable.kind === "refused") return toRefusedOutcome(executable.refusal);
     const envoyPath = executable.path;
     const [bootstrap, binary] = await Promise.all([
-      kept ?? readContent(bootstrapPath),
+      kept ?? readAndHashFile(bootstrapPath),
       binaries.checkExecutableAndGetDigest(envoyPath),
     ]);
     if (bootstrap.kind === "unusable") {

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { basename, dirname, extname, join } from "node:path";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
-import { type FileContent, readContent } from "../../base/content.ts";
+import { type FileContent, readAndHashFile } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -52,7 +52,7 @@ export class Snapshots {
 
   /** Reads the bootstrap at `path` and takes a snapshot of it. */
   async saveFromFile(path: string): Promise<SnapshotResult> {
-    const read = await readContent(path);
+    const read = await readAndHashFile(path);
     return read.kind === "read"
       ? await this.save(read.digest, path, read.bytes)
       : { kind: "failed", problem: read.problem };
@@ -64,7 +64,7 @@ export class Snapshots {
    */
   async read(name: string): Promise<Extract<FileContent, { kind: "read" }> | undefined> {
     if (!/^[0-9a-f]{64}(\.[a-z]{1,8})?$/.test(name)) return undefined;
-    const read = await readContent(join(this.#directory, name));
+    const read = await readAndHashFile(join(this.#directory, name));
     return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;
   }
 

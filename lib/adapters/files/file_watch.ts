@@ -6,7 +6,7 @@
 
 import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
-import { buildStatKey, readContent } from "../../base/content.ts";
+import { buildStatKey, readAndHashFile } from "../../base/content.ts";
 import type { BinaryDigests } from "./binary_digests.ts";
 import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
@@ -29,7 +29,7 @@ const smallFileStrategy: ReadStrategy = {
   readAtEvents: true,
   waitsForStableStat: false,
   async read(path) {
-    const read = await readContent(path);
+    const read = await readAndHashFile(path);
     return read.kind === "read" ? { kind: "usable", digest: read.digest } : { kind: "unusable", problem: read.problem };
   },
 };

@@ -6,7 +6,7 @@
  */
 
 import { join } from "node:path";
-import { readContent, readText } from "../../base/content.ts";
+import { readAndHashFile, readText } from "../../base/content.ts";
 import { replaceFile } from "../../base/sync_directory.ts";
 import { chooseFirstBootstrap } from "../../core/gate/first_start.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
@@ -49,7 +49,7 @@ export class RefusedBootstrapsFile implements RefusedBootstraps {
     const recorded = await this.#read();
     const { refused, good, starts } = recorded;
     if (refused.length === 0) return { refused };
-    const content = await readContent(bootstrapPath);
+    const content = await readAndHashFile(bootstrapPath);
     const configured = refused.find(({ digest }) => content.kind === "read" && digest === content.digest);
     if (configured === undefined) return { refused };
     const { snapshot: first } = chooseFirstBootstrap({ own: good, starts });

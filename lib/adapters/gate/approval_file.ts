@@ -1,6 +1,6 @@
 import type { GateResponse } from "../../core/model/gate.ts";
 import type { RefusedBootstrap } from "../../core/model/refusal.ts";
-import { readContent } from "../../base/content.ts";
+import { readAndHashFile } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
 /**
@@ -22,11 +22,11 @@ export class ApprovalFile implements GateBackend {
     servingBootstrapDigest: string | undefined,
     refused: readonly RefusedBootstrap[] = [],
   ): Promise<GateResponse> {
-    const bootstrap = await readContent(this.bootstrapPath());
+    const bootstrap = await readAndHashFile(this.bootstrapPath());
     // Approve an unreadable bootstrap, so that the validation before the hot restart reports the problem.
     const digest = bootstrap.kind === "read" ? bootstrap.digest : "";
     if (digest === "" || digest === servingBootstrapDigest) return { kind: "open", digest };
-    const read = await readContent(this.path);
+    const read = await readAndHashFile(this.path);
     if (read.kind === "unusable" && read.why !== "empty") return { kind: "away", problem: read.problem };
     const text = read.kind === "read" ? new TextDecoder().decode(read.bytes) : "";
     const entries = text.split(/[\s,]+/).filter((word) => word !== "");

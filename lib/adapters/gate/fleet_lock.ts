@@ -5,7 +5,7 @@
  * @module
  */
 
-import { BodyTooLarge, readLimited } from "../../base/limited_read.ts";
+import { BodyTooLarge, readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { GateResponse } from "../../core/model/gate.ts";
 import { describeError } from "../../base/errors.ts";
 import type { GateBackend } from "./recorded_gate.ts";
@@ -57,7 +57,7 @@ export class FleetLock implements GateBackend {
         await response.body?.cancel();
         return { kind: "done" };
       }
-      const text = await readLimited(response.body, MAX_BODY_BYTES).catch((error) => {
+      const text = await readBodyTextWithSizeLimit(response.body, MAX_BODY_BYTES).catch((error) => {
         // An oversized error body must still count as a denial. Treating the server as unreachable could let the
         // handoff start without the lock.
         if (error instanceof BodyTooLarge) return error.message;

@@ -7,7 +7,7 @@
 
 import { formatAddress } from "../../base/address.ts";
 import { describeError } from "../../base/errors.ts";
-import { readLimited } from "../../base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { AdminFailure } from "../../core/model/event.ts";
 import { HttpConnection } from "./http_client.ts";
@@ -71,7 +71,7 @@ export async function sendAdminRequest(address: AdminAddress, request: AdminRequ
       // A connect cannot be cancelled, so it may complete after the timeout.
       if (isFinished) connection.close();
       const { status, body } = await connection.send({ method, target });
-      return { kind: "reply", status, body: await readLimited(body, maxBytes) };
+      return { kind: "reply", status, body: await readBodyTextWithSizeLimit(body, maxBytes) };
     } catch (error) {
       return failure(classifyError(error, connection?.hasReceivedData ?? false), describeError(error));
     }

@@ -34,8 +34,8 @@ export interface HttpRequest {
 export interface HttpResponse {
   readonly status: number;
   /**
-   * The chunks of the body, without a size limit (see `readLimited`). Each chunk is valid only until the next one is
-   * requested, because they share a buffer. An error or an early exit from the loop closes the connection.
+   * The chunks of the body, without a size limit (see `readBodyTextWithSizeLimit`). Each chunk is valid only until the
+   * next one is requested, because they share a buffer. An error or an early exit from the loop closes the connection.
    */
   readonly body: AsyncGenerator<Uint8Array, void, void>;
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { readLimited } from "../../base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { HttpConnection } from "../http/http_client.ts";
 import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
@@ -67,12 +67,14 @@ export function httpGetStream(
       connection.close();
       throw error;
     });
-    if (status !== 200) throw new HttpStatusError(target, status, await readLimited(body, MAX_ERROR_BODY_BYTES));
+    if (status !== 200) {
+      throw new HttpStatusError(target, status, await readBodyTextWithSizeLimit(body, MAX_ERROR_BODY_BYTES));
+    }
     yield* body;
   })();
 }
 
 /** Sends a GET request and returns the response body as text of at most 8 MiB. Throws like {@link httpGetStream}. */
 export function httpGetText(connection: HttpConnection, target: string, idleTimeoutMs: number): Promise<string> {
-  return readLimited(httpGetStream(connection, target, idleTimeoutMs), MAX_BODY_BYTES);
+  return readBodyTextWithSizeLimit(httpGetStream(connection, target, idleTimeoutMs), MAX_BODY_BYTES);
 }

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { explainWhyUnreadable, readText } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
-import { parseSignature, verifySignature } from "../../base/minisign.ts";
+import { findSignatureProblem, parseSignature } from "../../base/minisign.ts";
 import { signaturePath } from "../../install/executable_upgrade.ts";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { checkOnlyOwnerCanWrite } from "../files/owner_writable_file.ts";
@@ -36,7 +36,7 @@ export async function verifyEpochdSignature(path: string, publicKeys: readonly s
     const signature = parseSignature(text);
     const problem = signature === undefined
       ? "is not a minisign signature"
-      : await verifySignature(signature, known.keys, await hashForSignature(path));
+      : await findSignatureProblem(signature, known.keys, await hashForSignature(path));
     return problem === undefined ? undefined : refuseUpgrade("signature_invalid", `${signatureFile} ${problem}`);
   } catch (error) {
     return refuseUpgrade("signature_invalid", `cannot verify ${path}: ${describeError(error)}`);
@@ -49,7 +49,7 @@ async function checkNotWritableByOthers(path: string): Promise<string | undefine
     checkOnlyOwnerCanWrite(info);
 }
 
-async function hashForSignature(path: string): Promise<Parameters<typeof verifySignature>[2]> {
+async function hashForSignature(path: string): Promise<Parameters<typeof findSignatureProblem>[2]> {
   using file = await Deno.open(path);
   const { size } = await file.stat();
   const hash = createHash("blake2b512");

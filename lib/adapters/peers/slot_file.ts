@@ -6,7 +6,7 @@
  */
 
 import type { PodSlot } from "../../core/model/peer_observation.ts";
-import { readContent } from "../../base/content.ts";
+import { readAndHashFile } from "../../base/content.ts";
 import { ContentWatch } from "../files/file_watch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -17,7 +17,7 @@ export type SlotSelection =
   | { readonly kind: "unusable"; readonly problem: string };
 
 async function readServingContainerSelection(path: string): Promise<SlotSelection> {
-  const read = await readContent(path);
+  const read = await readAndHashFile(path);
   if (read.kind === "unusable") {
     return read.why === "empty" ? { kind: "none" } : { kind: "unusable", problem: read.problem };
   }

@@ -9,7 +9,7 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { ChildProcess } from "../../runtime/service/ports.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
-import { followSupervisorEnv } from "../../native/preload/preload.ts";
+import { envToKillEnvoyWithSupervisor } from "../../native/preload/preload.ts";
 import { directChildStarter, type ProcessStarter } from "./child_process.ts";
 import { createOsError } from "../system/libc.ts";
 import { signalName } from "../system/signals.ts";
@@ -67,7 +67,7 @@ export function withDirectSpawnFallback(
       } catch (error) {
         if (!(error instanceof RecordNotWritten)) throw error;
         onFallback(epoch, error.message);
-        return directChildStarter.start(path, args, { ...env, ...followSupervisorEnv() }, epoch);
+        return directChildStarter.start(path, args, { ...env, ...envToKillEnvoyWithSupervisor() }, epoch);
       }
     },
   };

@@ -10,7 +10,7 @@ import {
   type HttpResponse,
   ResponseTimeout,
 } from "../../adapters/http/http_client.ts";
-import { readLimited } from "../../base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
@@ -347,7 +347,7 @@ const MAX_BODY_BYTES = 33_554_432;
 async function readJsonResponse<T>(socket: string, response: OpenResponse): Promise<ApiResult<T>> {
   const timer = setTimeout(() => response.connection.close(), BODY_TIMEOUT_MS);
   try {
-    const value: unknown = JSON.parse(await readLimited(response.body, MAX_BODY_BYTES));
+    const value: unknown = JSON.parse(await readBodyTextWithSizeLimit(response.body, MAX_BODY_BYTES));
     if (response.status < 300) return { kind: "ok", value: value as T };
     return { kind: "problem", problem: value as ProblemDetails };
   } catch (error) {

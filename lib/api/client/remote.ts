@@ -6,7 +6,7 @@
 
 import { HttpConnection } from "../../adapters/http/http_client.ts";
 import { getErrorMessage } from "../../base/errors.ts";
-import { readLimited } from "../../base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 
 /** The address of a remote supervisor's API and the credentials for it. */
 export interface RemoteAddress {
@@ -67,7 +67,7 @@ async function getJson(
   await socket.handshake();
   const headers = address.key === undefined ? undefined : { authorization: `Bearer ${address.key}` };
   const { status, body } = await connection.send({ method: "GET", target: requestPath, headers });
-  const text = await readLimited(body, MAX_BODY_BYTES);
+  const text = await readBodyTextWithSizeLimit(body, MAX_BODY_BYTES);
   if (status !== 200) return toFailure(`${displayName} returned status ${status}: ${extractErrorDetail(text)}`);
   return { kind: "ok", value: JSON.parse(text) };
 }

@@ -8,7 +8,7 @@
 import { join } from "node:path";
 import { FileLock } from "../../adapters/files/flock.ts";
 import { readText } from "../../base/content.ts";
-import { absolutePath } from "../../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
 import { buildConfigYamlWithAdminAddress } from "./admin.ts";
 import type { SupervisedArgs } from "./command_line.ts";
@@ -38,7 +38,7 @@ export async function buildBootstrapFlags(
   const socket = join(stateDir, "admin.sock");
   if (path !== undefined) {
     // Ignore a read error here. Loading the configuration reports it.
-    const text = await readText(absolutePath(path)).catch(() => "");
+    const text = await readText(resolveFromStartDirectory(path)).catch(() => "");
     const yaml = buildConfigYamlWithAdminAddress({ file: { path, text }, configYaml }, socket) ?? configYaml;
     return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
   }

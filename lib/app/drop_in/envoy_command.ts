@@ -8,7 +8,7 @@ import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { createPredecessorAliveCheck } from "../../adapters/peers/successor_supervisor.ts";
 import { exec } from "../../adapters/system/libc.ts";
 import { describeError } from "../../base/errors.ts";
-import { absolutePath } from "../../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";
 import { findFreeBaseIdIfAuto, loadConfigWithBaseId } from "../../cli/run_options.ts";
 import { flagToEnvVarName, type FlagValues } from "../../config/fields/flags.ts";
@@ -99,7 +99,7 @@ async function superviseEnvoy(
   const { warning, temporaryDir } = paths;
   if (warning !== undefined) terminal.err(`epochd: ${sanitiseLine(warning)}\n`);
   if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
-  const stateDir = given === undefined ? paths.stateDir : absolutePath(given);
+  const stateDir = given === undefined ? paths.stateDir : resolveFromStartDirectory(given);
   // The base ID was chosen automatically, so no later run will reuse this state directory.
   if (chosen !== undefined && given === undefined && warning === undefined) {
     onExit(() => Deno.remove(stateDir, { recursive: true }));

@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { type ConfigChangeParams, createApiClient } from "../../api/client/client.ts";
 import { getValueAtPath } from "../../config/file/edits.ts";
-import { absolutePath } from "../../base/start_directory.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { findClosestMatch } from "../../base/closest_match.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
@@ -191,7 +191,7 @@ async function validateConfig(file: string, flags: ChangeFlags, terminal: Termin
   const loaded = await loadRunConfig({ config: file }, { PATH: Deno.env.get("PATH") });
   if (loaded.kind === "refused") {
     // Show the path as the user typed it.
-    const given = (text: string) => text.replace(absolutePath(file), file);
+    const given = (text: string) => text.replace(resolveFromStartDirectory(file), file);
     const problems = loaded.problems.map(replaceConfigFlagWithFileName).map((problem) => ({
       ...problem,
       where: given(problem.where),

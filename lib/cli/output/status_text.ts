@@ -3,7 +3,7 @@ import { formatSettingValue } from "../../config/fields/format_value.ts";
 import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
-import { envoyVersion } from "../../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber } from "../../core/model/epoch.ts";
 import { formatCount, formatDuration, sanitiseLine, shortDigest } from "../../observe/format.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
@@ -188,7 +188,7 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
     String(epoch.epoch),
     epoch.role,
     String(epoch.pid ?? "-"),
-    epoch.version === undefined ? "-" : envoyVersion(epoch.version),
+    epoch.version === undefined ? "-" : extractEnvoyReleaseNumber(epoch.version),
     formatDuration(epoch.ageMs),
     ...(connectionCount === undefined ? [] : [formatEpochConnections(epoch.role, connectionCount)]),
     ...(drains ? [epoch.endsInMs === undefined ? "-" : formatDuration(epoch.endsInMs)] : []),

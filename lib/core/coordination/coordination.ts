@@ -9,7 +9,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { OwnerSlot } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
-import { HEARTBEAT_MS, KILL_AFTER_MS, overdueAfterMs, PEER_POLL_MS } from "../model/timing.ts";
+import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS, predecessorDrainTimeoutMs } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { peerEpochWithStandIn } from "../drain/stand_in.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
@@ -37,8 +37,10 @@ export function epochToPublish(phase: Phase): Epoch | undefined {
 export function publishChangesToPeers(b: StepBuilder, before: State): void {
   if (!b.settings.crossPod) return;
   const { phase } = b.state;
-  const isRequested = needsOtherSlotStopped(phase);
-  if (isRequested !== needsOtherSlotStopped(before.phase)) b.addEffects({ kind: "request_slot_stop", isRequested });
+  const isRequested = needsOtherContainerToStopEnvoy(phase);
+  if (isRequested !== needsOtherContainerToStopEnvoy(before.phase)) {
+    b.addEffects({ kind: "request_slot_stop", isRequested });
+  }
   const was = epochToPublish(before.phase);
   const is = epochToPublish(phase);
   const wasReady = readyEpoch(before) !== undefined;
@@ -68,7 +70,8 @@ export function publishEpochToPeers(b: StepBuilder): void {
   const { number, version, plan: { admin, proof } } = epoch;
   const standsInFor = peerEpochWithStandIn(b.state);
   const endsNow = standsInFor === undefined ? undefined : b.state.envoys.peerEpoch?.isFinishRequested;
-  const isPredecessorOverdue = number > 0 && b.nowMs - epoch.liveAtMs >= overdueAfterMs(b.settings, epoch.plan);
+  const isPredecessorOverdue = number > 0 &&
+    b.nowMs - epoch.liveAtMs >= predecessorDrainTimeoutMs(b.settings, epoch.plan);
   const slot = buildSlotEntryForOwnerFile(b, epoch);
   b.addEffects({
     kind: "publish",
@@ -112,7 +115,7 @@ export function isAwaitingTakeover({ phase }: Pick<State, "phase">): boolean {
 }
 
 /** Whether this container (slot) needs the pod's other one to stop its Envoy and not start another. */
-function needsOtherSlotStopped(phase: Phase): boolean {
+function needsOtherContainerToStopEnvoy(phase: Phase): boolean {
   switch (phase.kind) {
     case "standing_by":
       return phase.drained?.plan !== undefined;
@@ -129,7 +132,11 @@ function needsOtherSlotStopped(phase: Phase): boolean {
  * Polls for a peer's successor and schedules the next poll. If `mode` is "admin", it also queries the admin endpoint,
  * which costs Envoy more.
  */
-export function observePeers(b: StepBuilder, newest: Epoch, mode: "admin" | "sockets" = "sockets"): void {
+export function pollPeersAndScheduleNextPoll(
+  b: StepBuilder,
+  newest: Epoch,
+  mode: "admin" | "sockets" = "sockets",
+): void {
   const mayMakeWay = b.settings.slot !== undefined && b.state.phase.kind === "serving";
   const question = { probeLock: true, ...(mayMakeWay && { probeTakeover: true }) };
   b.addEffects({ kind: "observe_peers", admin: mode === "admin" ? newest.plan.admin : undefined, ...question });

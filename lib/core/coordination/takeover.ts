@@ -44,7 +44,7 @@ export function reportTakeoverLive(
 }
 
 /** Reports a failed takeover from the pod's other Envoy container, and returns this container to standby. */
-export function failTakeover(
+export function failTakeoverAndReturnToStandby(
   b: StepBuilder,
   { handoff, from, isPeerStopping }: Takeover,
   reason: Refusal,
@@ -75,7 +75,7 @@ export function failTakeover(
  * Drains and stops our Envoy and then goes on standby, because the pod's other container takes over with a cold
  * restart.
  */
-export function stopForTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
+export function stopEnvoyForOtherContainerTakeover(b: StepBuilder, epoch: Epoch, slot: PodSlot): void {
   dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report({ kind: "stopping_for_takeover", slot, epoch: epoch.number });
   const stopping: Stopping = {
@@ -102,5 +102,9 @@ export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit,
     exit,
     answer: "failover",
   });
-  failTakeover(b, takeover, refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`));
+  failTakeoverAndReturnToStandby(
+    b,
+    takeover,
+    refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`),
+  );
 }

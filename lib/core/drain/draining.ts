@@ -5,23 +5,23 @@
  * @module
  */
 
-import { KILL_AFTER_MS, overdueAfterMs, PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
+import { KILL_AFTER_MS, PREDECESSOR_MARGIN_MS, predecessorDrainTimeoutMs } from "../model/timing.ts";
 import type { Exit, Plan } from "../model/epoch.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { scheduleEmptyCheck } from "./emptying.ts";
+import { schedulePredecessorConnectionCheck } from "./emptying.ts";
 import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
 
 /** Records an epoch as the draining predecessor, with a deadline based on its successor's parent shutdown time. */
-export function beginDraining(
+export function trackDrainingPredecessor(
   b: StepBuilder,
   { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "overdueAfterMs" | "emptying">,
   successor: Plan,
 ): void {
-  const timeoutMs = overdueAfterMs(b.settings, successor);
+  const timeoutMs = predecessorDrainTimeoutMs(b.settings, successor);
   b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, overdueAfterMs: timeoutMs } });
   b.setTimer("predecessor", timeoutMs);
-  scheduleEmptyCheck(b);
+  schedulePredecessorConnectionCheck(b);
 }
 
 /**
@@ -84,7 +84,7 @@ export function reportHandoffDone(b: StepBuilder, { epoch, handoff, drainsSinceM
  * Its successor has already sent Terminate, so it is stopped or deadlocked and would block every later handoff
  * (docs/adr/0003).
  */
-export function onPredecessorOverdue(b: StepBuilder): void {
+export function killPredecessorAtDrainDeadline(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined) return;
   killOverduePredecessor(b, predecessor);

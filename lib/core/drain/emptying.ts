@@ -20,7 +20,7 @@ import { peerEpochWithStandIn, startStandIn, stopStandIn } from "./stand_in.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Schedules the next check of the predecessor's connections. The interval grows the longer it drains. */
-export function scheduleEmptyCheck(b: StepBuilder): void {
+export function schedulePredecessorConnectionCheck(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (b.settings.drain !== "until_empty" || predecessor === undefined) return;
   const paceMs = Math.round((b.nowMs - predecessor.drainsSinceMs) / 4);
@@ -31,7 +31,7 @@ export function scheduleEmptyCheck(b: StepBuilder): void {
 export function queryRemainingConnections(b: StepBuilder): void {
   const { predecessor } = b.state.envoys;
   if (predecessor === undefined || predecessor.emptying?.isEnding) return;
-  scheduleEmptyCheck(b);
+  schedulePredecessorConnectionCheck(b);
   const successor = healthySuccessor(b.state, b.settings);
   if (b.settings.drain !== "until_empty" || successor === undefined) return;
   const { epoch: { attempt, plan: { admin } }, emptying } = predecessor;
@@ -63,7 +63,12 @@ export function queryRemainingDuringHandover(
     hasPeerSuccessor(b.state, phase.epoch, seen);
   if (!isPresent || owner?.epoch !== number + 1 || owner.standsInFor !== number) return emptying;
   if (owner.endsNow) {
-    return terminateForPeer(b, phase, emptying ?? { heldBy: "unseen", connections: 0 }, "drain_finished");
+    return terminateOwnEpochAfterPeerTookOver(
+      b,
+      phase,
+      emptying ?? { heldBy: "unseen", connections: 0 },
+      "drain_finished",
+    );
   }
   const mayEndAtMs = (emptying?.quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
   if (b.settings.drain !== "until_empty" || b.nowMs < mayEndAtMs) return emptying;
@@ -91,7 +96,7 @@ export function onRemainingConnections(b: StepBuilder, { attempt, held }: Extrac
   if (
     predecessor?.epoch.attempt !== attempt || predecessor.emptying?.isEnding || predecessor.emptying?.isFinishRequested
   ) return;
-  const emptying = assessEmptiness(b.nowMs, predecessor.emptying, held);
+  const emptying = assessPredecessorConnections(b.nowMs, predecessor.emptying, held);
   b.setEnvoys({ predecessor: { ...predecessor, emptying } });
   // Poll again only when the predecessor may be terminated, because each poll scans all sockets of the machine.
   if (emptying.quietSinceMs === b.nowMs) b.setTimer("held", EMPTY_FOR_MS);
@@ -106,12 +111,15 @@ export function onRemainingConnections(b: StepBuilder, { attempt, held }: Extrac
  */
 function onRemainingDuringHandover(b: StepBuilder, phase: HandingOver, held: RemainingConnections | undefined): void {
   if (b.settings.drain !== "until_empty" || phase.emptying?.isEnding || phase.vanishedSinceMs !== undefined) return;
-  const emptying = assessEmptiness(b.nowMs, phase.emptying, held);
+  const emptying = assessPredecessorConnections(b.nowMs, phase.emptying, held);
   const isEmpty = emptying.heldBy === "nothing";
-  b.setPhase({ ...phase, emptying: isEmpty ? terminateForPeer(b, phase, emptying, "predecessor_empty") : emptying });
+  b.setPhase({
+    ...phase,
+    emptying: isEmpty ? terminateOwnEpochAfterPeerTookOver(b, phase, emptying, "predecessor_empty") : emptying,
+  });
 }
 
-function terminateForPeer(
+function terminateOwnEpochAfterPeerTookOver(
   b: StepBuilder,
   { epoch: { attempt, number }, sinceMs }: HandingOver,
   emptying: Emptying,
@@ -130,7 +138,7 @@ function terminateForPeer(
  * look like upstream sockets to the kernel (transparent listeners). Envoy's count must come from a stats flush after
  * the last listener closed, which also transfers the final counters, unless the predecessor was idle throughout.
  */
-function assessEmptiness(
+function assessPredecessorConnections(
   nowMs: number,
   before: Emptying | undefined,
   held: RemainingConnections | undefined,
@@ -147,9 +155,9 @@ function assessEmptiness(
 }
 
 /** Returns why `epochd drain --finish` cannot terminate the draining epoch now, or undefined if it can. */
-export function finishDrainRefusal(state: State, settings: Settings): Refusal | undefined {
+export function explainWhyDrainCannotBeForcedToEnd(state: State, settings: Settings): Refusal | undefined {
   const { phase, envoys: { predecessor, peerEpoch } } = state;
-  const number = drainingEpoch(state);
+  const number = drainingEpochNumber(state);
   const no = (why: string) => refusal("drain_not_finished", why);
   if (settings.onSupervisorDeath === "serve") {
     return no("with on_supervisor_death: serve a predecessor keeps its time: it may be another supervisor's");
@@ -169,16 +177,19 @@ export function finishDrainRefusal(state: State, settings: Settings): Refusal | 
 }
 
 /** Returns the number of the draining epoch, whether it belongs to this supervisor or a peer. */
-export function drainingEpoch({ envoys: { peerEpoch, predecessor } }: State): number | undefined {
+export function drainingEpochNumber({ envoys: { peerEpoch, predecessor } }: State): number | undefined {
   return predecessor?.epoch.number ?? peerEpoch?.epoch;
 }
 
 /** Starts terminating the draining epoch, which closes its remaining connections. */
-export function finishDrain(b: StepBuilder): void {
+export function beginForcedEndOfDrain(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
-  const number = drainingEpoch(b.state);
+  const number = drainingEpochNumber(b.state);
   const successor = healthySuccessor(b.state, b.settings);
-  if (number === undefined || successor === undefined || finishDrainRefusal(b.state, b.settings) !== undefined) return;
+  if (
+    number === undefined || successor === undefined ||
+    explainWhyDrainCannotBeForcedToEnd(b.state, b.settings) !== undefined
+  ) return;
   if (predecessor !== undefined) {
     const emptying = predecessor.emptying ?? { heldBy: "unseen", connections: 0 };
     b.setEnvoys({ predecessor: { ...predecessor, emptying: { ...emptying, isFinishRequested: true } } });
@@ -192,7 +203,7 @@ export function finishDrain(b: StepBuilder): void {
  * Terminates the predecessor, if that is still wanted, now that a helper process (the stand-in) is ready to answer hot
  * restart RPCs in its place. A peer's epoch is terminated by the peer, which learns of the helper from owner.json.
  */
-export function onStandInReady(b: StepBuilder): void {
+export function terminatePredecessorOnceStandInIsReady(b: StepBuilder): void {
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
   if (now?.early !== "preparing" || now.step.kind !== "starting") return;
   const isUntilEmpty = b.settings.drain === "until_empty";
@@ -250,7 +261,7 @@ export function onStandInFailed(b: StepBuilder, failed: StandIn | undefined, end
  */
 function healthySuccessor(state: State, { onSupervisorDeath }: Settings): Epoch | undefined {
   const { phase, envoys: { predecessor, thirdGenerations } } = state;
-  const number = drainingEpoch(state);
+  const number = drainingEpochNumber(state);
   if (onSupervisorDeath === "serve" || number === undefined || thirdGenerations.length > 0) return undefined;
   // Only a serving epoch is published to peers, so during a shutdown only our own predecessor qualifies.
   const isWaiting = predecessor !== undefined && phase.kind === "stopping" &&

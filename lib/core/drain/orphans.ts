@@ -28,7 +28,11 @@ const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
  *
  * @returns "none" if no Envoy is starting, "waiting", or an error message if the wait has timed out.
  */
-export function awaitStartingEnvoy(b: StepBuilder, phase: Joining, seen: PeerObservation): "none" | "waiting" | string {
+export function waitForOrKillPeersStartingEnvoy(
+  b: StepBuilder,
+  phase: Joining,
+  seen: PeerObservation,
+): "none" | "waiting" | string {
   const unfinished = seen.launches?.unfinished;
   // If the Envoy that seems to be starting responds LIVE, the INITIALIZING flag was left by a dead child that no
   // supervisor recorded.
@@ -62,7 +66,7 @@ function isLive({ identity }: PeerObservation, epoch: number): boolean {
 }
 
 /** Kills a successor that is not LIVE after `live_timeout` and has no supervisor left to kill it. */
-export function killStuckOrphan(b: StepBuilder, seen: PeerObservation): void {
+export function killOrphanPastLiveTimeout(b: StepBuilder, seen: PeerObservation): void {
   const unfinished = seen.launches?.unfinished;
   if (unfinished?.isOrphan === true && unfinished.ageMs >= b.settings.liveTimeoutMs) killStartingOrphan(b, unfinished);
 }
@@ -101,7 +105,12 @@ function pollForOrphans(b: StepBuilder): void {
 /**
  * Handles an event while orphans are drained and terminated. Returns true when none is left or a peer has taken charge.
  */
-export function handleOrphanTermination(b: StepBuilder, phase: Stopping, step: EndingOrphans, event: Event): boolean {
+export function advanceOrphanShutdownAndCheckIfDone(
+  b: StepBuilder,
+  phase: Stopping,
+  step: EndingOrphans,
+  event: Event,
+): boolean {
   if (event.kind === "timer" && event.name === "observe_peers") pollForOrphans(b);
   if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) escalateOrphanStop(b, phase, step);
   if (event.kind !== "peers_observed" || event.sentAtMs < step.sinceMs) return false;

@@ -10,7 +10,7 @@ import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { PeerEpoch } from "../model/envoys.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { newestEpoch } from "../envoys/running.ts";
+import { currentServingEpoch } from "../envoys/running.ts";
 import {
   peerEpochWithStandIn,
   shortenStandInDeadline,
@@ -31,9 +31,9 @@ export function trackPeerEpoch(b: StepBuilder, peerEpoch: PeerEpoch | undefined,
 }
 
 /** Reports, once, that the peer's draining epoch has exited or is overdue. */
-export function checkDrainingPeerEpoch(b: StepBuilder, sentAtMs: number, seen: PeerObservation): void {
+export function handlePeerEpochExitOrDrainTimeout(b: StepBuilder, sentAtMs: number, seen: PeerObservation): void {
   const { peerEpoch } = b.state.envoys;
-  const newest = newestEpoch(b.state);
+  const newest = currentServingEpoch(b.state);
   if (peerEpoch === undefined || newest === undefined || sentAtMs < peerEpoch.sinceMs) return;
   const { overdueAfterMs: timeoutMs, epoch, orphanPid, sinceMs } = peerEpoch;
   const drainedMs = b.nowMs - sinceMs;

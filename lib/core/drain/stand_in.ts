@@ -15,7 +15,7 @@ import { backoffMs, EXIT_TIME_TOLERANCE_MS, PREDECESSOR_MARGIN_MS, STAND_IN_TRIE
 import { runningEnvoys } from "../envoys/running.ts";
 
 /** Returns when the successor will send Terminate to its parent: its own parent shutdown time after LIVE. */
-function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
+function parentShutdownDueAtMs(b: StepBuilder, successor: Child | Epoch): number {
   const liveAtMs = "liveAtMs" in successor ? successor.liveAtMs : successor.spawnedAtMs + b.settings.liveTimeoutMs;
   return liveAtMs + (successor.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
 }
@@ -27,7 +27,7 @@ function terminatesAtMs(b: StepBuilder, successor: Child | Epoch): number {
  * @param mayHaveSentTerminate Whether the successor may have sent Terminate early, because it is being replaced or
  *   stopped.
  */
-export function standInIfExitedEarly(
+export function startStandInIfParentExitedEarly(
   b: StepBuilder,
   epoch: number,
   successor: Child | Epoch,
@@ -39,7 +39,7 @@ export function standInIfExitedEarly(
   // running.
   if (now?.early === "needed" && now.epoch === epoch && now.step.kind !== "ending") return;
   const isOrderly = exit.code === 0 && exit.signal === undefined;
-  const atMs = terminatesAtMs(b, successor);
+  const atMs = parentShutdownDueAtMs(b, successor);
   const isEarly = isOrderly
     ? !mayHaveSentTerminate && b.nowMs < atMs - EXIT_TIME_TOLERANCE_MS
     : b.nowMs < atMs + EXIT_TIME_TOLERANCE_MS;
@@ -54,7 +54,7 @@ export function startStandIn(b: StepBuilder, epoch: number, successor: Child | E
   const before = b.state.envoys.standIn;
   // A stand-in process that is already running answers for an older dead epoch, and is no longer needed.
   if (before !== undefined) b.addEffects({ kind: "end_stand_in", attempt: before.attempt });
-  const untilMs = Math.max(b.nowMs, terminatesAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
+  const untilMs = Math.max(b.nowMs, parentShutdownDueAtMs(b, successor)) + PREDECESSOR_MARGIN_MS;
   spawnStandIn(b, { epoch, sinceMs: b.nowMs, untilMs, tries: 0, early });
 }
 
@@ -152,7 +152,7 @@ export function stopStandIn(b: StepBuilder): void {
 export function setStandInDeadline(b: StepBuilder, successor: Epoch): void {
   const { standIn: now } = b.state.envoys;
   if (now === undefined || now.epoch + 1 !== successor.number || now.step.kind === "pausing") return;
-  shortenStandInDeadline(b, terminatesAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
+  shortenStandInDeadline(b, parentShutdownDueAtMs(b, successor) + PREDECESSOR_MARGIN_MS - b.nowMs);
 }
 
 /** Shortens the stand-in's deadline to at most `timeoutMs` from now. */
@@ -204,13 +204,13 @@ function isForJoinedOrphan(phase: Phase, { epoch }: StandIn): boolean {
  * Whether `epoch` can be spawned without its socket name colliding with an older epoch or a stand-in. Also false while
  * an empty predecessor is being replaced by its stand-in.
  */
-export function canSpawnEpoch(state: State, epoch: number): boolean {
+export function isHotRestartSocketFreeForEpoch(state: State, epoch: number): boolean {
   const { predecessor, thirdGenerations } = state.envoys;
   return thirdGenerations.length === 0 && predecessor?.emptying?.isEnding !== true &&
     !standInHoldsSocketName(state, epoch);
 }
 
 /** Stops a stand-in that holds the socket name that `epoch` needs. */
-export function freeSocketName(b: StepBuilder, epoch: number): void {
+export function stopStandInHoldingEpochSocket(b: StepBuilder, epoch: number): void {
   if (standInHoldsSocketName(b.state, epoch)) stopStandIn(b);
 }

@@ -56,7 +56,7 @@ export function healthAfterAdminResponse(
   // The epoch may have been unresponsive for one poll interval before that request.
   const { watchdogMs } = b.settings;
   if (b.nowMs - sinceMs < watchdogMs - watchdogTickMs(watchdogMs)) return { kind: "silent", sinceMs, lost: undefined };
-  return markHung(
+  return reportHangAndKillIfConfigured(
     b,
     epoch,
     sinceMs,
@@ -65,7 +65,7 @@ export function healthAfterAdminResponse(
 }
 
 /** Reports the serving epoch as hung, applies `on_hang`, and returns the new health. */
-export function markHung(
+export function reportHangAndKillIfConfigured(
   b: StepBuilder,
   epoch: Epoch,
   sinceMs: number,

@@ -45,7 +45,11 @@ export function startPollingLoadedResources(b: StepBuilder, epoch: Epoch): void 
  * Stores the serving epoch's loaded resources and reports rejected xDS updates. Returns true if all rejections have
  * been resolved.
  */
-export function recordLoadedResources(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
+export function storeResourcesAndCheckIfXdsRejectionsCleared(
+  b: StepBuilder,
+  epoch: Epoch,
+  inventory: Inventory,
+): boolean {
   const before = lastKnownResources(b.state, epoch);
   const isSame = before?.last.controlPlaneConnected === inventory.controlPlaneConnected;
   const rejected = rejectedSubscriptions(inventory, before);

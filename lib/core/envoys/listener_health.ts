@@ -8,7 +8,7 @@
 
 import type { Epoch, Identity } from "../model/epoch.ts";
 import type { Inventory, ProcessCheckResult } from "../model/event.ts";
-import { lastKnownResources, queryLoadedResources, recordLoadedResources } from "./inventory.ts";
+import { lastKnownResources, queryLoadedResources, storeResourcesAndCheckIfXdsRejectionsCleared } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
@@ -77,9 +77,13 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listen
  * Records the serving epoch's loaded resources and listener health. Returns true if its rejected xDS updates have been
  * resolved.
  */
-export function onServingEpochResources(b: StepBuilder, epoch: Epoch, inventory: Inventory): boolean {
+export function recordResourcesAndCheckIfXdsRejectionsCleared(
+  b: StepBuilder,
+  epoch: Epoch,
+  inventory: Inventory,
+): boolean {
   updateListenerHealthFromStats(b, epoch, inventory);
-  return recordLoadedResources(b, epoch, inventory);
+  return storeResourcesAndCheckIfXdsRejectionsCleared(b, epoch, inventory);
 }
 
 /**
@@ -105,7 +109,7 @@ function updateListenerHealthFromStats(
 }
 
 /** Updates the listener health from /server_info, where DRAINING means a failed health check (Envoy 1.38 to 1.40). */
-export function onServerState(b: StepBuilder, epoch: Epoch, { state }: Identity): void {
+export function recordHealthCheckFailureFromServerInfo(b: StepBuilder, epoch: Epoch, { state }: Identity): void {
   setListenerHealth(b, epoch, { ...currentListenerHealth(b.state, epoch), hasFailedHealth: state === "DRAINING" });
 }
 

@@ -19,7 +19,7 @@ export function runningEnvoys({ phase, envoys: { predecessor, thirdGenerations }
 }
 
 /** Returns the serving epoch, or undefined if there is none. */
-export function newestEpoch(state: State): Epoch | undefined {
+export function currentServingEpoch(state: State): Epoch | undefined {
   const found = envoysInPhase(state.phase).find(([, role]) => role === "newest")?.[0];
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }

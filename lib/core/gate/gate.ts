@@ -11,7 +11,7 @@ import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS, GATE_PROBATION_MS } from "../model/timing.ts";
-import { newestEpoch } from "../envoys/running.ts";
+import { currentServingEpoch } from "../envoys/running.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
 function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>): void {
@@ -40,7 +40,7 @@ export function onGateRecordLoaded(b: StepBuilder, { lock, approved, isByDigest 
 }
 
 /** Returns whether the queued triggers may start as far as the gate is concerned. If not, requests approval. */
-export function requestApproval(b: StepBuilder, pending: QueuedTriggers): boolean {
+export function consumeOrRequestGateApproval(b: StepBuilder, pending: QueuedTriggers): boolean {
   const { gate } = b.state;
   if (gate === undefined || !pending.isGated) return true;
   if (gate.request?.isApproved) {
@@ -55,7 +55,7 @@ export function requestApproval(b: StepBuilder, pending: QueuedTriggers): boolea
   }
   const lock: FleetLockState = gate.lock ?? { sinceMs: b.nowMs, isCertain: false, failedReleases: 0 };
   updateGate(b, gate, { request, lock, activity: "asking" });
-  const serving = newestEpoch(b.state)?.plan.bootstrapDigest;
+  const serving = currentServingEpoch(b.state)?.plan.bootstrapDigest;
   const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
   b.addEffects({
     kind: "request_approval",
@@ -89,7 +89,7 @@ export function onGateResponse(b: StepBuilder, response: GateResponse): void {
       // An approval that names a bootstrap digest does not come with a fleet lock.
       const held = response.digest === undefined && lock ? { ...lock, isCertain: true, isInherited: false } : undefined;
       updateGate(b, gate, { activity: "none", lock: held, digest: response.digest, mark: response.mark });
-      if (response.isAgain && response.digest !== undefined) forgetRollback(b, response.digest);
+      if (response.isAgain && response.digest !== undefined) unblockRolledBackBootstrap(b, response.digest);
       return markApproved(b, false);
     }
     case "closed": {
@@ -245,7 +245,7 @@ export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
 }
 
 /** Allows the fleet lock to be released again, because the failed change has been reverted or replaced. */
-export function clearFailureHold(b: StepBuilder): void {
+export function stopKeepingFleetLockForFailure(b: StepBuilder): void {
   const { gate } = b.state;
   if (gate?.lock?.keptFor === undefined) return;
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: undefined } });
@@ -255,8 +255,8 @@ export function clearFailureHold(b: StepBuilder): void {
  * Starts the period in which a newly LIVE epoch is watched for an early crash. Until it ends, other nodes wait and a
  * restart uses the previous bootstrap.
  */
-export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
-  if (isRequested) clearFailureHold(b);
+export function beginCrashWatchBeforeNextNode(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
+  if (isRequested) stopKeepingFleetLockForFailure(b);
   const { gate } = b.state;
   if (gate === undefined) return;
   updateGate(b, gate, { isOnProbation: true });
@@ -273,16 +273,16 @@ export function beginGateProbation(b: StepBuilder, { plan }: Epoch, isRequested:
  *
  * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
  */
-export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean): void {
+export function endCrashWatchAndSaveApprovedBootstrap(b: StepBuilder, runsWatchedFiles: boolean): void {
   const { gate } = b.state;
-  const newest = newestEpoch(b.state);
+  const newest = currentServingEpoch(b.state);
   if (gate === undefined) return;
   if (mayStillBeRolledBack(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
   const approved = newest === undefined ? gate.approved : bootstrapSnapshotFileName(newest.plan);
   updateGate(b, gate, { isOnProbation: false, approved });
   // The failed change was reverted before this supervisor started, so no file change will ever release the inherited
   // fleet lock.
-  if (runsWatchedFiles && gate.lock?.isInherited) clearFailureHold(b);
+  if (runsWatchedFiles && gate.lock?.isInherited) stopKeepingFleetLockForFailure(b);
   if (approved !== undefined && approved !== gate.approved) {
     b.addEffects({ kind: "save_approved_bootstrap", bootstrap: approved });
   }
@@ -291,7 +291,7 @@ export function onGateProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean
 /**
  * Makes other nodes wait longer, for `gate_wait`, because the check of the new epoch's error rates was inconclusive.
  */
-export function extendGateProbation(b: StepBuilder): void {
+export function extendCrashWatchBeforeNextNode(b: StepBuilder): void {
   if (b.state.gate?.isOnProbation) b.setTimer("proving", b.settings.gateWaitMs);
 }
 
@@ -312,7 +312,7 @@ export function rolledBackBootstraps({ refused }: State): readonly RefusedBootst
 }
 
 /** Forgets that a bootstrap was rolled back, so that it may be started again. */
-export function forgetRollback(b: StepBuilder, digest: string): void {
+export function unblockRolledBackBootstrap(b: StepBuilder, digest: string): void {
   b.set({ refused: b.state.refused.filter((one) => !one.hasServed || one.bootstrapDigest !== digest) });
 }
 

@@ -12,10 +12,10 @@ import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { startPollingChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { needsBinaryTrial } from "../probation/trial.ts";
+import { mayStartNewBinaryNeedingCrashWatch } from "../probation/trial.ts";
 import { countRollbackAttempt, pendingRollback } from "../probation/judgement.ts";
-import { beginSampling } from "../probation/sampling.ts";
-import { dropRequests, isContentUnchanged } from "../triggers/triggers.ts";
+import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
+import { doWatchedFilesMatchCurrentPlan, dropRequests } from "../triggers/triggers.ts";
 
 /**
  * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
@@ -23,7 +23,7 @@ import { dropRequests, isContentUnchanged } from "../triggers/triggers.ts";
  */
 export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTriggers): void {
   const source = pending.sources[0] ?? "signal";
-  if (pending.when === "changed" && isContentUnchanged(b.state)) {
+  if (pending.when === "changed" && doWatchedFilesMatchCurrentPlan(b.state)) {
     b.set({ retry: undefined });
     return dropRequests(
       b,
@@ -34,7 +34,7 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
   }
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
   const { requests, when, force, drained, isGated } = pending;
-  const onTrial = needsBinaryTrial(b.settings, pending);
+  const onTrial = mayStartNewBinaryNeedingCrashWatch(b.settings, pending);
   const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, drained, isGated });
   const attempt = b.allocateAttemptId();
   enterReplacingPhase(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
@@ -93,7 +93,7 @@ function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, s
     requests: handoff.requests,
   });
   b.setPhase({ kind: "replacing", from, health, handoff, step });
-  beginSampling(b);
+  scheduleTrafficSampleNow(b);
 }
 
 /** Spawns the successor for a plan that passed preflight. In cross-pod mode it acquires handoff.lock first. */

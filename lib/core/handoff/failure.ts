@@ -16,10 +16,10 @@ import { enterServing } from "../lifecycle/enter_serving.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { onSuccessorDiedBeforeSeenLive } from "../lifecycle/recovery.ts";
 import { beginRecoveryHandoff } from "./begin.ts";
-import { markHung } from "../envoys/health.ts";
+import { reportHangAndKillIfConfigured } from "../envoys/health.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
-import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
-import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
+import { isHotRestartSocketFreeForEpoch, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
+import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
@@ -113,7 +113,7 @@ export function checkServingEpochAdmin(b: StepBuilder, phase: Replacing, step: C
  * Envoy tells its parent to close its listeners first, and clears the flag afterwards (1.38.3 to 1.40.0). If it is
  * killed in between, only the parent's closed sockets show that nothing accepts connections.
  */
-export function onPredecessorSockets(
+export function checkParentListenersAfterSuccessorDied(
   b: StepBuilder,
   phase: Replacing,
   step: CheckingAdmin,
@@ -141,7 +141,7 @@ function wasAcceptingConnections(state: State, { from, health }: Replacing): boo
  *
  * Connections refused for `ADMIN_CHECK_MS` mean that it did. A timeout is left to the watchdog.
  */
-export function onAdminChecked(
+export function finishFailedHandoffFromAdminResponse(
   b: StepBuilder,
   phase: Replacing,
   step: CheckingAdmin,
@@ -207,8 +207,8 @@ export function scheduleAdminRecovery(b: StepBuilder): void {
   const { health } = phase;
   if (lostAdminPolicy(b, health) !== "handoff") return;
   const isFirst = health.recoveries === 0 && health.sinceMs === b.nowMs;
-  if (isFirst) freeSocketName(b, phase.epoch.number + 1);
-  if (isFirst && canSpawnEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
+  if (isFirst) stopStandInHoldingEpochSocket(b, phase.epoch.number + 1);
+  if (isFirst && isHotRestartSocketFreeForEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
   else b.setTimer("recovery", backoffMs(health.recoveries));
 }
 
@@ -220,12 +220,14 @@ function finishFailedHandoff(
   health: Health,
 ): void {
   const { handoff, from } = phase;
-  reportHandoffFailed(b, phase, reason);
+  reportHandoffFailedAndRevertBinary(b, phase, reason);
   applyRefusalPolicy(b, handoff, reason, checked, health);
   const settled = health.kind === "silent" && health.lost !== undefined ? health.lost : health;
   const isToBeKilled = health.kind === "hung" && b.settings.onHang === "kill";
   // `on_hang: kill` was deferred during the handoff, because a successor may have been attached.
-  if (isToBeKilled) markHung(b, from, health.sinceMs, "still unresponsive after the handoff failed");
+  if (isToBeKilled) {
+    reportHangAndKillIfConfigured(b, from, health.sinceMs, "still unresponsive after the handoff failed");
+  }
   enterServing(b, { epoch: from, health: settled });
   // A watched file was edited during this handoff, which used the older content.
   if (checked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) recheckWatchedFiles(b);

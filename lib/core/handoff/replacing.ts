@@ -9,10 +9,10 @@ import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
-import { beginDraining, demotePredecessorToThirdGeneration } from "../drain/draining.ts";
+import { demotePredecessorToThirdGeneration, trackDrainingPredecessor } from "../drain/draining.ts";
 import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
-import { onServingEpochResources } from "../envoys/listener_health.ts";
+import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
 import { lastKnownResources, queryLoadedResources, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
 import {
   continueWithoutParent,
@@ -21,23 +21,23 @@ import {
   type PendingCleanup,
 } from "../lifecycle/recovery.ts";
 import {
+  checkParentListenersAfterSuccessorDied,
   checkServingEpochAdmin,
   failBeforeSpawn,
+  finishFailedHandoffFromAdminResponse,
   killSuccessor,
-  onAdminChecked,
-  onPredecessorSockets,
   onSharedMemoryRepaired,
   onSuccessorReaped,
 } from "./failure.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
-import { observePeers } from "../coordination/coordination.ts";
-import { beginColdRestartDrain, countConnections } from "../lifecycle/cold_restart.ts";
+import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
+import { beginColdRestartDrain, queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { healthAfterAdminResponse, healthAfterProcessCheck, watchdogTickMs } from "../envoys/health.ts";
-import { reportHandoffFailed } from "../lifecycle/handoff_outcome.ts";
-import { beginTrial } from "../probation/trial.ts";
+import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
+import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
 import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
 import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
@@ -47,23 +47,23 @@ import { hasPeerSuccessor } from "../envoys/running.ts";
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
 /** Handles an event while a handoff is in progress. */
-export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event): void {
+export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event: Event): void {
   if (event.kind === "child_exited") return onChildExited(b, phase, event.attempt, event.exit);
-  if (event.kind === "timer" && event.name === "watchdog") return runWatchdog(b, phase);
+  if (event.kind === "timer" && event.name === "watchdog") return sendWatchdogHealthQueries(b, phase);
   if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
     onServingProcessChecked(b, phase, event);
     const judged = b.state.phase;
     if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
-      onPredecessorSockets(b, judged, judged.step, event);
+      checkParentListenersAfterSuccessorDied(b, judged, judged.step, event);
     }
     return;
   }
-  if (event.kind === "timer" && event.name === "observe_peers") return observePeers(b, phase.from);
+  if (event.kind === "timer" && event.name === "observe_peers") return pollPeersAndScheduleNextPoll(b, phase.from);
   if (event.kind === "peers_observed" && isPreemptedByPeer(b.state, phase, event.observation)) {
     return abandonHandoffForPeer(b, phase);
   }
   if (event.kind === "inventory" && event.attempt === phase.from.attempt && event.inventory !== undefined) {
-    onServingEpochResources(b, phase.from, event.inventory);
+    recordResourcesAndCheckIfXdsRejectionsCleared(b, phase.from, event.inventory);
   }
   const step = phase.step;
   if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreflightAndControlPlaneWait(step)) {
@@ -74,7 +74,7 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
   }
   switch (step.kind) {
     case "preflight":
-      return handlePreflight(b, phase, step, event);
+      return handlePreflightResult(b, phase, step, event);
     case "counting":
       if (event.kind !== "connections" || event.attempt !== phase.from.attempt) return;
       return beginColdRestartDrain(b, phase, step.plan, event.connections);
@@ -83,9 +83,9 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
     case "locking":
       return handleHandoffLockStep(b, phase, step, event);
     case "initialising":
-      return handleInitialising(b, phase, step, event);
+      return handleEventWhileSuccessorStarts(b, phase, step, event);
     case "ending":
-      return handleSuccessorKill(b, phase, step, event);
+      return handleEventWhileKillingSuccessor(b, phase, step, event);
     case "repairing":
       if (event.kind === "segment_repaired" && event.attempt === step.attempt) {
         onSharedMemoryRepaired(b, phase, step, event.outcome);
@@ -93,13 +93,13 @@ export function handleReplacing(b: StepBuilder, phase: Replacing, event: Event):
       return;
     case "checking_admin":
       if (event.kind === "identity" && event.attempt === phase.from.attempt) {
-        onAdminChecked(b, phase, step, event.sentAtMs, event.response);
+        finishFailedHandoffFromAdminResponse(b, phase, step, event.sentAtMs, event.response);
       } else if (event.kind === "timer" && event.name === "admin_poll") checkServingEpochAdmin(b, phase, step);
       return;
   }
 }
 
-function handlePreflight(
+function handlePreflightResult(
   b: StepBuilder,
   phase: Replacing,
   step: StepOf<"preflight">,
@@ -135,7 +135,7 @@ function handlePreflight(
     return failBeforeSpawn(b, phase, refusal("gate_closed", reason), undefined);
   }
   const { attempt } = step;
-  if (phase.handoff.drained) return countConnections(b, phase, attempt, plan);
+  if (phase.handoff.drained) return queryConnectionCountBeforeColdRestart(b, phase, attempt, plan);
   const isRepairing = b.state.needsSegmentRepair;
   b.setPhase({
     ...phase,
@@ -242,11 +242,15 @@ function isPreemptedByPeer(state: State, { from, step }: Replacing, seen: PeerOb
 function abandonHandoffForPeer(b: StepBuilder, phase: Replacing): void {
   const { from, step } = phase;
   if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
-  reportHandoffFailed(b, phase, refusal("superseded", `another supervisor started epoch ${from.number + 1} first`));
+  reportHandoffFailedAndRevertBinary(
+    b,
+    phase,
+    refusal("superseded", `another supervisor started epoch ${from.number + 1} first`),
+  );
   b.requestPhase({ kind: "hand_over", epoch: from, stop: undefined });
 }
 
-function handleInitialising(
+function handleEventWhileSuccessorStarts(
   b: StepBuilder,
   phase: Replacing,
   step: StepOf<"initialising">,
@@ -255,7 +259,7 @@ function handleInitialising(
   const { child } = step;
   if (event.kind === "inventory") {
     if (event.attempt === child.attempt && event.inventory !== undefined) {
-      onSuccessorResourcesPolled(b, phase, step, event.inventory);
+      killSuccessorIfXdsFetchIsAboutToTimeOut(b, phase, step, event.inventory);
     }
     return;
   }
@@ -293,7 +297,7 @@ function querySlowSuccessor(
  * Kills a successor that is about to give up on its control plane. After `initial_fetch_timeout` Envoy would become
  * LIVE without those resources and close the serving epoch's listeners.
  */
-function onSuccessorResourcesPolled(
+function killSuccessorIfXdsFetchIsAboutToTimeOut(
   b: StepBuilder,
   phase: Replacing,
   { child, before }: StepOf<"initialising">,
@@ -307,7 +311,12 @@ function onSuccessorResourcesPolled(
   killSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
 }
 
-function handleSuccessorKill(b: StepBuilder, phase: Replacing, step: StepOf<"ending">, event: Event): void {
+function handleEventWhileKillingSuccessor(
+  b: StepBuilder,
+  phase: Replacing,
+  step: StepOf<"ending">,
+  event: Event,
+): void {
   const { child, refusal, tookAdmin } = step;
   if (event.kind === "timer" && event.name === "kill") {
     return killSuccessor(b, phase, child, refusal, tookAdmin);
@@ -337,9 +346,9 @@ export function onSuccessorLive(
     tookMs: b.nowMs - handoff.beganAtMs,
     ...timeUntilVerdictField(b.settings, handoff),
   });
-  beginTrial(b, handoff, from.plan, epoch.plan);
+  beginCrashWatchOfNewBinary(b, handoff, from.plan, epoch.plan);
   beginErrorRateCheck(b, handoff, from, epoch);
-  beginDraining(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
+  trackDrainingPredecessor(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
   enterServingAtLive(b, { epoch, compare: predecessorResources, isRequested: !isRecoveryHandoff(handoff) });
 }
 
@@ -358,7 +367,11 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     }
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
     const when = step.kind === "initialising" ? "while its successor started" : "before its successor was started";
-    reportHandoffFailed(b, phase, refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`));
+    reportHandoffFailedAndRevertBinary(
+      b,
+      phase,
+      refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`),
+    );
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
   if ((step.kind === "initialising" || step.kind === "ending") && attempt === step.child.attempt) {
@@ -383,7 +396,7 @@ function isPastPreflightAndControlPlaneWait(step: Replacing["step"]): boolean {
  * Runs the watchdog during a handoff. A spawned successor may have taken the admin endpoint, so the serving epoch is
  * then checked only by its process and sockets.
  */
-function runWatchdog(b: StepBuilder, phase: Replacing): void {
+function sendWatchdogHealthQueries(b: StepBuilder, phase: Replacing): void {
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   const { from, step } = phase;
   b.addEffects({ kind: "query_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });

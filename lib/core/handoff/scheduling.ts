@@ -8,12 +8,12 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { pendingRollback } from "../probation/judgement.ts";
 import { beginHandoff, beginRecoveryHandoff } from "./begin.ts";
-import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
-import { requestApproval } from "../gate/gate.ts";
-import { dequeueTriggers, dropIfRefusedEarly } from "../triggers/triggers.ts";
+import { isHotRestartSocketFreeForEpoch, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
+import { consumeOrRequestGateApproval } from "../gate/gate.ts";
+import { dequeueTriggers, dropQueuedChangeIfKnownInvalid } from "../triggers/triggers.ts";
 
 /** Starts a pending rollback or the queued handoff if nothing blocks it. Otherwise records why it waits. */
-export function startQueuedHandoff(b: StepBuilder): void {
+export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const { phase, pending } = b.state;
   const back = pendingRollback(b.state);
   if (back !== undefined && phase.kind === "serving") return startErrorRateRollback(b, phase, back.notBeforeMs);
@@ -27,7 +27,7 @@ export function startQueuedHandoff(b: StepBuilder): void {
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
   const obstacle = findHandoffBlocker(b, phase, pending.drained) ?? checkMinGapBetweenHandoffs(b, phase);
   if (obstacle !== undefined) return deferTriggers(b, pending, obstacle.reason, obstacle.waitMs);
-  if (!requestApproval(b, pending)) return deferTriggers(b, pending, "gate");
+  if (!consumeOrRequestGateApproval(b, pending)) return deferTriggers(b, pending, "gate");
   beginHandoff(b, phase, dequeueTriggers(b, pending));
 }
 
@@ -52,8 +52,10 @@ const PREDECESSOR_DRAINING: Obstacle = { reason: "predecessor_drains" };
 function findHandoffBlocker(b: StepBuilder, phase: Serving, isColdRestart = false): Obstacle | undefined {
   const { peerEpoch, predecessor } = b.state.envoys;
   // Envoy's hot restart socket names repeat every three epochs, so the successor's name may still be in use.
-  freeSocketName(b, phase.epoch.number + 1);
-  if (!canSpawnEpoch(b.state, phase.epoch.number + 1) || peerEpoch !== undefined) return PREDECESSOR_DRAINING;
+  stopStandInHoldingEpochSocket(b, phase.epoch.number + 1);
+  if (!isHotRestartSocketFreeForEpoch(b.state, phase.epoch.number + 1) || peerEpoch !== undefined) {
+    return PREDECESSOR_DRAINING;
+  }
   // A successor sends requests to its parent first. If the successor is killed while the parent hangs, the parent later
   // responds to a closed socket and aborts (Envoy 1.38.3 to 1.40.0).
   const isHung = phase.health.kind === "hung" && phase.health.by === "admin";
@@ -71,7 +73,7 @@ function checkMinGapBetweenHandoffs(
 }
 
 function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
-  if (dropIfRefusedEarly(b, pending) || pending.waitReason === reason) return;
+  if (dropQueuedChangeIfKnownInvalid(b, pending) || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
   b.report({ kind: "trigger_deferred", reason, waitMs });
   if (waitMs !== undefined && (reason === "jitter" || reason === "min_gap")) b.setTimer(reason, waitMs);
@@ -80,7 +82,7 @@ function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReas
 /**
  * Clears the recorded wait reason, so that the next scheduling pass sets the timer again if it fired slightly early.
  */
-export function onHandoffDelayElapsed(b: StepBuilder): void {
+export function clearQueuedTriggersWaitReason(b: StepBuilder): void {
   const { pending } = b.state;
   if (pending !== undefined) b.set({ pending: { ...pending, waitReason: undefined } });
 }

@@ -14,10 +14,15 @@ import { MAX_REFUSED } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { drainTimeoutMs } from "../envoys/termination.ts";
 import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
-import { beginTrial, revertFailedSwitch } from "../probation/trial.ts";
+import { beginCrashWatchOfNewBinary, revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
-export function countConnections(b: StepBuilder, phase: Replacing, attempt: number, plan: Plan): void {
+export function queryConnectionCountBeforeColdRestart(
+  b: StepBuilder,
+  phase: Replacing,
+  attempt: number,
+  plan: Plan,
+): void {
   b.setPhase({ ...phase, step: { kind: "counting", attempt, plan } });
   b.addEffects({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
@@ -58,7 +63,7 @@ export function beginColdRestartDrain(
 /** Starts epoch 0 of the new plan after the last Envoy has exited. */
 export function startEpochZeroAfterDrain(b: StepBuilder, drained: ColdRestart): void {
   const after: ColdRestart = { ...drained, endedAtMs: b.nowMs };
-  const goal: StartGoal = { ...describeEpochZeroStart(b, drained.plan), cause: "drained", drained: after };
+  const goal: StartGoal = { ...buildEpochZeroStartGoal(b, drained.plan), cause: "drained", drained: after };
   b.requestPhase({ kind: "start_afresh", goal });
 }
 
@@ -71,7 +76,7 @@ export function reportColdRestartLive(
   { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart,
   to: number,
 ): void {
-  beginTrial(b, handoff, from.plan, plan);
+  beginCrashWatchOfNewBinary(b, handoff, from.plan, plan);
   const of = { handoff: handoff.id, from: from.number, to, requests: handoff.requests };
   b.report(
     {
@@ -96,7 +101,7 @@ export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason
   const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
   b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
-  const goal = { ...describeEpochZeroStart(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
+  const goal = { ...buildEpochZeroStartGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });
   return true;
 }
@@ -142,9 +147,9 @@ function reportColdRestartFailed(b: StepBuilder, { handoff, from }: ColdRestart,
     refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  revertFailedSwitch(b, handoff.requests, reason, from.plan);
+  revertBinarySymlinksOfFailedRequest(b, handoff.requests, reason, from.plan);
 }
 
-function describeEpochZeroStart(b: StepBuilder, plan: Plan): StartGoal {
+function buildEpochZeroStartGoal(b: StepBuilder, plan: Plan): StartGoal {
   return { cause: "crash", number: 0, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
 }

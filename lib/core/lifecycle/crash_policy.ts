@@ -9,7 +9,7 @@ import type { Epoch, Plan } from "../model/epoch.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import { verdictRollbackPlan } from "../probation/judgement.ts";
-import { trialRollback } from "../probation/trial.ts";
+import { rollbackPlanForNewBinary } from "../probation/trial.ts";
 
 /** The action after the serving epoch has died. `back` is the binary and bootstrap to roll back to, if any. */
 export type RecoveryDecision =
@@ -26,7 +26,7 @@ export type CrashDecision =
 
 /** Chooses between restarting the dead epoch against its predecessor, rolling back, and applying `on_crash`. */
 export function decideRecovery(state: State, settings: Settings, nowMs: number, epoch: Epoch): RecoveryDecision {
-  const trial = trialRollback(state, epoch);
+  const trial = rollbackPlanForNewBinary(state, epoch);
   const back = trial?.back ?? verdictRollbackPlan(state, epoch) ?? crashRollbackPlan(state, settings, nowMs, epoch);
   const { predecessor } = state.envoys;
   const tries = back === undefined ? predecessor?.revivals ?? 0 : 0;
@@ -42,7 +42,7 @@ export function decideRecovery(state: State, settings: Settings, nowMs: number, 
  * Chooses between restarting at epoch 0, failing over to the pod's standby container, and exiting, within the crash
  * budget.
  */
-export function applyCrashPolicy(state: State, settings: Settings, nowMs: number): CrashDecision {
+export function decideActionAfterCrash(state: State, settings: Settings, nowMs: number): CrashDecision {
   const { onCrash, crashWindowMs, crashBudget, slot } = settings;
   const canFailOver = slot?.failover === true;
   if (onCrash === "exit" && !canFailOver) return { kind: "exit" };

@@ -12,10 +12,10 @@ import { watchdogTickMs } from "../envoys/health.ts";
 import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
 import { startPollingLoadedResources } from "../envoys/inventory.ts";
 import { setStandInDeadline } from "../drain/stand_in.ts";
-import { approvedDigests, beginGateProbation } from "../gate/gate.ts";
+import { approvedDigests, beginCrashWatchBeforeNextNode } from "../gate/gate.ts";
 import { recheckWatchedFiles } from "../triggers/triggers.ts";
 import { rollbackCandidate } from "../probation/judgement.ts";
-import { beginSampling } from "../probation/sampling.ts";
+import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { isRefusalFor, saveRolledBackBootstraps } from "../probation/refused_plans.ts";
 
 /** The epoch that enters the `serving` phase, and what is already known about it. */
@@ -39,7 +39,7 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
   });
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   startPollingLoadedResources(b, entry.epoch);
-  beginSampling(b);
+  scheduleTrafficSampleNow(b);
 }
 
 /**
@@ -70,6 +70,6 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
     const keepDigests = [...new Set(kept.map((p) => p.binaryDigest))];
     b.addEffects({ kind: "keep_binary", attempt, digest, path, keepDigests });
   }
-  beginGateProbation(b, entry.epoch, entry.isRequested === true);
+  beginCrashWatchBeforeNextNode(b, entry.epoch, entry.isRequested === true);
   recheckWatchedFiles(b);
 }

@@ -2,13 +2,13 @@ import type { Refusal } from "../model/refusal.ts";
 import type { Replacing } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
-import { revertFailedSwitch } from "../probation/trial.ts";
+import { revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
 
 /**
  * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the
  * handoff.
  */
-export function reportHandoffFailed(b: StepBuilder, phase: Replacing, reason: Refusal): void {
+export function reportHandoffFailedAndRevertBinary(b: StepBuilder, phase: Replacing, reason: Refusal): void {
   const { handoff, from } = phase;
   b.report({
     kind: "handoff_failed",
@@ -20,5 +20,5 @@ export function reportHandoffFailed(b: StepBuilder, phase: Replacing, reason: Re
     tookMs: b.nowMs - handoff.beganAtMs,
   });
   holdLockAfterFailure(b, reason);
-  revertFailedSwitch(b, handoff.requests, reason, from.plan);
+  revertBinarySymlinksOfFailedRequest(b, handoff.requests, reason, from.plan);
 }

@@ -22,23 +22,23 @@ import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
 import { enterServingAtLive } from "./enter_serving.ts";
 import { rollBackColdRestart } from "./cold_restart.ts";
 import { startPollingChild } from "../envoys/initialising.ts";
-import { reportHandoffFailed } from "./handoff_outcome.ts";
+import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
 import {
-  beginDraining,
   demotePredecessorToThirdGeneration,
   killThirdGenerations,
   sendSigcontToPredecessor,
+  trackDrainingPredecessor,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { blockRolledBackPlan } from "../probation/refused_plans.ts";
 import { standInHoldsSocketName, stopStandIn } from "../drain/stand_in.ts";
-import { endService, enterStopping } from "./shutdown.ts";
-import { applyCrashPolicy, decideRecovery } from "./crash_policy.ts";
-import { beginTrial } from "../probation/trial.ts";
+import { enterStopping, markServiceEnded } from "./shutdown.ts";
+import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
+import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
 import { formatAddress } from "../../base/address.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
-import { failTakeover } from "../coordination/takeover.ts";
-import { beginErrorRateCheck, onJudgedEpochDied, timeUntilVerdictField } from "../probation/judgement.ts";
+import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
+import { beginErrorRateCheck, failErrorRateCheckOfDeadEpoch, timeUntilVerdictField } from "../probation/judgement.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
@@ -60,9 +60,9 @@ export function onServingEpochDied(
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
   keepFleetLockAfterEarlyCrash(b, epoch.number, exit);
   const decision = decideRecovery(b.state, b.settings, b.nowMs, epoch);
-  onJudgedEpochDied(b, epoch, exit);
+  failErrorRateCheckOfDeadEpoch(b, epoch, exit);
   const back = decision.kind === "crash" ? undefined : decision.back;
-  if (back !== undefined) refuseCrashedPlan(b, epoch, exit, back);
+  if (back !== undefined) blockCrashedPlanFromRestarting(b, epoch, exit, back);
   const tries = decision.kind === "revive" ? decision.tries : 0;
   const goal = { plan: back ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
   switch (decision.kind) {
@@ -79,7 +79,7 @@ export function onServingEpochDied(
       b.report({ kind: "serving_epoch_died", epoch: epoch.number, exit, answer: "rollback" });
       return startAfterCleanup(b, { ...goal, cause: "crash", number: 0 }, cleanup);
     case "crash":
-      return handleCrash(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, cleanup);
+      return restartFailOverOrExitAfterCrash(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, cleanup);
   }
 }
 
@@ -98,8 +98,8 @@ export function onSuccessorDiedBeforeSeenLive(
   const number = from.number + 1;
   const { id, requests, beganAtMs } = handoff;
   const isSame = plan.key === from.plan.key;
-  beginTrial(b, handoff, from.plan, plan);
-  if (!isSame) refuseCrashedPlan(b, { number, plan }, exit, from.plan);
+  beginCrashWatchOfNewBinary(b, handoff, from.plan, plan);
+  if (!isSame) blockCrashedPlanFromRestarting(b, { number, plan }, exit, from.plan);
   const due = timeUntilVerdictField(b.settings, handoff);
   b.report({
     kind: "handoff_live",
@@ -111,10 +111,10 @@ export function onSuccessorDiedBeforeSeenLive(
     ...due,
   });
   beginErrorRateCheck(b, handoff, from, { number, plan });
-  onJudgedEpochDied(b, { number, plan }, exit);
+  failErrorRateCheckOfDeadEpoch(b, { number, plan }, exit);
   b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
   holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
-  beginDraining(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
+  trackDrainingPredecessor(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
   beginEpochStart(b, {
     cause: "revival",
     number,
@@ -182,7 +182,7 @@ export function continueWithoutParent(
       formatAddress(child.plan.admin)
     }`;
     demotePredecessorToThirdGeneration(b);
-    reportHandoffFailed(b, phase, refusal("admin_address_differs", reason));
+    reportHandoffFailedAndRevertBinary(b, phase, refusal("admin_address_differs", reason));
     b.report(buildEpochExitedFact(b, phase.from, exit, "predecessor"), {
       kind: "admin_lost",
       epoch: child.number,
@@ -201,7 +201,7 @@ export function continueWithoutParent(
   );
   // An older predecessor cannot be the child's parent, and received Terminate when the child started.
   demotePredecessorToThirdGeneration(b);
-  reportHandoffFailed(
+  reportHandoffFailedAndRevertBinary(
     b,
     phase,
     refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${child.number} started`),
@@ -223,7 +223,7 @@ export function continueWithoutParent(
   b.setPhase({ kind: "starting", goal, step });
 }
 
-function refuseCrashedPlan(
+function blockCrashedPlanFromRestarting(
   b: StepBuilder,
   { number, plan }: Pick<Epoch, "number" | "plan">,
   exit: Exit,
@@ -268,7 +268,9 @@ export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): vo
 export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, exit: Exit): void {
   const { drained } = goal;
   if (drained !== undefined && rollBackColdRestart(b, drained, reason, exit)) return;
-  if (goal.cause !== "first" && goal.takeover !== undefined) return failTakeover(b, goal.takeover, reason);
+  if (goal.cause !== "first" && goal.takeover !== undefined) {
+    return failTakeoverAndReturnToStandby(b, goal.takeover, reason);
+  }
   const tries = goal.tries + 1;
   if (goal.cause === "revival" && b.state.envoys.predecessor !== undefined && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
@@ -281,17 +283,28 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     return waitForBackoff(b, { ...goal, tries }, waitMs);
   }
   if (goal.cause === "first" || goal.cause === "join") {
-    return endService(b, reason.name === "live_timeout" ? 4 : 1, `${reason.name}: ${reason.detail}`);
+    return markServiceEnded(b, reason.name === "live_timeout" ? 4 : 1, `${reason.name}: ${reason.detail}`);
   }
   // Restart with a binary and bootstrap that have been LIVE before, if there are any.
   const { proven } = b.state;
   const plan = proven.find(({ key }) => key === goal.plan?.key) ?? proven[0] ?? goal.plan;
-  handleCrash(b, { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined }, goal.number, exit);
+  restartFailOverOrExitAfterCrash(
+    b,
+    { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined },
+    goal.number,
+    exit,
+  );
 }
 
 /** Applies `on_crash` when no Envoy is serving and there are no sockets to inherit. */
-function handleCrash(b: StepBuilder, goal: StartGoal, epoch: number, exit: Exit, cleanup?: PendingCleanup): void {
-  const decision = applyCrashPolicy(b.state, b.settings, b.nowMs);
+function restartFailOverOrExitAfterCrash(
+  b: StepBuilder,
+  goal: StartGoal,
+  epoch: number,
+  exit: Exit,
+  cleanup?: PendingCleanup,
+): void {
+  const decision = decideActionAfterCrash(b.state, b.settings, b.nowMs);
   b.report({ kind: "serving_epoch_died", epoch, exit, answer: decision.kind });
   if (decision.kind !== "restart" && decision.kind !== "failover") {
     return enterStopping(b, {

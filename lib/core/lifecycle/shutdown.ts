@@ -24,20 +24,24 @@ import {
 import { killThirdGenerations, untrackPredecessor } from "../drain/draining.ts";
 import { buildEpochExitedFact, drainTimeoutMs, killChild, terminateEnvoy } from "../envoys/termination.ts";
 import { envoysToStop, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
-import { isAwaitingTakeover, observePeers, successorWaitTimeoutMs } from "../coordination/coordination.ts";
-import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
-import { reportHandoffFailed } from "./handoff_outcome.ts";
 import {
+  isAwaitingTakeover,
+  pollPeersAndScheduleNextPoll,
+  successorWaitTimeoutMs,
+} from "../coordination/coordination.ts";
+import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
+import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
+import {
+  advanceOrphanShutdownAndCheckIfDone,
   beginTerminatingOrphans,
   escalateOrphanStop,
-  handleOrphanTermination,
   mustCheckForOrphansAtShutdown,
 } from "../drain/orphans.ts";
 import { refusal } from "../model/refusal.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
 /** Ends the service with an exit code. Call it only when no Envoy is running. */
-export function endService(b: StepBuilder, exitCode: ExitCode, reason: string): void {
+export function markServiceEnded(b: StepBuilder, exitCode: ExitCode, reason: string): void {
   dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   b.report({ kind: "ended", exitCode, reason });
   b.setPhase({ kind: "ended", exitCode, reason });
@@ -61,7 +65,9 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     return b.setPhase({ ...phase, stop: { reason: `stopped by ${source}`, times } });
   }
   b.report({ kind: "stop_requested", source, times: 1 });
-  if (phase.kind === "replacing") reportHandoffFailed(b, phase, refusal("stopping", "supervisor is stopping"));
+  if (phase.kind === "replacing") {
+    reportHandoffFailedAndRevertBinary(b, phase, refusal("stopping", "supervisor is stopping"));
+  }
   const isPreparing = (phase.kind === "replacing" && phase.step.kind === "preflight") ||
     (phase.kind === "joining" && phase.step.kind === "preflight") ||
     (phase.kind === "standing_by" && standbyPreflightAttempt(phase.check) !== undefined) ||
@@ -85,16 +91,16 @@ export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   b.set({ debouncing: undefined, retry: undefined });
   b.setPhase(stopping);
   if (stopping.child !== undefined) killChild(b, stopping.child);
-  else continueAfterChildExit(b, stopping);
+  else continueShutdownWithoutStartingChild(b, stopping);
 }
 
-function continueAfterChildExit(b: StepBuilder, phase: Stopping): void {
+function continueShutdownWithoutStartingChild(b: StepBuilder, phase: Stopping): void {
   const isDrained = phase.times > 1 || phase.exitCode !== 0;
   if (isDrained) return terminateNextEnvoy(b, phase);
   const last = nextToTerminate(b, phase)?.epoch;
   if (!b.settings.crossPod || last === undefined) return beginShutdownDrain(b, phase);
   b.setPhase({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, hasReportedWait: false } });
-  observePeers(b, last);
+  pollPeersAndScheduleNextPoll(b, last);
 }
 
 /** Returns the Envoy to terminate next, which is the one without a running successor. */
@@ -142,7 +148,7 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { newest } = phase;
   const { predecessor } = b.state.envoys;
   if (newest === undefined) {
-    if (predecessor === undefined) return finishShutdown(b, phase);
+    if (predecessor === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
     // The dead successor took the predecessor's admin endpoint, so the predecessor's connections cannot be counted.
     // Give it the full drain time.
     b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
@@ -168,7 +174,7 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
 
 function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
   const last = nextToTerminate(b, phase);
-  if (last === undefined) return finishShutdown(b, phase);
+  if (last === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
   if (b.settings.crossPod && phase.step.kind !== "verifying") {
     return beginFinalPeerCheck(b, phase, last.epoch);
   }
@@ -176,7 +182,7 @@ function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
   terminateEnvoy(b, last.epoch, last.role, "SIGTERM", KILL_AFTER_MS);
 }
 
-function finishShutdown(b: StepBuilder, phase: Stopping): void {
+function exitOrRestartOnceEnvoysAreGone(b: StepBuilder, phase: Stopping): void {
   if (b.state.envoys.thirdGenerations.length === 0) {
     if (phase.after === "stand_by") {
       // Go on standby instead of exiting. This container starts Envoy again if the pod's other container fails to start
@@ -185,7 +191,7 @@ function finishShutdown(b: StepBuilder, phase: Stopping): void {
     }
     if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
     if (mustCheckForOrphansAtShutdown(b.settings, phase)) return beginTerminatingOrphans(b, phase);
-    return endService(b, phase.exitCode, phase.reason);
+    return markServiceEnded(b, phase.exitCode, phase.reason);
   }
   b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "terminating" } });
   killThirdGenerations(b);
@@ -198,7 +204,7 @@ function finishShutdown(b: StepBuilder, phase: Stopping): void {
 export function onThirdGenerationExited(b: StepBuilder): void {
   const { phase } = b.state;
   const isAlone = phase.kind === "stopping" && phase.child === undefined && nextToTerminate(b, phase) === undefined;
-  if (isAlone && b.state.envoys.thirdGenerations.length === 0) finishShutdown(b, phase);
+  if (isAlone && b.state.envoys.thirdGenerations.length === 0) exitOrRestartOnceEnvoysAreGone(b, phase);
 }
 
 function finishShutdownDrain(
@@ -208,7 +214,7 @@ function finishShutdownDrain(
   last: Connections | undefined,
 ): void {
   const epoch = nextToTerminate(b, phase)?.epoch.number;
-  if (epoch === undefined) return finishShutdown(b, phase);
+  if (epoch === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
   b.report({ kind: "drain_ended", epoch, connections: last?.active, why: reason });
   // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
   if (phase.newest !== undefined && !hasNoDrainingPredecessor(b.state.envoys)) {
@@ -226,13 +232,13 @@ export function onPredecessorExited(b: StepBuilder, phase: Stopping): void {
   if (phase.newest !== undefined) {
     return phase.step.kind === "awaiting_predecessor" ? terminateNextEnvoy(b, phase) : undefined;
   }
-  if (phase.child === undefined) finishShutdown(b, phase);
+  if (phase.child === undefined) exitOrRestartOnceEnvoysAreGone(b, phase);
 }
 
 /** Handles an event during a shutdown. */
-export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): void {
+export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event: Event): void {
   if (phase.step.kind === "ending_orphans") {
-    if (handleOrphanTermination(b, phase, phase.step, event)) finishShutdown(b, phase);
+    if (advanceOrphanShutdownAndCheckIfDone(b, phase, phase.step, event)) exitOrRestartOnceEnvoysAreGone(b, phase);
     return;
   }
   switch (event.kind) {
@@ -247,7 +253,7 @@ export function handleStopping(b: StepBuilder, phase: Stopping, event: Event): v
     case "segment_repaired":
       return b.setPhase({ ...phase, isRepairing: false });
     case "connections":
-      if (event.attempt === phase.newest?.attempt) onConnectionCount(b, phase, event.connections);
+      if (event.attempt === phase.newest?.attempt) endDrainEarlyIfIdle(b, phase, event.connections);
       return;
     case "drain_result":
       if (event.attempt === phase.newest?.attempt && !event.ok) {
@@ -322,7 +328,7 @@ function beginFinalPeerCheck(b: StepBuilder, phase: Stopping, { attempt }: Epoch
 
 function pollPeers(b: StepBuilder, phase: Stopping): void {
   const last = nextToTerminate(b, phase)?.epoch;
-  if (b.settings.crossPod && last !== undefined) observePeers(b, last);
+  if (b.settings.crossPod && last !== undefined) pollPeersAndScheduleNextPoll(b, last);
 }
 
 /** Continues as an ordinary shutdown after the peer's successor that it waited for has disappeared. */
@@ -337,7 +343,7 @@ export function resumeShutdown(
  * Ends the drain early after several polls with no active and no new connections. Clients that reconnect for every
  * request show up only in the total.
  */
-function onConnectionCount(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
+function endDrainEarlyIfIdle(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
   const { step } = phase;
   if (step.kind !== "draining") return;
   const isSteady = step.last === undefined || step.last.total === connections?.total;
@@ -355,7 +361,7 @@ function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: E
     b.addEffects({ kind: "repair_segment", attempt });
     const rest = { ...phase, child: undefined, isRepairing: true };
     b.setPhase(rest);
-    return continueAfterChildExit(b, rest);
+    return continueShutdownWithoutStartingChild(b, rest);
   }
   if (attempt !== phase.newest?.attempt) return;
   b.report(buildEpochExitedFact(b, phase.newest, exit, "newest"));

@@ -23,10 +23,10 @@ import {
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { trackPeerEpoch } from "../drain/peer_epoch.ts";
-import { beginDraining, killThirdGenerations, untrackPredecessor } from "../drain/draining.ts";
+import { killThirdGenerations, trackDrainingPredecessor, untrackPredecessor } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { canSpawnEpoch, freeSocketName, startStandIn } from "../drain/stand_in.ts";
-import { endService } from "./shutdown.ts";
+import { isHotRestartSocketFreeForEpoch, startStandIn, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
+import { markServiceEnded } from "./shutdown.ts";
 import { reportTakeoverLive } from "../coordination/takeover.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
@@ -67,7 +67,7 @@ export function beginFirstStart(
 }
 
 /** Handles an event while an epoch starts and no other is serving. */
-export function handleStarting(b: StepBuilder, phase: Starting, event: Event): void {
+export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, event: Event): void {
   const { goal, step } = phase;
   switch (step.kind) {
     case "locking":
@@ -75,7 +75,7 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
     case "preflight":
       if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
         b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-        return endService(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
+        return markServiceEnded(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
       }
       if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
       return beginEpochStart(b, { ...goal, plan: event.plan });
@@ -83,13 +83,13 @@ export function handleStarting(b: StepBuilder, phase: Starting, event: Event): v
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${formatExit(event.exit)}`);
-        return onChildReaped(b, phase, step.child.attempt, why, event.exit);
+        return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
       }
-      return handleInitialising(b, phase, step, event);
+      return handleEventWhileEnvoyInitialises(b, phase, step, event);
     case "ending":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
-        return onChildReaped(b, phase, step.child.attempt, step.refusal, event.exit);
+        return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, step.refusal, event.exit);
       }
       if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
       return;
@@ -138,7 +138,7 @@ function handleHandoffLockStep(
   b.addEffects({ kind: "take_handoff_lock", attempt: step.attempt, waitMs: REVIVAL_LOCK_MS });
 }
 
-function handleInitialising(
+function handleEventWhileEnvoyInitialises(
   b: StepBuilder,
   phase: Starting,
   step: Extract<Starting["step"], { kind: "initialising" }>,
@@ -169,7 +169,7 @@ function handleInitialising(
         rejoins: goal.peerEpoch === undefined ? undefined : goal.tries,
       });
     case "not_spawned":
-      if (goal.cause === "first") return endService(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
+      if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
       return onStartFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });
     case "too_late":
       b.setPhase({ ...phase, step: { kind: "ending", child: step.child, refusal: outcome.refusal } });
@@ -189,10 +189,10 @@ function ensureStandInForDeadParent(b: StepBuilder, { cause, number }: StartGoal
 /** Restarts the predecessor's drain deadline from the parent shutdown time of its new successor. */
 function restartDrainDeadline(b: StepBuilder, { plan }: Epoch, revivals: number): void {
   const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) beginDraining(b, { ...predecessor, revivals }, plan);
+  if (predecessor !== undefined) trackDrainingPredecessor(b, { ...predecessor, revivals }, plan);
 }
 
-function onChildReaped(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
+function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
   if (goal.cause === "first" && reason.name === "child_died") {
     const diagnosis = b.allocateAttemptId();
@@ -233,10 +233,10 @@ function handleDiagnosticPreflightResult(
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
     b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-    return endService(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
+    return markServiceEnded(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
   }
   if (event.kind === "preflight_passed" && event.attempt === step.attempt) {
-    endService(b, 1, `epoch 0 exited before LIVE: ${formatExit(step.exit)}`);
+    markServiceEnded(b, 1, `epoch 0 exited before LIVE: ${formatExit(step.exit)}`);
   }
 }
 
@@ -247,8 +247,8 @@ function handleDiagnosticPreflightResult(
 function skipRestartBackoffIfPossible(b: StepBuilder, goal: StartGoal): void {
   const startsAtEpochZero = goal.cause === "crash" || goal.cause === "drained";
   if (!startsAtEpochZero || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
-  freeSocketName(b, 0);
-  if (!canSpawnEpoch(b.state, 0)) return;
+  stopStandInHoldingEpochSocket(b, 0);
+  if (!isHotRestartSocketFreeForEpoch(b.state, 0)) return;
   beginEpochZero(b, goal);
 }
 
@@ -265,8 +265,8 @@ export function handleRestartBackoff(b: StepBuilder, phase: Pausing, event: Even
   if (goal.cause === "join") return b.requestPhase({ kind: "join", tries: goal.tries });
   if (goal.cause === "revival") return startEpochAfterSuccessorCleanup(b, goal);
   if (predecessor === undefined) {
-    freeSocketName(b, 0);
-    if (canSpawnEpoch(b.state, 0)) return beginEpochZero(b, goal);
+    stopStandInHoldingEpochSocket(b, 0);
+    if (isHotRestartSocketFreeForEpoch(b.state, 0)) return beginEpochZero(b, goal);
     killThirdGenerations(b);
   }
   b.setTimer("backoff", backoffMs(0));

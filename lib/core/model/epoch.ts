@@ -82,7 +82,7 @@ export interface Epoch extends Child {
 }
 
 /** Extracts `1.40.0` from `<sha>/1.40.0/Clean/RELEASE/BoringSSL`. Returns text in any other format unchanged. */
-export function envoyVersion(text: string): string {
+export function extractEnvoyReleaseNumber(text: string): string {
   return text.split("/")[1] ?? text;
 }
 

@@ -74,7 +74,7 @@ export class StepBuilder {
     return this.state.attempts;
   }
 
-  step(): Step {
+  build(): Step {
     return { state: this.state, effects: this.effects, facts: this.facts };
   }
 }

@@ -13,10 +13,14 @@ import type { Phase, ReplaceStep, StartStep, State, StopStep } from "./state.ts"
 /** Returns the timers that may run in this state. */
 export function allowedTimers(state: State): readonly TimerName[] {
   const { phase, envoys } = state;
-  return [...triggerTimers(state), ...drainTimers(envoys), ...phaseTimers(phase, envoys)];
+  return [
+    ...timersAllowedForTriggers(state),
+    ...timersAllowedForDrainingEnvoys(envoys),
+    ...timersAllowedInPhase(phase, envoys),
+  ];
 }
 
-function triggerTimers({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
+function timersAllowedForTriggers({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
   return [
     ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
     ...timersIf(pending !== undefined, "jitter", "min_gap"),
@@ -27,7 +31,7 @@ function triggerTimers({ debouncing, gate, pending, retry, trial }: State): read
   ];
 }
 
-function drainTimers({ predecessor, thirdGenerations, standIn }: Envoys): readonly TimerName[] {
+function timersAllowedForDrainingEnvoys({ predecessor, thirdGenerations, standIn }: Envoys): readonly TimerName[] {
   return [
     ...timersIf(predecessor !== undefined, "predecessor", "held"),
     ...timersIf(thirdGenerations.length > 0, "third_generation"),
@@ -35,23 +39,23 @@ function drainTimers({ predecessor, thirdGenerations, standIn }: Envoys): readon
   ];
 }
 
-function phaseTimers(phase: Phase, { predecessor, thirdGenerations }: Envoys): readonly TimerName[] {
+function timersAllowedInPhase(phase: Phase, { predecessor, thirdGenerations }: Envoys): readonly TimerName[] {
   switch (phase.kind) {
     case "idle":
     case "ended":
       return [];
     case "starting":
-      return startTimers(phase.step);
+      return timersAllowedInStartStep(phase.step);
     case "pausing":
       return ["backoff", ...timersIf(predecessor !== undefined || thirdGenerations.length > 0, "kill")];
     case "serving":
       return ["watchdog", "observe_peers", "recovery", "inventory", "traffic"];
     case "replacing":
-      return ["watchdog", "observe_peers", "traffic", ...handoffTimers(phase.step)];
+      return ["watchdog", "observe_peers", "traffic", ...timersAllowedInHandoffStep(phase.step)];
     case "stopping":
-      return ["observe_peers", ...stopTimers(phase.step)];
+      return ["observe_peers", ...timersAllowedInShutdownStep(phase.step)];
     case "joining":
-      return joinTimers(phase.step);
+      return timersAllowedInJoinStep(phase.step);
     case "handing_over":
     case "superseded":
     case "standing_by":
@@ -59,10 +63,10 @@ function phaseTimers(phase: Phase, { predecessor, thirdGenerations }: Envoys): r
   }
 }
 
-function startTimers(step: StartStep): readonly TimerName[] {
+function timersAllowedInStartStep(step: StartStep): readonly TimerName[] {
   switch (step.kind) {
     case "initialising":
-      return childTimers(step);
+      return timersAllowedForStartingChild(step);
     case "ending":
       return ["kill"];
     case "clearing":
@@ -75,12 +79,12 @@ function startTimers(step: StartStep): readonly TimerName[] {
   }
 }
 
-function handoffTimers(step: ReplaceStep): readonly TimerName[] {
+function timersAllowedInHandoffStep(step: ReplaceStep): readonly TimerName[] {
   switch (step.kind) {
     case "awaiting_control_plane":
       return ["control_plane_poll", "control_plane_deadline"];
     case "initialising":
-      return childTimers(step);
+      return timersAllowedForStartingChild(step);
     case "ending":
       return ["kill"];
     case "checking_admin":
@@ -94,11 +98,13 @@ function handoffTimers(step: ReplaceStep): readonly TimerName[] {
 }
 
 /** After its deadline a child is no longer polled. Only the response to one last request is awaited. */
-function childTimers({ deadlineAtMs }: Extract<StartStep, { kind: "initialising" }>): readonly TimerName[] {
+function timersAllowedForStartingChild(
+  { deadlineAtMs }: Extract<StartStep, { kind: "initialising" }>,
+): readonly TimerName[] {
   return deadlineAtMs === undefined ? ["poll", "deadline"] : ["deadline"];
 }
 
-function stopTimers(step: StopStep): readonly TimerName[] {
+function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
   switch (step.kind) {
     case "pre_drain":
       return ["pre_drain"];
@@ -116,7 +122,7 @@ function stopTimers(step: StopStep): readonly TimerName[] {
   }
 }
 
-function joinTimers({ kind }: Joining["step"]): readonly TimerName[] {
+function timersAllowedInJoinStep({ kind }: Joining["step"]): readonly TimerName[] {
   switch (kind) {
     case "looking":
     case "deciding":

@@ -160,6 +160,6 @@ export const READY_BY_HEARTBEAT_MS = 3_000;
 export const READY_HANDOVER_MS = 30_000;
 
 /** Returns how long after a successor's LIVE its predecessor counts as overdue. */
-export function overdueAfterMs({ parentShutdownTimeMs }: Settings, successor: Plan): number {
+export function predecessorDrainTimeoutMs({ parentShutdownTimeMs }: Settings, successor: Plan): number {
   return Math.max(parentShutdownTimeMs, successor.parentShutdownTimeMs ?? 0) + PREDECESSOR_MARGIN_MS;
 }

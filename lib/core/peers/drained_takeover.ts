@@ -14,13 +14,13 @@ import type { Event } from "../model/event.ts";
 import { PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
-import { failTakeover } from "../coordination/takeover.ts";
+import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 
 /**
  * Starts a takeover by cold restart with a preflight. The pod's serving container is not asked to stop its Envoy until
  * that has passed.
  */
-export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
+export function beginTakeoverByColdRestart(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
   const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
   b.setPhase({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
@@ -37,7 +37,7 @@ export function beginDrainedTakeover(b: StepBuilder, phase: StandingBy, takeover
 }
 
 /** Handles the preflight result of a takeover by cold restart. */
-export function onDrainedTakeoverPreflight(
+export function onColdRestartTakeoverPreflightResult(
   b: StepBuilder,
   phase: StandingBy,
   { takeover, sinceMs }: DrainedTakeover,
@@ -47,7 +47,7 @@ export function onDrainedTakeoverPreflight(
   if (event.kind === "preflight_refused") {
     b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs });
     b.set({ refusals: b.state.refusals + 1 });
-    return failTakeover(b, takeover, event.refusal);
+    return failTakeoverAndReturnToStandby(b, takeover, event.refusal);
   }
   const { plan, cached } = event;
   const { bootstrapDigest, binaryDigest } = plan;
@@ -69,7 +69,7 @@ export function onDrainedTakeoverPreflight(
  * Starts Envoy once the Envoy in the pod's other container has exited. Fails the takeover if that takes longer than
  * that Envoy's drain plus that of its predecessor.
  */
-export function awaitOtherSlotExit(
+export function startEnvoyOnceOtherContainerHasStopped(
   b: StepBuilder,
   phase: StandingBy,
   { takeover, plan, sinceMs }: DrainedTakeover & { readonly plan: Plan },
@@ -84,5 +84,5 @@ export function awaitOtherSlotExit(
   const timeoutMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
   if (b.nowMs - sinceMs < timeoutMs) return b.setPhase({ ...phase, isServed: true });
   const why = `the other slot did not stop epoch ${takeover.from} within ${timeoutMs / 1000} s`;
-  failTakeover(b, takeover, refusal("handoff_elsewhere", why));
+  failTakeoverAndReturnToStandby(b, takeover, refusal("handoff_elsewhere", why));
 }

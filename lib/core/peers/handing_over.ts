@@ -21,22 +21,22 @@ import {
   VANISHED_LIVE_SUCCESSOR_WAIT_MS,
   VANISHED_SUCCESSOR_WAIT_MS,
 } from "../model/timing.ts";
-import { beginDraining, demotePredecessorToThirdGeneration, reportHandoffDone } from "../drain/draining.ts";
+import { demotePredecessorToThirdGeneration, reportHandoffDone, trackDrainingPredecessor } from "../drain/draining.ts";
 import { queryRemainingDuringHandover } from "../drain/emptying.ts";
 import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination.ts";
 import { hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import type { Predecessor } from "../model/envoys.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { beginEpochStart, onServingEpochDied } from "../lifecycle/recovery.ts";
-import { observePeers } from "../coordination/coordination.ts";
+import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { beginJoining } from "./joining.ts";
 import { createRecoveryHandoff } from "../handoff/begin.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
-import { killStuckOrphan } from "../drain/orphans.ts";
+import { killOrphanPastLiveTimeout } from "../drain/orphans.ts";
 import { HEARTBEAT_MAX_SKEW_MS, HEARTBEAT_STALE_MS } from "./join_table.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
-import { endService, enterStopping, resumeShutdown } from "../lifecycle/shutdown.ts";
+import { enterStopping, markServiceEnded, resumeShutdown } from "../lifecycle/shutdown.ts";
 import { dropQueuedTriggers, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { markSlotFileHandled } from "../triggers/desired_slot.ts";
 
@@ -97,7 +97,7 @@ export function handleHandingOver(b: StepBuilder, phase: HandingOver, event: Eve
       reportSegmentRepair(b, event.outcome);
       return resumeAfterSuccessorVanished(b, phase);
     case "timer":
-      if (event.name === "observe_peers") observePeers(b, phase.epoch, "admin");
+      if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, phase.epoch, "admin");
       return;
     default:
       return;
@@ -108,14 +108,15 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
   const { epoch } = before;
   const phase = { ...before, emptying: queryRemainingDuringHandover(b, before, seen) };
   const isPresent = hasPeerSuccessor(b.state, epoch, seen);
-  if (seen.handoffUnderWay !== true) killStuckOrphan(b, seen);
+  if (seen.handoffUnderWay !== true) killOrphanPastLiveTimeout(b, seen);
   const successor = seen.identity !== undefined && seen.identity.epoch > epoch.number ? seen.identity : undefined;
   const isSuccessorLive = successor?.state === "LIVE";
   // A successor that is not LIVE may be a replacement that was started between two polls.
   const isReplacement = successor !== undefined && !isSuccessorLive;
   const presentSinceMs = isPresent ? (isReplacement ? undefined : phase.presentSinceMs) ?? b.nowMs : undefined;
   // Ignore heartbeats from before this successor appeared.
-  const hasHeartbeat = presentSinceMs !== undefined && hasLaterHeartbeat(epoch, seen, b.nowMs - presentSinceMs);
+  const hasHeartbeat = presentSinceMs !== undefined &&
+    hasRecentHeartbeatFromLaterEpoch(epoch, seen, b.nowMs - presentSinceMs);
   const successorLive = isPresent && !isReplacement && (phase.successorLive || isSuccessorLive || hasHeartbeat);
   // Allow a LIVE successor time to show itself, by its admin endpoint or heartbeat, before acting on closed listeners.
   const isClosed = phase.closedSinceMs !== undefined &&
@@ -125,7 +126,7 @@ function onPeersObserved(b: StepBuilder, before: HandingOver, seen: PeerObservat
     b.addEffects({ kind: "query_vitals", attempt: epoch.attempt, epoch: epoch.number, admin: epoch.plan.admin });
   }
   if (!successorLive) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
-  const killAtMs = resumeOrKillStuckEpoch(b, { ...phase, successorLive }, seen);
+  const killAtMs = sigcontOrKillStuckEpoch(b, { ...phase, successorLive }, seen);
   const now = { ...phase, presentSinceMs, successorLive, hasClosedListeners, killAtMs };
   if (isPresent || seen.handoffUnderWay === true) return b.setPhase({ ...now, vanishedSinceMs: undefined });
   if (phase.repairStep !== undefined) return b.setPhase(now);
@@ -163,7 +164,7 @@ function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void 
   const handoff = createRecoveryHandoff(b);
   // Our epoch becomes the predecessor, so move any older draining epoch to the list of those that are about to exit.
   demotePredecessorToThirdGeneration(b);
-  beginDraining(b, { epoch, handoff, drainsSinceMs: phase.sinceMs, revivals: 0 }, epoch.plan);
+  trackDrainingPredecessor(b, { epoch, handoff, drainsSinceMs: phase.sinceMs, revivals: 0 }, epoch.plan);
   beginEpochStart(b, {
     cause: "revival",
     number: epoch.number + 1,
@@ -205,19 +206,19 @@ export function enterSuperseded(
     markerHeld: readyEpoch(b.state) !== undefined && mayBeCleanExit(exit),
     vanishedSinceMs: undefined,
   });
-  observePeers(b, epoch);
+  pollPeersAndScheduleNextPoll(b, epoch);
 }
 
 /** Exits the supervisor, after killing any older draining epoch that is still running. */
 function killOlderEpochsAndExit(b: StepBuilder, { reason, times }: NonNullable<HandingOver["stop"]>): void {
-  if (b.state.envoys.thirdGenerations.length === 0) return endService(b, 0, reason);
+  if (b.state.envoys.thirdGenerations.length === 0) return markServiceEnded(b, 0, reason);
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times, ...NO_ENVOYS, step: { kind: "ending_child" } });
 }
 
 /** Handles an event after a peer's successor has taken over. */
 export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event): void {
   if (event.kind === "timer" && event.name === "observe_peers") {
-    return observePeers(b, phase.epoch, phase.markerHeld ? "admin" : "sockets");
+    return pollPeersAndScheduleNextPoll(b, phase.epoch, phase.markerHeld ? "admin" : "sockets");
   }
   if (event.kind !== "peers_observed" || event.sentAtMs < phase.sinceMs) return;
   const seen = event.observation;
@@ -242,7 +243,8 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   }
   const isReady = isLaterEpochPublished(epoch, seen)
     ? seen.owner?.ready === true
-    : hasLaterHeartbeat(epoch, seen, HEARTBEAT_STALE_MS) && b.nowMs - phase.sinceMs >= READY_BY_HEARTBEAT_MS;
+    : hasRecentHeartbeatFromLaterEpoch(epoch, seen, HEARTBEAT_STALE_MS) &&
+      b.nowMs - phase.sinceMs >= READY_BY_HEARTBEAT_MS;
   const starts = seen.identity !== undefined && seen.identity.state !== "LIVE";
   const mayServe = seen.socketIndexes.includes((epoch.number + 1) % 3) && !starts;
   const markerHeld = phase.markerHeld && mayServe && !isReady && b.nowMs - phase.sinceMs < READY_HANDOVER_MS;
@@ -277,7 +279,7 @@ function isLaterEpochPublished(epoch: Epoch, { owner, isOwnRecord, sameBoot }: P
  * Whether a later epoch has a heartbeat that is at most `withinMs` old. The Go supervisor writes heartbeats but no
  * owner.json.
  */
-function hasLaterHeartbeat(epoch: Epoch, { heartbeat }: PeerObservation, withinMs: number): boolean {
+function hasRecentHeartbeatFromLaterEpoch(epoch: Epoch, { heartbeat }: PeerObservation, withinMs: number): boolean {
   return heartbeat.kind === "beat" && heartbeat.epoch > epoch.number && heartbeat.ageMs <= withinMs &&
     heartbeat.ageMs >= -HEARTBEAT_MAX_SKEW_MS;
 }
@@ -289,7 +291,7 @@ function hasLaterHeartbeat(epoch: Epoch, { heartbeat }: PeerObservation, withinM
  *
  * @returns The next value of `killAtMs`.
  */
-export function resumeOrKillStuckEpoch(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
+export function sigcontOrKillStuckEpoch(b: StepBuilder, phase: HandingOver, seen: PeerObservation): number | undefined {
   const { epoch: { attempt, number }, emptying, sinceMs, successorLive } = phase;
   // At each stats flush the successor's main thread waits for its parent without a timeout (Envoy 1.38.3 to 1.40.0).
   if (successorLive && seen.identity === undefined) b.addEffects({ kind: "signal", attempt, signal: "SIGCONT" });

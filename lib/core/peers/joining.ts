@@ -23,13 +23,13 @@ import {
 } from "../model/timing.ts";
 import { beginEpochStart } from "../lifecycle/recovery.ts";
 import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
-import { awaitStartingEnvoy } from "../drain/orphans.ts";
+import { waitForOrKillPeersStartingEnvoy } from "../drain/orphans.ts";
 import { classifyObservation, decideJoin, epochToJoin, type JoinDecision, newestSocketIndex } from "./join_table.ts";
 import { reportSegmentRepair } from "../envoys/termination.ts";
 import { startStandInForOrphan } from "../drain/stand_in.ts";
 import { beginFirstStart } from "../lifecycle/starting.ts";
-import { endService } from "../lifecycle/shutdown.ts";
-import { failTakeover } from "../coordination/takeover.ts";
+import { markServiceEnded } from "../lifecycle/shutdown.ts";
+import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
@@ -90,7 +90,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
       return beginJoining(b, phase.tries, { takeover: phase.takeover });
     }
     if (step.kind !== "looking" && step.kind !== "deciding") return;
-    const orphan = awaitStartingEnvoy(b, phase, event.observation);
+    const orphan = waitForOrKillPeersStartingEnvoy(b, phase, event.observation);
     if (orphan === "waiting") return;
     if (orphan !== "none") return failJoin(b, phase, 4, orphan);
     const { awaited: _, ...now } = phase;
@@ -98,7 +98,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     // was started to respond in place of a dead parent.
     if (phase.awaited !== undefined) b.setPhase(now);
     return step.kind === "looking"
-      ? onFirstObservation(b, now, event.observation)
+      ? decideStartFromFirstPeerPoll(b, now, event.observation)
       : joinPeerEpochOrWait(b, now, step, event.observation);
   }
   if (event.attempt !== attempt) return;
@@ -123,7 +123,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
   }
   if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
-    return onControlPlaneStatus(b, phase, step, event.inventory?.controlPlaneConnected !== false);
+    return continueJoinIfPeerHasControlPlane(b, phase, step, event.inventory?.controlPlaneConnected !== false);
   }
   if (step.kind === "repairing" && event.kind === "segment_repaired") {
     if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
@@ -133,9 +133,9 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
 
 /** Fails the join. A standby container that was taking over returns to standby; any other supervisor exits. */
 function failJoin(b: StepBuilder, { takeover }: Joining, exitCode: 3 | 4, reason: string, why?: Refusal): void {
-  if (takeover === undefined) return endService(b, exitCode, reason);
+  if (takeover === undefined) return markServiceEnded(b, exitCode, reason);
   b.set({ refusals: b.state.refusals + 1 });
-  failTakeover(b, takeover, why ?? refusal("handoff_elsewhere", reason));
+  failTakeoverAndReturnToStandby(b, takeover, why ?? refusal("handoff_elsewhere", reason));
 }
 
 function pollPeersAgain(b: StepBuilder, { admin }: Plan): void {
@@ -160,12 +160,12 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
  * Handles the first observation under the lock. Starts normally if no Envoy is running, and otherwise prepares to join
  * it.
  */
-function onFirstObservation(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
+function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { restartGoal, tries, takeover } = phase;
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
     const todo = "a different base id needs its own state directory, or a rollout that deletes the old pod first";
-    return endService(
+    return markServiceEnded(
       b,
       3,
       `the state directory belongs to base id ${baseId}, on which an Envoy of ${pod} is running: ${todo}`,
@@ -347,7 +347,7 @@ function queryPeerControlPlane(
  * Waits until the peer's epoch is connected to its control plane. Otherwise the successor would become LIVE without
  * clusters.
  */
-function onControlPlaneStatus(
+function continueJoinIfPeerHasControlPlane(
   b: StepBuilder,
   phase: Joining,
   step: StepOf<"awaiting_control_plane">,

@@ -14,20 +14,23 @@ import type { StepBuilder } from "../model/step_builder.ts";
  * Whether a preflight is due: the content has changed, or a failed one should be repeated. A full disk or a missing
  * certificate can be fixed without a change of content.
  */
-export function isCheckDue(b: StepBuilder, check: StandbyCheck): boolean {
+export function isStandbyPreflightDue(b: StepBuilder, check: StandbyCheck): boolean {
   if (standbyPreflightAttempt(check) !== undefined) return false;
   if (check.kind === "due" || check.seenAtMs !== b.state.seenChangedAtMs) return true;
   return check.kind === "unable" && check.recheck !== undefined && b.nowMs >= check.recheck.atMs;
 }
 
 /** Whether a passed or running preflight did not compare against this hot restart version of the serving Envoy. */
-export function needsVersionCheck({ check, hotRestartVersion }: StandingBy, version: string | undefined): boolean {
+export function needsPreflightForNewHotRestartVersion(
+  { check, hotRestartVersion }: StandingBy,
+  version: string | undefined,
+): boolean {
   return version !== hotRestartVersion && (check.kind === "able" || standbyPreflightAttempt(check) !== undefined);
 }
 
 /** Starts a preflight of the standby container's binary and bootstrap, cancelling any that is running. */
-export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
-  cancelStandbyCheck(b, phase);
+export function beginStandbyPreflight(b: StepBuilder, phase: StandingBy): void {
+  cancelStandbyPreflight(b, phase);
   const { check: last, hotRestartVersion } = phase;
   const seenAtMs = b.state.seenChangedAtMs;
   const attempt = b.allocateAttemptId();
@@ -39,7 +42,7 @@ export function beginStandbyCheck(b: StepBuilder, phase: StandingBy): void {
 }
 
 /** Records the result of the standby container's preflight. A repeated refusal is reported only once. */
-export function finishStandbyCheck(
+export function recordStandbyPreflightResult(
   b: StepBuilder,
   phase: StandingBy,
   slot: PodSlot,
@@ -58,7 +61,7 @@ export function finishStandbyCheck(
 }
 
 /** Cancels the standby container's preflight, if one is running. */
-export function cancelStandbyCheck(b: StepBuilder, { check }: StandingBy): void {
+export function cancelStandbyPreflight(b: StepBuilder, { check }: StandingBy): void {
   const attempt = standbyPreflightAttempt(check);
   if (attempt !== undefined) b.addEffects({ kind: "cancel_preflight", attempt });
 }

@@ -18,19 +18,23 @@ import {
 import type { Takeover } from "../model/envoys.ts";
 import { backoffMs, SLOT_PRECEDENCE_MS, STANDBY_POLL_MS } from "../model/timing.ts";
 import {
+  containerPreferredToStartEnvoy,
   isRequestedBySlotFile,
   markSlotFileHandled,
-  onOtherSlotDied,
-  preferredSlot,
+  settleSlotRequestAfterOtherEnvoyDied,
 } from "../triggers/desired_slot.ts";
-import { awaitOtherSlotExit, beginDrainedTakeover, onDrainedTakeoverPreflight } from "./drained_takeover.ts";
+import {
+  beginTakeoverByColdRestart,
+  onColdRestartTakeoverPreflightResult,
+  startEnvoyOnceOtherContainerHasStopped,
+} from "./drained_takeover.ts";
 import { beginJoining } from "./joining.ts";
 import {
-  beginStandbyCheck,
-  cancelStandbyCheck,
-  finishStandbyCheck,
-  isCheckDue,
-  needsVersionCheck,
+  beginStandbyPreflight,
+  cancelStandbyPreflight,
+  isStandbyPreflightDue,
+  needsPreflightForNewHotRestartVersion,
+  recordStandbyPreflightResult,
 } from "./standby_check.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
@@ -58,10 +62,10 @@ export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {
     check,
     misses,
   });
-  pollOtherSlot(b, isCheckDue(b, check));
+  pollOtherEnvoyContainer(b, isStandbyPreflightDue(b, check));
 }
 
-function pollOtherSlot(b: StepBuilder, queryAdmin: boolean): void {
+function pollOtherEnvoyContainer(b: StepBuilder, queryAdmin: boolean): void {
   b.addEffects({ kind: "observe_peers", queryOwnerAdmin: queryAdmin, probeLock: false, probeTakeover: true });
   b.setTimer("observe_peers", STANDBY_POLL_MS);
 }
@@ -74,26 +78,35 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
   switch (event.kind) {
     case "timer":
       if (event.name !== "observe_peers") return;
-      return pollOtherSlot(b, isCheckDue(b, check) || (check.kind === "able" && phase.hotRestartVersion === undefined));
+      return pollOtherEnvoyContainer(
+        b,
+        isStandbyPreflightDue(b, check) || (check.kind === "able" && phase.hotRestartVersion === undefined),
+      );
     case "peers_observed":
       if (event.sentAtMs < phase.sinceMs) return;
       if (drained !== undefined) {
-        return drained.plan && awaitOtherSlotExit(b, phase, { ...drained, plan: drained.plan }, event.observation);
+        return drained.plan &&
+          startEnvoyOnceOtherContainerHasStopped(b, phase, { ...drained, plan: drained.plan }, event.observation);
       }
       return event.observation.socketIndexes.length > 0
-        ? onEnvoyRunning(b, phase, slot, event.observation)
-        : onNoEnvoyRunning(b, phase, slot, event.observation);
+        ? takeOverOrKeepStandingBy(b, phase, slot, event.observation)
+        : startEnvoyFromStandbyWhenDue(b, phase, slot, event.observation);
     case "preflight_passed":
     case "preflight_refused":
       if (standbyPreflightAttempt(check) !== event.attempt) return;
-      if (drained !== undefined) return onDrainedTakeoverPreflight(b, phase, drained, event);
-      return finishStandbyCheck(b, phase, slot.name, event.kind === "preflight_refused" ? event.refusal : undefined);
+      if (drained !== undefined) return onColdRestartTakeoverPreflightResult(b, phase, drained, event);
+      return recordStandbyPreflightResult(
+        b,
+        phase,
+        slot.name,
+        event.kind === "preflight_refused" ? event.refusal : undefined,
+      );
     default:
       return;
   }
 }
 
-function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObservation): void {
+function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObservation): void {
   const { owner, identity } = seen;
   // owner.json may describe an epoch that has exited.
   const published = owner !== undefined && seen.socketIndexes.includes(owner.epoch % 3) ? owner.epoch : undefined;
@@ -124,14 +137,16 @@ function onEnvoyRunning(b: StepBuilder, phase: StandingBy, slot: Slot, seen: Pee
   if (isPeerStopping && mayTry && slot.failover && phase.check.kind !== "unable") {
     return beginTakeover(b, now, { ...byName, isPeerStopping });
   }
-  if (isCheckDue(b, now.check) || needsVersionCheck(phase, now.hotRestartVersion)) beginStandbyCheck(b, now);
+  if (isStandbyPreflightDue(b, now.check) || needsPreflightForNewHotRestartVersion(phase, now.hotRestartVersion)) {
+    beginStandbyPreflight(b, now);
+  }
 }
 
 /**
  * Handles a poll that found no Envoy. The pod's preferred container starts one immediately, and the other after a
  * delay.
  */
-function onNoEnvoyRunning(
+function startEnvoyFromStandbyWhenDue(
   b: StepBuilder,
   phase: StandingBy,
   slot: Slot,
@@ -145,7 +160,7 @@ function onNoEnvoyRunning(
   if (isRequestedBySlotFile(b, owner)) {
     return beginTakeover(b, phase, { source: "slot", requests: [], force: false, isPeerStopping: false });
   }
-  const isFirst = preferredSlot(b.state.desiredSlot, owner) === slot.name;
+  const isFirst = containerPreferredToStartEnvoy(b.state.desiredSlot, owner) === slot.name;
   // Start Envoy after the delay even if failover is disabled, because kubelet may never start the other container.
   const mayStartAtMs = phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
@@ -155,8 +170,8 @@ function onNoEnvoyRunning(
   if (phase.isServed || phase.epoch !== undefined) {
     b.report({ kind: "failover_began", slot: slot.name, epoch: phase.epoch });
   }
-  onOtherSlotDied(b, owner);
-  cancelStandbyCheck(b, phase);
+  settleSlotRequestAfterOtherEnvoyDied(b, owner);
+  cancelStandbyPreflight(b, phase);
   beginJoining(b, 0, { gapSinceMs });
 }
 
@@ -173,7 +188,7 @@ function beginTakeover(
   { isPeerStopping, traffic, ...asked }: TakeoverCause,
 ): void {
   markSlotFileHandled(b);
-  cancelStandbyCheck(b, phase);
+  cancelStandbyPreflight(b, phase);
   b.set({ handoffs: b.state.handoffs + 1, desiredSlot: { ...b.state.desiredSlot, requested: undefined } });
   const { source, requests } = asked;
   const handoff = {
@@ -189,6 +204,6 @@ function beginTakeover(
   const to = asked.drained ? 0 : from + 1;
   const slot = b.settings.slot?.name;
   b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot });
-  if (asked.drained) beginDrainedTakeover(b, phase, takeover);
+  if (asked.drained) beginTakeoverByColdRestart(b, phase, takeover);
   else beginJoining(b, 0, { takeover });
 }

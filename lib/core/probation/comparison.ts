@@ -35,7 +35,11 @@ type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why:
  * Compares error ratios, so that the load may change freely. The worst of the ratios decides. Without the predecessor's
  * traffic as a baseline, the verdict is never bad.
  */
-export function compareTraffic(before: Traffic | undefined, after: JudgedTraffic, settings: VerdictSettings): Verdict {
+export function judgeErrorRatesAgainstBaseline(
+  before: Traffic | undefined,
+  after: JudgedTraffic,
+  settings: VerdictSettings,
+): Verdict {
   const findings = [
     ...checkFailedListeners(before, after),
     ...SIGNALS.map((signal) =>
@@ -86,7 +90,7 @@ function compareErrorRate(
   const why = `${formatFailureCount(after)} ${description}, before ${formatFailureCount(before)}`;
   if (!hasEnoughSamples(after, settings)) return { kind: "few", why };
   if (!isErrorRateWorse(before, after, settings)) return { kind: "good", why };
-  return { kind: before.all > 0 && isSignificant(before, after) ? "bad" : "unsure", why };
+  return { kind: before.all > 0 && isErrorRateSignificantlyHigher(before, after) ? "bad" : "unsure", why };
 }
 
 function isErrorRateWorse(before: FailureCount, after: FailureCount, { maxErrorRatio }: VerdictSettings): boolean {
@@ -103,7 +107,7 @@ export function hasEnoughTraffic(traffic: Traffic, settings: VerdictSettings): b
 }
 
 /** Whether the error ratio rose significantly, by the Agresti-Caffo interval, which also holds for small samples. */
-function isSignificant(before: FailureCount, after: FailureCount): boolean {
+function isErrorRateSignificantlyHigher(before: FailureCount, after: FailureCount): boolean {
   const [p, q] = [before, after].map(({ all, bad }) => ({ share: (bad + 1) / (all + 2), of: all + 2 })) as [One, One];
   const error = Math.sqrt(p.share * (1 - p.share) / p.of + q.share * (1 - q.share) / q.of);
   return q.share - p.share > SIGNIFICANCE * error;
@@ -126,7 +130,7 @@ function errorRatio({ all, bad }: FailureCount): number {
  */
 export function chooseBaseline(wholeWindow: Traffic, endOfWindow: Traffic): Traffic {
   const harder = ([...SIGNALS, "slowRequests"] as const).filter((signal) =>
-    isSignificant(wholeWindow[signal] ?? NOTHING, endOfWindow[signal] ?? NOTHING)
+    isErrorRateSignificantlyHigher(wholeWindow[signal] ?? NOTHING, endOfWindow[signal] ?? NOTHING)
   );
   return { ...wholeWindow, ...Object.fromEntries(harder.map((signal) => [signal, endOfWindow[signal]])) };
 }

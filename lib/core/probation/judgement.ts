@@ -12,10 +12,10 @@ import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { extendGateProbation, forgetRollback, holdLockAfterFailure } from "../gate/gate.ts";
+import { extendCrashWatchBeforeNextNode, holdLockAfterFailure, unblockRolledBackBootstrap } from "../gate/gate.ts";
 import { blockRolledBackPlan, saveRolledBackBootstraps } from "./refused_plans.ts";
-import { newestEpoch } from "../envoys/running.ts";
-import { compareTraffic } from "./comparison.ts";
+import { currentServingEpoch } from "../envoys/running.ts";
+import { judgeErrorRatesAgainstBaseline } from "./comparison.ts";
 import {
   baselineTraffic,
   lacksSamplesDueToDrainingParent,
@@ -47,13 +47,13 @@ export function beginErrorRateCheck(
   traffic?: Traffic,
 ): void {
   const { settings: { verdict: terms }, state: { verdict: last } } = b;
-  if (isRecoveryHandoff(handoff)) return last && onRecoveryLive(b, last, to);
+  if (isRecoveryHandoff(handoff)) return last && updateErrorRateCheckAfterRecovery(b, last, to);
   if (last?.step.kind === "window") {
     reportVerdict(b, last, { outcome: "none", why: `epoch ${to.number} followed within the window` });
   }
   if (terms === undefined) return b.set({ verdict: undefined });
   // An epoch that has not passed its own error rate check is neither a baseline nor a rollback target.
-  const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasPassed(last);
+  const isOpen = last !== undefined && last.plan.key === from?.plan.key && !hasFinishedWithoutBadVerdict(last);
   const good = handoff.drained ? undefined : isOpen ? last.back ?? from?.plan : from?.plan;
   b.set({
     verdict: {
@@ -69,7 +69,7 @@ export function beginErrorRateCheck(
 }
 
 /** Updates the error rate check when a recovery or rollback epoch becomes LIVE. */
-function onRecoveryLive(b: StepBuilder, last: ErrorRateCheck, { number }: JudgedEpoch): void {
+function updateErrorRateCheckAfterRecovery(b: StepBuilder, last: ErrorRateCheck, { number }: JudgedEpoch): void {
   const { step } = last;
   if (step.kind === "window") b.set({ verdict: { ...last, epoch: number } });
   if (step.kind !== "going_back") return;
@@ -79,7 +79,7 @@ function onRecoveryLive(b: StepBuilder, last: ErrorRateCheck, { number }: Judged
   b.set({ verdict: { ...last, step: { kind: "over", verdict, atMs, back: number, reviewAtMs } } });
 }
 
-function hasPassed({ step }: ErrorRateCheck): boolean {
+function hasFinishedWithoutBadVerdict({ step }: ErrorRateCheck): boolean {
   return step.kind === "over" && step.verdict.outcome !== "bad";
 }
 
@@ -91,7 +91,7 @@ export function issueVerdictIfDue(b: StepBuilder): void {
   const { settings: { verdict: terms }, state: { verdict } } = b;
   if (terms === undefined || verdict?.step.kind !== "window" || b.nowMs < verdict.step.untilMs) return;
   const sinceMs = verdict.step.untilMs - terms.windowMs;
-  const result = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
+  const result = judgeErrorRatesAgainstBaseline(verdict.before, trafficSince(b.state, sinceMs), terms);
   if (result.outcome === "none" && lacksSamplesDueToDrainingParent(b, sinceMs, terms)) {
     return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlowRequestCounts(verdict.before) } });
   }
@@ -114,14 +114,14 @@ export function withdrawVerdictIfRollbackDidNotHelp(b: StepBuilder): boolean {
   const { reviewAtMs, ...over } = verdict.step;
   if (reviewAtMs === undefined || b.nowMs < reviewAtMs) return false;
   const sinceMs = reviewAtMs - terms.windowMs;
-  const { outcome, why } = compareTraffic(verdict.before, trafficSince(b.state, sinceMs), terms);
+  const { outcome, why } = judgeErrorRatesAgainstBaseline(verdict.before, trafficSince(b.state, sinceMs), terms);
   if (outcome === "none" && lacksSamplesDueToDrainingParent(b, sinceMs, terms)) return false;
   b.set({ verdict: { ...verdict, step: over } });
   const { epoch, handoff, plan } = verdict;
-  const serving = newestEpoch(b.state);
+  const serving = currentServingEpoch(b.state);
   if (outcome !== "bad" || serving === undefined) return false;
   b.report({ kind: "verdict_withdrawn", epoch, handoff, why });
-  forgetRollback(b, plan.bootstrapDigest);
+  unblockRolledBackBootstrap(b, plan.bootstrapDigest);
   saveRolledBackBootstraps(b, serving.plan);
   return true;
 }
@@ -130,12 +130,14 @@ export function withdrawVerdictIfRollbackDidNotHelp(b: StepBuilder): boolean {
  * Issues a bad verdict for a new epoch that died while its error rates were being observed. The crash policy decides
  * what follows.
  */
-export function onJudgedEpochDied(b: StepBuilder, { plan, number }: JudgedEpoch, exit: Exit): void {
+export function failErrorRateCheckOfDeadEpoch(b: StepBuilder, { plan, number }: JudgedEpoch, exit: Exit): void {
   const { verdict } = b.state;
   if (verdict?.plan.key !== plan.key) return;
   if (verdict.step.kind === "window") {
     reportVerdict(b, verdict, { outcome: "bad", why: `epoch ${number} died: ${formatExit(exit)}` });
-  } else if (verdict.step.kind === "going_back") closeVerdict(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  } else if (verdict.step.kind === "going_back") {
+    markErrorRateCheckFinished(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  }
 }
 
 /** Ends a running error rate check as inconclusive if its epoch stopped serving or the check was disabled. */
@@ -144,7 +146,9 @@ export function closeObsoleteErrorRateCheck(b: StepBuilder): void {
   if (verdict === undefined || verdict.step.kind === "over") return;
   const isServing = phase.kind === "serving" || phase.kind === "replacing";
   if (isServing && settings.verdict !== undefined) return;
-  if (verdict.step.kind === "going_back") return closeVerdict(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  if (verdict.step.kind === "going_back") {
+    return markErrorRateCheckFinished(b, verdict, verdict.step.verdict, verdict.step.atMs);
+  }
   const why = isServing ? "verdict_window is 0s by now" : `epoch ${verdict.epoch} serves no more`;
   reportVerdict(b, verdict, { outcome: "none", why });
 }
@@ -163,9 +167,9 @@ function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict,
     ...result,
     backInMs: willRollBack ? waitMs : undefined,
   });
-  closeVerdict(b, verdict, result, b.nowMs);
+  markErrorRateCheckFinished(b, verdict, result, b.nowMs);
   if (result.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", result.why));
-  if (result.outcome === "none") extendGateProbation(b);
+  if (result.outcome === "none") extendCrashWatchBeforeNextNode(b);
 }
 
 /**
@@ -177,7 +181,7 @@ function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
   return Math.max(0, predecessor.drainsSinceMs + predecessor.overdueAfterMs - PREDECESSOR_MARGIN_MS - nowMs);
 }
 
-function closeVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, atMs: number): void {
+function markErrorRateCheckFinished(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, atMs: number): void {
   b.set({ verdict: { ...verdict, step: { kind: "over", verdict: result, atMs } } });
 }
 

@@ -10,7 +10,7 @@ import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
 import { MAX_REFUSED, type RefusedContent } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { rolledBackBootstraps } from "../gate/gate.ts";
-import { onRolledBack } from "./trial.ts";
+import { revertBinarySymlinksAfterRollback } from "./trial.ts";
 
 /**
  * Records a plan (binary and bootstrap) that failed while serving as refused, and makes `rollbackPlan` the last good
@@ -38,7 +38,7 @@ export function blockRolledBackPlan(
   const proven = [rollbackPlan, ...b.state.proven.filter((p) => !isBad(p) && p.key !== rollbackPlan.key)].slice(0, 2);
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED), proven });
   if (served.hasServed) saveRolledBackBootstraps(b, rollbackPlan);
-  onRolledBack(b, reason, failedPlan, rollbackPlan);
+  revertBinarySymlinksAfterRollback(b, reason, failedPlan, rollbackPlan);
 }
 
 /** Persists the rolled-back bootstraps, with the plan that the next supervisor should start instead of any of them. */

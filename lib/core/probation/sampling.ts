@@ -26,7 +26,7 @@ const BETWEEN_FLUSHES_MS = 500;
 const LONGEST_PACE_MS = 10_000;
 
 /** Schedules an immediate traffic sample, if the error rate check is enabled. */
-export function beginSampling(b: StepBuilder): void {
+export function scheduleTrafficSampleNow(b: StepBuilder): void {
   if (b.settings.verdict !== undefined) b.setTimer("traffic", 0);
 }
 

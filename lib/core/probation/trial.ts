@@ -15,7 +15,7 @@ import type { Settings } from "../model/settings.ts";
 import type { QueuedTriggers, State } from "../model/state.ts";
 
 /** Whether the queued triggers may start a new binary that must be watched for an early crash. */
-export function needsBinaryTrial({ binaryTrialMs }: Settings, { sources }: QueuedTriggers): boolean {
+export function mayStartNewBinaryNeedingCrashWatch({ binaryTrialMs }: Settings, { sources }: QueuedTriggers): boolean {
   return binaryTrialMs > 0 && (sources.includes("push") || sources.includes("binary"));
 }
 
@@ -29,34 +29,44 @@ export function recordBinarySwitch(b: StepBuilder, { source, requests: [request]
  * Reverts the binary store's `current` and `previous` symlinks if one of these failed requests changed them. `serving`
  * is the plan that keeps serving.
  */
-export function revertFailedSwitch(b: StepBuilder, requests: readonly string[], why: Refusal, serving?: Plan): void {
+export function revertBinarySymlinksOfFailedRequest(
+  b: StepBuilder,
+  requests: readonly string[],
+  why: Refusal,
+  serving?: Plan,
+): void {
   const { switched } = b.state;
-  if (switched?.kind === "asked" && requests.includes(switched.request)) revertLinks(b, why.detail, serving);
+  if (switched?.kind === "asked" && requests.includes(switched.request)) revertBinarySymlinks(b, why.detail, serving);
 }
 
 /**
  * Starts the period after LIVE in which a new binary is rolled back if it crashes. A later epoch of the same binary
  * continues the period; another binary ends it.
  */
-export function beginTrial(b: StepBuilder, handoff: Handoff, before: Plan, { binaryDigest }: Plan): void {
+export function beginCrashWatchOfNewBinary(
+  b: StepBuilder,
+  handoff: Handoff,
+  before: Plan,
+  { binaryDigest }: Plan,
+): void {
   const { pending, switched, trial } = b.state;
   // A push changes the `current` symlink before it sends its trigger. A handoff that began in between has the new
   // binary too.
-  const isNew = handoff.onTrial || (pending !== undefined && needsBinaryTrial(b.settings, pending));
+  const isNew = handoff.onTrial || (pending !== undefined && mayStartNewBinaryNeedingCrashWatch(b.settings, pending));
   if (isNew && before.binaryDigest !== binaryDigest) {
     b.set({ trial: { binaryDigest, before, drained: handoff.drained ?? false } });
     b.setTimer("trial", b.settings.binaryTrialMs);
   } else if (trial?.binaryDigest !== binaryDigest) b.set({ trial: undefined });
   if (switched?.kind === "asked" && handoff.requests.includes(switched.request)) {
     b.set({ switched: { kind: "on_trial" } });
-  } else if (switched?.kind === "on_trial" && before.binaryDigest !== binaryDigest) keepLinks(b);
+  } else if (switched?.kind === "on_trial" && before.binaryDigest !== binaryDigest) commitBinarySymlinks(b);
 }
 
 /**
  * Returns the plan to roll back to if this epoch's binary is new and still being watched for a crash. `afresh` is true
  * if the rollback needs a cold restart.
  */
-export function trialRollback(
+export function rollbackPlanForNewBinary(
   { trial }: State,
   { plan }: Epoch,
 ): { readonly back: Plan; readonly afresh: boolean } | undefined {
@@ -65,27 +75,27 @@ export function trialRollback(
 }
 
 /** Reverts the binary store's symlinks after a rollback to another binary, unless a newer push has changed them. */
-export function onRolledBack(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
+export function revertBinarySymlinksAfterRollback(b: StepBuilder, why: string, bad: Plan, back: Plan): void {
   if (bad.binaryDigest === back.binaryDigest) return;
   b.set({ trial: undefined });
-  if (b.state.switched?.kind !== "asked") revertLinks(b, why, back, bad);
+  if (b.state.switched?.kind !== "asked") revertBinarySymlinks(b, why, back, bad);
 }
 
 /** Keeps or reverts the binary store's symlinks once a pushed binary is no longer being watched for an early crash. */
-export function finishBinarySwitch(b: StepBuilder): void {
+export function commitOrRevertBinarySymlinks(b: StepBuilder): void {
   const { phase, switched, trial } = b.state;
   if (switched?.kind !== "on_trial") return;
-  if (phase.kind === "ended" && phase.exitCode !== 0) return revertLinks(b, phase.reason);
+  if (phase.kind === "ended" && phase.exitCode !== 0) return revertBinarySymlinks(b, phase.reason);
   const isOver = phase.kind === "ended" || (phase.kind === "superseded" && phase.verified);
-  if (isOver || trial === undefined) keepLinks(b);
+  if (isOver || trial === undefined) commitBinarySymlinks(b);
 }
 
-function keepLinks(b: StepBuilder): void {
-  writeLinks(b, { kind: "keep_links", running: b.state.proven.map(({ binaryPath }) => binaryPath) });
+function commitBinarySymlinks(b: StepBuilder): void {
+  requestBinarySymlinkWrite(b, { kind: "keep_links", running: b.state.proven.map(({ binaryPath }) => binaryPath) });
 }
 
-function revertLinks(b: StepBuilder, why: string, serving?: Plan, died?: Plan): void {
-  writeLinks(b, {
+function revertBinarySymlinks(b: StepBuilder, why: string, serving?: Plan, died?: Plan): void {
+  requestBinarySymlinkWrite(b, {
     kind: "undo_links",
     why,
     path: serving?.binaryPath,
@@ -93,7 +103,7 @@ function revertLinks(b: StepBuilder, why: string, serving?: Plan, died?: Plan): 
   });
 }
 
-function writeLinks(b: StepBuilder, effect: Effect): void {
+function requestBinarySymlinkWrite(b: StepBuilder, effect: Effect): void {
   const { switched } = b.state;
   const writes = switched?.kind === "settling" ? switched.writes + 1 : 1;
   b.set({ switched: { kind: "settling", writes } });

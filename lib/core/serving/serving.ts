@@ -9,23 +9,28 @@ import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import {
   listenerProblem,
   onListeningSockets,
-  onServerState,
-  onServingEpochResources,
+  recordHealthCheckFailureFromServerInfo,
+  recordResourcesAndCheckIfXdsRejectionsCleared,
 } from "../envoys/listener_health.ts";
 import { missingSubscriptions, queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
 import { sendSigcontToPredecessor } from "../drain/draining.ts";
 import { sendSigcontToOrphanedPeerEpoch } from "../drain/peer_epoch.ts";
-import { healthAfterAdminResponse, healthAfterProcessCheck, markHung, watchdogTickMs } from "../envoys/health.ts";
+import {
+  healthAfterAdminResponse,
+  healthAfterProcessCheck,
+  reportHangAndKillIfConfigured,
+  watchdogTickMs,
+} from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
-import { observePeers } from "../coordination/coordination.ts";
-import { failTakeoverAfterCrash, stopForTakeover } from "../coordination/takeover.ts";
+import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
+import { failTakeoverAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
-import { canSpawnEpoch, freeSocketName } from "../drain/stand_in.ts";
+import { isHotRestartSocketFreeForEpoch, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
@@ -42,7 +47,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
         sendSigcontToPredecessor(b);
         sendSigcontToOrphanedPeerEpoch(b);
       } else if (event.response.identity.epoch === phase.epoch.number) {
-        onServerState(b, phase.epoch, event.response.identity);
+        recordHealthCheckFailureFromServerInfo(b, phase.epoch, event.response.identity);
       }
       return b.setPhase({
         ...phase,
@@ -51,15 +56,15 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
     case "vitals":
       if (event.attempt !== phase.epoch.attempt) return;
       onListeningSockets(b, phase.epoch, event);
-      return onProcessChecked(b, phase, event);
+      return updateHealthFromProcessCheck(b, phase, event);
     case "inventory":
       // A response to a request sent before LIVE may describe the predecessor.
       if (event.attempt !== phase.epoch.attempt || event.sentAtMs < phase.epoch.liveAtMs) return;
       onLoadedResourcesPolled(b, phase, event.inventory);
       return;
     case "timer":
-      if (event.name === "watchdog") runWatchdog(b, phase);
-      else if (event.name === "observe_peers") observePeers(b, phase.epoch);
+      if (event.name === "watchdog") sendWatchdogHealthQueries(b, phase);
+      else if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, phase.epoch);
       else if (event.name === "inventory") queryLoadedResources(b, phase.epoch);
       else if (event.name === "recovery" && phase.health.kind === "admin_lost") beginAdminRecovery(b, phase);
       return;
@@ -93,13 +98,13 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (hasPeerSuccessor(b.state, epoch, seen)) return b.requestPhase({ kind: "hand_over", epoch, stop: undefined });
   const { slot } = b.settings;
   if (seen.isStopRequested && slot !== undefined && b.state.envoys.predecessor === undefined) {
-    return stopForTakeover(b, epoch, slot.name);
+    return stopEnvoyForOtherContainerTakeover(b, epoch, slot.name);
   }
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
 /** Updates the serving epoch's health from its process and sockets, for when its admin endpoint is unavailable. */
-function onProcessChecked(b: StepBuilder, phase: Serving, seen: ProcessCheckResult): void {
+function updateHealthFromProcessCheck(b: StepBuilder, phase: Serving, seen: ProcessCheckResult): void {
   const { epoch } = phase;
   const { detail, listens } = seen;
   const health = healthAfterProcessCheck(b, epoch, phase.health, seen);
@@ -114,8 +119,8 @@ function onProcessChecked(b: StepBuilder, phase: Serving, seen: ProcessCheckResu
     // Recover even with `on_lost_admin: keep`, which only protects an epoch that serves. This one accepts no
     // connections, but can still hand its sockets to a successor.
     if (seen.alive && isDraining && health.recoveries < RECOVERY_TRIES) {
-      freeSocketName(b, epoch.number + 1);
-      if (canSpawnEpoch(b.state, epoch.number + 1)) return beginRecoveryHandoff(b, phase);
+      stopStandInHoldingEpochSocket(b, epoch.number + 1);
+      if (isHotRestartSocketFreeForEpoch(b.state, epoch.number + 1)) return beginRecoveryHandoff(b, phase);
     }
     // Wait for the watchdog timeout: a process that has just exited will be reaped in a moment.
     const sinceMs = alive ? undefined : health.unwellSinceMs ?? b.nowMs;
@@ -123,7 +128,10 @@ function onProcessChecked(b: StepBuilder, phase: Serving, seen: ProcessCheckResu
     if (sinceMs === undefined || b.nowMs - sinceMs < b.settings.watchdogMs) {
       return b.setPhase({ ...phase, health: lost });
     }
-    return b.setPhase({ ...phase, health: { ...markHung(b, epoch, sinceMs, detail), by: "vitals", lost } });
+    return b.setPhase({
+      ...phase,
+      health: { ...reportHangAndKillIfConfigured(b, epoch, sinceMs, detail), by: "vitals", lost },
+    });
   }
   if (health.kind !== "hung" || health.by !== "vitals" || !alive) return;
   b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
@@ -131,12 +139,12 @@ function onProcessChecked(b: StepBuilder, phase: Serving, seen: ProcessCheckResu
 }
 
 function beginAdminRecovery(b: StepBuilder, phase: Serving): void {
-  freeSocketName(b, phase.epoch.number + 1);
-  if (canSpawnEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
+  stopStandInHoldingEpochSocket(b, phase.epoch.number + 1);
+  if (isHotRestartSocketFreeForEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
   else scheduleAdminRecovery(b);
 }
 
-function runWatchdog(b: StepBuilder, phase: Serving): void {
+function sendWatchdogHealthQueries(b: StepBuilder, phase: Serving): void {
   const { epoch, health } = phase;
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   // Query the admin endpoint even after it was lost. The request is cheap, and an epoch started outside epochd may have
@@ -150,7 +158,7 @@ function runWatchdog(b: StepBuilder, phase: Serving): void {
 function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {
   const { epoch, compare } = phase;
   if (seen !== undefined) {
-    const isResolved = onServingEpochResources(b, epoch, seen);
+    const isResolved = recordResourcesAndCheckIfXdsRejectionsCleared(b, epoch, seen);
     if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
     if (compare !== undefined) reportMissingResources(b, epoch.number, compare, seen);
   }
@@ -182,7 +190,7 @@ function reportMissingResources(
  * Forwards a pending SIGUSR1 so that Envoy reopens its access logs. During a handoff the signal is deferred, so that it
  * reaches a successor that opened its logs before the rotation.
  */
-export function reopenLogs(b: StepBuilder): void {
+export function forwardPendingLogReopenSignal(b: StepBuilder): void {
   const { phase, reopenWanted } = b.state;
   if (!reopenWanted || phase.kind !== "serving") return;
   b.set({ reopenWanted: false });

@@ -6,10 +6,10 @@
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { WatchedFile } from "../model/event.ts";
-import { scheduleEmptyCheck } from "../drain/emptying.ts";
-import { beginSampling } from "../probation/sampling.ts";
+import { schedulePredecessorConnectionCheck } from "../drain/emptying.ts";
+import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
-import { onHandoffDelayElapsed } from "../handoff/scheduling.ts";
+import { clearQueuedTriggersWaitReason } from "../handoff/scheduling.ts";
 import { scheduleAdminRecovery } from "../handoff/failure.ts";
 
 /**
@@ -22,7 +22,7 @@ export function onSettingsChanged(b: StepBuilder): void {
   if (debouncing !== undefined) b.setTimer("debounce", b.settings.debounceMs);
   if (phase.kind === "serving" || phase.kind === "replacing") {
     b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-    beginSampling(b);
+    scheduleTrafficSampleNow(b);
   }
   if (phase.kind === "serving" && phase.health.kind === "admin_lost") {
     b.stopTimer("recovery");
@@ -34,8 +34,8 @@ export function onSettingsChanged(b: StepBuilder): void {
       b.setTimer("deadline", Math.max(0, step.child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs));
     }
   }
-  scheduleEmptyCheck(b);
-  onHandoffDelayElapsed(b);
+  schedulePredecessorConnectionCheck(b);
+  clearQueuedTriggersWaitReason(b);
 }
 
 /** Forgets the last content of a file that is no longer watched. */

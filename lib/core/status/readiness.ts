@@ -12,11 +12,11 @@ import type { State } from "../model/state.ts";
 
 /** Returns the epoch that receives new connections, or undefined if no healthy epoch does. */
 export function readyEpoch(state: State): Epoch | undefined {
-  const epoch = servingEpoch(state);
+  const epoch = readyEpochIgnoringListenerHealth(state);
   return epoch !== undefined && listenerProblem(state, epoch) !== undefined ? undefined : epoch;
 }
 
-function servingEpoch(state: State): Epoch | undefined {
+function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
   const { envoys, phase } = state;
   switch (phase.kind) {
     case "serving":

@@ -1,6 +1,6 @@
 import { listenerProblem } from "../envoys/listener_health.ts";
 import { formatAddress } from "../../base/address.ts";
-import { type Child, envoyVersion, type Epoch } from "../model/epoch.ts";
+import { type Child, type Epoch, extractEnvoyReleaseNumber } from "../model/epoch.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
@@ -234,7 +234,9 @@ function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStat
     attempt: child.attempt,
     role,
     pid: child.pid,
-    ...("version" in child ? { version: envoyVersion(child.version), liveForMs: nowMs - child.liveAtMs } : {}),
+    ...("version" in child
+      ? { version: extractEnvoyReleaseNumber(child.version), liveForMs: nowMs - child.liveAtMs }
+      : {}),
     bootstrapDigest: plan.bootstrapDigest,
     binaryDigest: plan.binaryDigest,
     admin: formatAddress(plan.admin),

@@ -65,7 +65,7 @@ export function isRequestedBySlotFile(b: StepBuilder, owner: Owner | undefined):
  * Returns which of the pod's two containers starts first when no Envoy is serving: the requested one, else the last to
  * serve, else `a`.
  */
-export function preferredSlot({ named, isPending }: DesiredSlot, owner: Owner | undefined): PodSlot {
+export function containerPreferredToStartEnvoy({ named, isPending }: DesiredSlot, owner: Owner | undefined): PodSlot {
   const isOver = !(isPending ?? owner?.slot?.settled !== named);
   return (isOver ? undefined : named) ?? owner?.slot?.name ?? "a";
 }
@@ -83,7 +83,7 @@ export function markSlotFileHandled(b: StepBuilder): void {
  * Updates the request for which container should serve, after the Envoy in the pod's other container has died. A
  * request for that container counts as handled only if it did serve.
  */
-export function onOtherSlotDied(b: StepBuilder, owner: Owner | undefined): void {
+export function settleSlotRequestAfterOtherEnvoyDied(b: StepBuilder, owner: Owner | undefined): void {
   const { desiredSlot } = b.state;
   const { named } = desiredSlot;
   const settled = owner?.slot?.name === named ? named : owner?.slot?.settled;
@@ -91,7 +91,7 @@ export function onOtherSlotDied(b: StepBuilder, owner: Owner | undefined): void 
 }
 
 /** Drops a queued request that this container take over, because it is serving again. */
-export function dropFulfilledTakeover(b: StepBuilder): void {
+export function dropTakeoverRequestIfAlreadyServing(b: StepBuilder): void {
   const { phase, desiredSlot } = b.state;
   const { requested } = desiredSlot;
   if (requested === undefined || phase.kind !== "serving") return;

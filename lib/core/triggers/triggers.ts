@@ -7,14 +7,14 @@
 
 import type { Plan } from "../model/epoch.ts";
 import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
-import { newestEpoch, runningEnvoys } from "../envoys/running.ts";
+import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { MAX_REFUSED, type QueuedTriggers, type RefusedContent, type State } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { canBeApprovedAgain, clearFailureHold, needsFleetLock } from "../gate/gate.ts";
+import { canBeApprovedAgain, needsFleetLock, stopKeepingFleetLockForFailure } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
 import { isRefusalFor } from "../probation/refused_plans.ts";
-import { recordBinarySwitch, revertFailedSwitch } from "../probation/trial.ts";
+import { recordBinarySwitch, revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
 /** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
@@ -25,7 +25,7 @@ const SUBJECTS: readonly WatchedFile[] = ["bootstrap", "binary"];
  * Returns the plan (binary and bootstrap) to compare watched files with: the one that is running or, after preflight,
  * about to run.
  */
-export function targetPlan(state: State): Plan | undefined {
+export function runningOrStartingPlan(state: State): Plan | undefined {
   const phase = state.phase;
   switch (phase.kind) {
     case "serving":
@@ -61,14 +61,14 @@ export function targetPlan(state: State): Plan | undefined {
   }
 }
 
-function planDigest(plan: Plan, subject: WatchedFile): string {
+function digestOfFileInPlan(plan: Plan, subject: WatchedFile): string {
   return subject === "bootstrap" ? plan.bootstrapDigest : plan.binaryDigest;
 }
 
 function differsFromPlan(state: State, subject: WatchedFile): boolean {
   const content = state.seen[subject];
-  const plan = targetPlan(state);
-  return content?.kind === "usable" && plan !== undefined && content.digest !== planDigest(plan, subject);
+  const plan = runningOrStartingPlan(state);
+  return content?.kind === "usable" && plan !== undefined && content.digest !== digestOfFileInPlan(plan, subject);
 }
 
 /**
@@ -89,7 +89,7 @@ function changedSources(state: State): readonly (WatchedFile | "files")[] {
 }
 
 /** Whether every watched file matches the current plan. False if nothing is watched or a file is unreadable. */
-export function isContentUnchanged(state: State): boolean {
+export function doWatchedFilesMatchCurrentPlan(state: State): boolean {
   return !hasNewerReferencedFiles(state) && SUBJECTS.some((subject) => state.seen[subject] !== undefined) &&
     SUBJECTS.every((subject) => state.seen[subject]?.kind !== "unusable" && !differsFromPlan(state, subject));
 }
@@ -114,7 +114,7 @@ export function findEarlierRefusal(
 export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Content, jitter: number): void {
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
-  if (before !== undefined && isContentUnchanged(b.state)) clearFailureHold(b);
+  if (before !== undefined && doWatchedFilesMatchCurrentPlan(b.state)) stopKeepingFleetLockForFailure(b);
   if (content.kind === "unusable") {
     if (before?.kind !== "unusable" || before.problem !== content.problem) {
       b.report({ kind: "content_unusable", subject, problem: content.problem });
@@ -157,10 +157,10 @@ function debounce(b: StepBuilder, subject: WatchedFile | "files", jitter: number
  */
 export function recheckWatchedFiles(b: StepBuilder): void {
   const { debouncing, pending, seen } = b.state;
-  const plan = targetPlan(b.state);
+  const plan = runningOrStartingPlan(b.state);
   const [subject] = changedSources(b.state);
   if (debouncing !== undefined || pending !== undefined || subject === undefined || plan === undefined) return;
-  const [bootstrap, binary] = wantedDigests(seen, plan);
+  const [bootstrap, binary] = digestsForNextHandoff(seen, plan);
   const before = findEarlierRefusal(b.state, bootstrap, binary);
   if (before !== undefined && !canBeApprovedAgain(b.state, before)) return;
   b.set({ debouncing: { jitter: 0, subject } });
@@ -170,10 +170,10 @@ export function recheckWatchedFiles(b: StepBuilder): void {
 /**
  * Returns the bootstrap and binary digests that the next handoff would use. An unwatched file keeps the plan's digest.
  */
-function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, string] {
+function digestsForNextHandoff(seen: State["seen"], plan: Plan): readonly [string, string] {
   const digest = (one: WatchedFile) => {
     const content = seen[one];
-    return content?.kind === "usable" ? content.digest : planDigest(plan, one);
+    return content?.kind === "usable" ? content.digest : digestOfFileInPlan(plan, one);
   };
   return [digest("bootstrap"), digest("binary")];
 }
@@ -182,7 +182,7 @@ function wantedDigests(seen: State["seen"], plan: Plan): readonly [string, strin
  * Remembers that a background check refused the changed bootstrap or binary, if the handoff's own preflight would
  * certainly refuse it too.
  */
-export function onEarlyCheckRefused(
+export function recordBackgroundCheckFailure(
   b: StepBuilder,
   reason: Refusal,
   checkedDigests: { readonly bootstrapDigest: string; readonly binaryDigest: string },
@@ -196,14 +196,14 @@ export function onEarlyCheckRefused(
  *
  * @returns Whether the change was dropped.
  */
-export function dropIfRefusedEarly(b: StepBuilder, pending: QueuedTriggers): boolean {
+export function dropQueuedChangeIfKnownInvalid(b: StepBuilder, pending: QueuedTriggers): boolean {
   const { earlyRefusal, refused, seen } = b.state;
-  const plan = targetPlan(b.state);
+  const plan = runningOrStartingPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
   // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
   if (needsFleetLock(b.state, pending)) return false;
-  const [bootstrapDigest, binaryDigest] = wantedDigests(seen, plan);
+  const [bootstrapDigest, binaryDigest] = digestsForNextHandoff(seen, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);
   const entry: RefusedContent = {
@@ -257,7 +257,7 @@ export function dropRequests(
   reason: Refusal,
 ): void {
   b.report({ kind: "trigger_dropped", source, requests, refusal: reason });
-  revertFailedSwitch(b, requests, reason, newestEpoch(b.state)?.plan);
+  revertBinarySymlinksOfFailedRequest(b, requests, reason, currentServingEpoch(b.state)?.plan);
 }
 
 /** Queues a trigger, merges it into the one already queued, or refuses it if this supervisor cannot start an epoch. */

@@ -30,7 +30,7 @@ export function readLaunchEnvironment(): LaunchEnvironment {
     pid: Deno.pid,
     parentPid: Deno.ppid,
     inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined,
-    initName: readLine("/proc/1/comm"),
+    initName: tryReadTrimmedFile("/proc/1/comm"),
     launcher: launcherPath(),
   };
 }
@@ -38,7 +38,7 @@ export function readLaunchEnvironment(): LaunchEnvironment {
 /**
  * Returns an error message if `on_supervisor_death: serve` cannot work in this environment, and undefined if it can.
  */
-export function checkEnvoyCanOutliveEpochd(environment: LaunchEnvironment): string | undefined {
+export function explainWhyEnvoyCannotOutliveEpochd(environment: LaunchEnvironment): string | undefined {
   const problem = (detail: string) => `--on-supervisor-death serve: ${detail}`;
   const advice = 'use "end" instead, or run epochd directly on a host, under its init or systemd';
   if (environment.pid === 1) return problem(`epochd is PID 1, so Envoy is killed when epochd exits: ${advice}`);
@@ -59,7 +59,7 @@ export function checkEnvoyCanOutliveEpochd(environment: LaunchEnvironment): stri
   );
 }
 
-function readLine(path: string): string | undefined {
+function tryReadTrimmedFile(path: string): string | undefined {
   try {
     return Deno.readTextFileSync(path).trim();
   } catch {

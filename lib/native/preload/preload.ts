@@ -27,7 +27,7 @@ export function writeLibrary(directories: Iterable<string>, mountInfo = readMoun
     const temporary = getTemporaryPath(path);
     try {
       if (SPLITS.test(path) || isNoExec(Deno.realPathSync(directory), mountInfo)) continue;
-      if (holds(path, bytes)) return path;
+      if (isOwnFileWithContent(path, bytes)) return path;
       // Replace the library atomically, because another supervisor's Envoy may be loading the existing file.
       Deno.writeFileSync(temporary, bytes, { mode: 0o755, createNew: true });
       Deno.renameSync(temporary, path);
@@ -36,7 +36,7 @@ export function writeLibrary(directories: Iterable<string>, mountInfo = readMoun
       // Try the next directory, which may be writable.
     }
   }
-  return inMemory ??= keepInMemory(bytes);
+  return inMemory ??= writeToMemfd(bytes);
 }
 
 let inMemory: string | undefined;
@@ -45,7 +45,7 @@ let inMemory: string | undefined;
  * Writes the library to a memfd and returns its /proc path. This is only a fallback: the path disappears if this
  * process dies just before Envoy's exec.
  */
-function keepInMemory(bytes: Buffer): string | undefined {
+function writeToMemfd(bytes: Buffer): string | undefined {
   try {
     const libc = Deno.dlopen("libc.so.6", { memfd_create: { parameters: ["buffer", "u32"], result: "i32" } });
     const CLOSE_ON_EXEC = 1;
@@ -60,7 +60,7 @@ function keepInMemory(bytes: Buffer): string | undefined {
 }
 
 /** Whether the path is a regular file with exactly these bytes that this user owns and no other user can write. */
-function holds(path: string, bytes: Buffer): boolean {
+function isOwnFileWithContent(path: string, bytes: Buffer): boolean {
   try {
     const { isFile, uid, mode } = Deno.lstatSync(path);
     return isFile && uid === Deno.uid() && ((mode ?? 0o777) & 0o022) === 0 && bytes.equals(Deno.readFileSync(path));
@@ -89,12 +89,12 @@ export function preloadEnv(
   return {
     LD_PRELOAD: present === undefined ? library : `${present}:${library}`,
     EPOCHD_LAST_MESSAGE: lastMessage,
-    ...(followsSupervisor ? followSupervisorEnv() : {}),
+    ...(followsSupervisor ? envToKillEnvoyWithSupervisor() : {}),
   };
 }
 
 /** Makes the preloaded library request SIGKILL instead of SIGTERM for Envoy when this process dies. */
-export function followSupervisorEnv(): Record<string, string> {
+export function envToKillEnvoyWithSupervisor(): Record<string, string> {
   return { EPOCHD_SUPERVISOR_PID: String(Deno.pid) };
 }
 

@@ -9,7 +9,7 @@ import type { Fact } from "../../core/model/fact.ts";
 import type { PodSlot } from "../../core/model/peer_observation.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
-import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
 
 /** One handoff, as stored in `handoffs.jsonl`. Durations are in milliseconds, and `beganAt` is ISO 8601. */
 export interface HandoffRecord {
@@ -148,7 +148,7 @@ export class HandoffTracker {
     { service, wallMs }: RecordedFact,
     fact: Extract<Fact, { kind: "epoch_live" }>,
   ): readonly RecordUpdate[] {
-    const version = envoyVersion(fact.version);
+    const version = extractEnvoyReleaseNumber(fact.version);
     const entry = this.#findEntryWithStartingSuccessor(service);
     this.#versions.set(service, version);
     if (entry === undefined) return [];

@@ -8,7 +8,7 @@
 import type { Fact } from "../../core/model/fact.ts";
 import type { LogDefinitions } from "./log_definition.ts";
 import { formatCount, formatDuration, shortDigest } from "../format.ts";
-import { envoyVersion, formatExit } from "../../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 
@@ -206,7 +206,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", pid: "number", version: "text", tookMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} is LIVE after ${formatDuration(fact.tookMs)} (pid ${fact.pid}, Envoy ${
-        envoyVersion(fact.version)
+        extractEnvoyReleaseNumber(fact.version)
       })`,
   },
   epoch_exited: {

@@ -8,8 +8,8 @@ import { transition } from "../../core/transition.ts";
 import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "./shown_digests.ts";
 import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
-import { drainingEpoch, finishDrainRefusal } from "../../core/drain/emptying.ts";
-import { newestEpoch } from "../../core/envoys/running.ts";
+import { drainingEpochNumber, explainWhyDrainCannotBeForcedToEnd } from "../../core/drain/emptying.ts";
+import { currentServingEpoch } from "../../core/envoys/running.ts";
 import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
@@ -73,8 +73,8 @@ export class Service {
 
   /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
   finishDrain(): { readonly epoch: number } | { readonly refusal: Refusal } {
-    const epoch = drainingEpoch(this.#state);
-    const refusal = finishDrainRefusal(this.#state, this.#settings);
+    const epoch = drainingEpochNumber(this.#state);
+    const refusal = explainWhyDrainCannotBeForcedToEnd(this.#state, this.#settings);
     if (refusal !== undefined) return { refusal };
     this.submit({ kind: "finish_drain" });
     return { epoch: epoch! };
@@ -91,7 +91,7 @@ export class Service {
   }
 
   get newest(): Epoch | undefined {
-    return newestEpoch(this.#state);
+    return currentServingEpoch(this.#state);
   }
 
   /**

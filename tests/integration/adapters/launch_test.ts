@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { LaunchedProcess, Launcher } from "../../../lib/adapters/processes/launched_process.ts";
 import { isAlive, LaunchRecords, signalProcess } from "../../../lib/adapters/processes/launch_records.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
-import { checkEnvoyCanOutliveEpochd } from "../../../lib/native/launch/launcher.ts";
+import { explainWhyEnvoyCannotOutliveEpochd } from "../../../lib/native/launch/launcher.ts";
 import { ensureLauncherBuilt } from "../../../tools/native/launcher.ts";
 import { environmentOf, processesWithArgument, readProcessInfo } from "../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
@@ -237,11 +237,17 @@ Deno.test("epochd-launch exits with 200 on invalid arguments", async () => {
 
 Deno.test("--on-supervisor-death serve is refused in a container and without the launcher binary", () => {
   const plain = { pid: 7, parentPid: 1, inPod: false, initName: "systemd", launcher };
-  assert.equal(checkEnvoyCanOutliveEpochd(plain), undefined);
-  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, pid: 1 })!, /^--on-supervisor-death serve: epochd is PID 1, /);
-  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, inPod: true })!, /Kubernetes pod/);
-  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, initName: "tini" })!, /PID 1 is tini/);
-  assert.equal(checkEnvoyCanOutliveEpochd({ ...plain, parentPid: 6, initName: "tini" }), undefined);
-  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, launcher: "/none" })!, /\/none is not an executable file/);
-  assert.match(checkEnvoyCanOutliveEpochd({ ...plain, launcher: "/etc/passwd" })!, /not an executable file/);
+  assert.equal(explainWhyEnvoyCannotOutliveEpochd(plain), undefined);
+  assert.match(
+    explainWhyEnvoyCannotOutliveEpochd({ ...plain, pid: 1 })!,
+    /^--on-supervisor-death serve: epochd is PID 1, /,
+  );
+  assert.match(explainWhyEnvoyCannotOutliveEpochd({ ...plain, inPod: true })!, /Kubernetes pod/);
+  assert.match(explainWhyEnvoyCannotOutliveEpochd({ ...plain, initName: "tini" })!, /PID 1 is tini/);
+  assert.equal(explainWhyEnvoyCannotOutliveEpochd({ ...plain, parentPid: 6, initName: "tini" }), undefined);
+  assert.match(
+    explainWhyEnvoyCannotOutliveEpochd({ ...plain, launcher: "/none" })!,
+    /\/none is not an executable file/,
+  );
+  assert.match(explainWhyEnvoyCannotOutliveEpochd({ ...plain, launcher: "/etc/passwd" })!, /not an executable file/);
 });

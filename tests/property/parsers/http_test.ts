@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { HttpConnection } from "../../../lib/adapters/http/http_client.ts";
-import { readLimited } from "../../../lib/base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../../lib/base/limited_read.ts";
 import { readBody } from "../../../lib/adapters/http/http_body.ts";
 import { findEndOfHeaders, normalizeTarget, parseRequestHead } from "../../../lib/http/request_head.ts";
 import { readCertificateNames } from "../../../lib/api/auth/certificate.ts";
@@ -157,7 +157,7 @@ Deno.test("the HTTP client turns any bytes into a response or a deliberate error
         close() {},
       }, "localhost");
       try {
-        await readLimited((await connection.send({ method: "GET", target: "/" })).body, bytes.length);
+        await readBodyTextWithSizeLimit((await connection.send({ method: "GET", target: "/" })).body, bytes.length);
       } catch (error) {
         assert.doesNotMatch(String(error), /RangeError|TypeError|larger than/);
       }

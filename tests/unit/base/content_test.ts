@@ -1,11 +1,11 @@
 import { match, notStrictEqual, strictEqual } from "node:assert/strict";
-import { buildStatKey, readContent, sha256 } from "../../../lib/base/content.ts";
+import { buildStatKey, readAndHashFile, sha256 } from "../../../lib/base/content.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { describeError } from "../../../lib/base/errors.ts";
 
 Deno.test("reading a file returns its bytes and their SHA-256", async () => {
   await using dir = tempDir();
-  const read = await readContent(dir.write("a", "abc"));
+  const read = await readAndHashFile(dir.write("a", "abc"));
   if (read.kind !== "read") throw new Error(read.problem);
   strictEqual(read.digest, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
   strictEqual(new TextDecoder().decode(read.bytes), "abc");
@@ -15,7 +15,7 @@ Deno.test("reading a file returns its bytes and their SHA-256", async () => {
 Deno.test("reading a file distinguishes missing files, directories, empty files and special files", async () => {
   await using dir = tempDir();
   const describeReadFailure = async (path: string) => {
-    const read = await readContent(path);
+    const read = await readAndHashFile(path);
     return read.kind === "unusable" ? `${read.why}: ${read.problem}` : "read";
   };
   strictEqual(await describeReadFailure(dir.at("no")), `missing: read ${dir.at("no")}: no such file or directory`);

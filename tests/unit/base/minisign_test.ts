@@ -1,6 +1,6 @@
 import { ok, strictEqual } from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { parsePublicKey, parseSignature, verifySignature } from "../../../lib/base/minisign.ts";
+import { findSignatureProblem, parsePublicKey, parseSignature } from "../../../lib/base/minisign.ts";
 import { createSigner } from "../../support/minisign.ts";
 
 // The keys and signatures below were made for this content by minisign 0.11 (Debian), with `minisign -G -W`, `minisign
@@ -28,7 +28,7 @@ async function findSignatureError(
 ): Promise<string | undefined> {
   const parsed = parseSignature(signature);
   if (parsed === undefined) return "no signature";
-  return await verifySignature(parsed, keys.map((key) => parsePublicKey(key)!), {
+  return await findSignatureProblem(parsed, keys.map((key) => parsePublicKey(key)!), {
     blake2b512: createHash("blake2b512").update(bytes).digest(),
     sizeBytes,
     readAll: () => Promise.resolve(bytes),

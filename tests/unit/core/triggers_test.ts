@@ -3,7 +3,11 @@ import type { Event, Trigger } from "../../../lib/core/model/event.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import type { State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { findEarlierRefusal, isContentUnchanged, targetPlan } from "../../../lib/core/triggers/triggers.ts";
+import {
+  doWatchedFilesMatchCurrentPlan,
+  findEarlierRefusal,
+  runningOrStartingPlan,
+} from "../../../lib/core/triggers/triggers.ts";
 import { makeEpoch, makePredecessor, makeServingState, makeState, plan, settings } from "./states.ts";
 
 const usableContent = (digest: string) => ({ kind: "usable", digest }) as const;
@@ -21,17 +25,20 @@ function makeTriggerEvent(patch: Partial<Trigger>): Event {
 const waiting = makeServingState({ epoch: makeEpoch(3, 1) }, { predecessor: makePredecessor(2, 0) });
 
 Deno.test("content counts as unchanged only if something is watched and all of it matches the running plan", () => {
-  assert.equal(isContentUnchanged(makeServingState()), false);
-  assert.equal(isContentUnchanged({ ...makeServingState(), seen: { bootstrap: usableContent("b0") } }), true);
+  assert.equal(doWatchedFilesMatchCurrentPlan(makeServingState()), false);
   assert.equal(
-    isContentUnchanged({
+    doWatchedFilesMatchCurrentPlan({ ...makeServingState(), seen: { bootstrap: usableContent("b0") } }),
+    true,
+  );
+  assert.equal(
+    doWatchedFilesMatchCurrentPlan({
       ...makeServingState(),
       seen: { bootstrap: usableContent("b0"), binary: usableContent("x1") },
     }),
     false,
   );
   assert.equal(
-    isContentUnchanged({ ...makeServingState(), seen: { bootstrap: { kind: "unusable", problem: "" } } }),
+    doWatchedFilesMatchCurrentPlan({ ...makeServingState(), seen: { bootstrap: { kind: "unusable", problem: "" } } }),
     false,
   );
 });
@@ -51,13 +58,13 @@ Deno.test("the target plan is that of the starting child if there is one, otherw
     before: undefined,
   } as const;
   const child = { ...makeEpoch(3, 1, plan("b1")) };
-  assert.equal(targetPlan(makeState({ ...phase, step: { ...initialising, child } }))?.key, "b1+x0");
+  assert.equal(runningOrStartingPlan(makeState({ ...phase, step: { ...initialising, child } }))?.key, "b1+x0");
   assert.equal(
-    targetPlan(makeState({ ...phase, step: { kind: "preflight", attempt: 3, beganAtMs: 1 } }))?.key,
+    runningOrStartingPlan(makeState({ ...phase, step: { kind: "preflight", attempt: 3, beganAtMs: 1 } }))?.key,
     "b0+x0",
   );
-  assert.equal(targetPlan(makeServingState())?.key, "b0+x0");
-  assert.equal(targetPlan(makeState({ kind: "idle" })), undefined);
+  assert.equal(runningOrStartingPlan(makeServingState())?.key, "b0+x0");
+  assert.equal(runningOrStartingPlan(makeState({ kind: "idle" })), undefined);
 });
 
 Deno.test("an earlier refusal matches only if both bootstrap and binary are the same", () => {

@@ -6,7 +6,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { chooseBaseline, compareTraffic } from "../../../lib/core/probation/comparison.ts";
+import { chooseBaseline, judgeErrorRatesAgainstBaseline } from "../../../lib/core/probation/comparison.ts";
 import { sumTrafficBetweenSamples } from "../../../lib/core/probation/counting.ts";
 import type {
   FailureCount,
@@ -194,7 +194,7 @@ const TABLE: readonly [string, Traffic | undefined, Traffic, "good" | "bad" | "n
 
 for (const [name, before, after, outcome, expectedReason] of TABLE) {
   Deno.test(`the verdict is ${outcome} if ${name}`, () => {
-    const verdict = compareTraffic(before, withEqualHalves(after), TERMS);
+    const verdict = judgeErrorRatesAgainstBaseline(before, withEqualHalves(after), TERMS);
     assert.equal(verdict.outcome, outcome, verdict.why);
     assert.match(verdict.why, expectedReason);
   });
@@ -223,8 +223,8 @@ Deno.test("an epoch with the same error rates as its predecessor never gets a ba
       slowRequests: { ...more(before.slowRequests), thresholdMs: 250 },
       failedListeners: before.failedListeners,
     };
-    assert.notEqual(compareTraffic(before, withEqualHalves(after), TERMS).outcome, "bad");
-    assert.notEqual(compareTraffic(after, withEqualHalves(before), TERMS).outcome, "bad");
+    assert.notEqual(judgeErrorRatesAgainstBaseline(before, withEqualHalves(after), TERMS).outcome, "bad");
+    assert.notEqual(judgeErrorRatesAgainstBaseline(after, withEqualHalves(before), TERMS).outcome, "bad");
   }));
 });
 
@@ -233,7 +233,11 @@ Deno.test("more failures never improve the verdict", () => {
   fc.assert(fc.property(share, share, fc.nat(100_000), (before, after, more) => {
     const worse = badOutOf(Math.min(after.all, after.bad + more), after.all);
     const [one, other] = [after, worse].map((requests) =>
-      compareTraffic(makeTraffic({ requests: before }), withEqualHalves(makeTraffic({ requests })), TERMS)
+      judgeErrorRatesAgainstBaseline(
+        makeTraffic({ requests: before }),
+        withEqualHalves(makeTraffic({ requests })),
+        TERMS,
+      )
     );
     assert.ok(
       rank[other!.outcome] >= rank[one!.outcome],
@@ -245,11 +249,14 @@ Deno.test("more failures never improve the verdict", () => {
 Deno.test("an epoch that was slow for only half of its window does not get a bad verdict", () => {
   const halves = [makeSlowTraffic(450, 450), makeSlowTraffic(0, 450)];
   assert.equal(
-    compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves }, TERMS).outcome,
+    judgeErrorRatesAgainstBaseline(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves }, TERMS).outcome,
     "good",
   );
   assert.equal(
-    compareTraffic(makeSlowTraffic(0, 900), { ...makeSlowTraffic(450, 900), halves: halves.toReversed() }, TERMS)
+    judgeErrorRatesAgainstBaseline(makeSlowTraffic(0, 900), {
+      ...makeSlowTraffic(450, 900),
+      halves: halves.toReversed(),
+    }, TERMS)
       .outcome,
     "good",
   );
@@ -295,7 +302,7 @@ Deno.test("slow request counts survive stats flushes and use only samples with t
 Deno.test("an upstream that started failing just before the handoff sets the baseline for the new epoch", () => {
   const wholeWindow = makeRequestTraffic(300, 900);
   assert.equal(
-    compareTraffic(
+    judgeErrorRatesAgainstBaseline(
       chooseBaseline(wholeWindow, makeRequestTraffic(300, 300)),
       withEqualHalves(makeRequestTraffic(900, 900)),
       TERMS,
@@ -303,7 +310,7 @@ Deno.test("an upstream that started failing just before the handoff sets the bas
     "good",
   );
   assert.equal(
-    compareTraffic(
+    judgeErrorRatesAgainstBaseline(
       chooseBaseline(makeSlowTraffic(300, 900), makeSlowTraffic(300, 300)),
       withEqualHalves(makeSlowTraffic(900, 900)),
       TERMS,

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { envoyVersion, formatExit } from "../../../lib/core/model/epoch.ts";
+import { extractEnvoyReleaseNumber, formatExit } from "../../../lib/core/model/epoch.ts";
 import { formatCount, formatDuration, sanitiseLine, shortDigest } from "../../../lib/observe/format.ts";
 
 Deno.test("durations are formatted with a unit and precision that suit their size", () => {
@@ -23,8 +23,8 @@ Deno.test("a formatted duration never rounds to 60 seconds or 1000 milliseconds"
 });
 
 Deno.test("versions, digests, exit statuses and counts are formatted for display", () => {
-  assert.equal(envoyVersion("abc/1.40.0/Clean/RELEASE/BoringSSL"), "1.40.0");
-  assert.equal(envoyVersion("1.40.0"), "1.40.0");
+  assert.equal(extractEnvoyReleaseNumber("abc/1.40.0/Clean/RELEASE/BoringSSL"), "1.40.0");
+  assert.equal(extractEnvoyReleaseNumber("1.40.0"), "1.40.0");
   assert.equal(shortDigest("0123456789abcdef"), "0123456789ab");
   assert.equal(formatExit({ code: 1 }), "exit code 1");
   assert.equal(formatExit({ code: 139, signal: "SIGSEGV" }), "killed by SIGSEGV");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { HttpConnection, ResponseTimeout } from "../../../../lib/adapters/http/http_client.ts";
 import { httpGetText, HttpStatusError } from "../../../../lib/adapters/metrics/admin_connection.ts";
-import { readLimited } from "../../../../lib/base/limited_read.ts";
+import { readBodyTextWithSizeLimit } from "../../../../lib/base/limited_read.ts";
 
 /** Connects to a new server. `clientPorts` collects the source port of every request that the server receives. */
 async function startServerAndConnect(handler: (request: Request) => Response | Promise<Response>) {
@@ -52,6 +52,6 @@ Deno.test("an upload arrives complete, with or without a known size", async () =
     await using fixture = await startServerAndConnect(async (request) => new Response(await request.text()));
     const chunks = ReadableStream.from(["abc", "", "def"].map((text) => new TextEncoder().encode(text)));
     const { body } = await fixture.connection.send({ method: "PUT", target: "/", body: { chunks, sizeBytes } });
-    assert.equal(await readLimited(body, 100), "abcdef");
+    assert.equal(await readBodyTextWithSizeLimit(body, 100), "abcdef");
   }
 });
