@@ -308,7 +308,7 @@ Deno.test("doctor warns if epochd-stand-in is missing or not executable", async 
   const program = host.dir.write("epochd-stand-in", "");
   assertFinding(checkStandInHelperInstalled(program), "warn", /cannot be executed/);
   Deno.chmodSync(program, 0o755);
-  assertFinding(checkStandInHelperInstalled(program), "ok", /is there/);
+  assertFinding(checkStandInHelperInstalled(program), "ok", /is installed/);
   assertFinding(checkStandInHelperInstalled(`${program}-not`), "warn", /is missing: the serving Envoy will abort/);
 });
 

@@ -12,7 +12,7 @@ for (const kind of ["query_identity", "query_inventory"] as const) {
     const events: EventData[] = [];
     const clock = new SystemClock();
     const performer = new EffectRunner(
-      { admin: { queryIdentity: fakeAdminRequest, queryInventory: fakeAdminRequest } } as unknown as ServicePorts,
+      { admin: { queryIdentity: fakeAdminRequest, queryLoadedResources: fakeAdminRequest } } as unknown as ServicePorts,
       clock,
       new Timers(clock, () => {}),
       (event) => events.push(event),
