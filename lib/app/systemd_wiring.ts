@@ -27,8 +27,7 @@ export function connectToSystemd(
     send: (text) => socket.send(text),
     monotonicUsec: () => socket.monotonicUsec(),
     status: () => {
-      const upgradeStatus = getUpgradeStatus();
-      return { ...supervisor.status(), ...(upgradeStatus && { getUpgradeStatus: upgradeStatus }) };
+      return { ...supervisor.status(), upgrade: getUpgradeStatus() };
     },
     checkEventQueues: (seen) => supervisor.whenQueuesProcessed(seen),
     onError: problem,

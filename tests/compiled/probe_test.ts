@@ -31,7 +31,7 @@ for (const form of forms) {
           table.refresh();
           const { code, stdout, stderr } = await runProbe(copy.at(form), probeCase);
           if (isNativeOnly && form === "epochd-probe-portable") {
-            assert.equal(code, 101, "Deno now handles this case: remove isBeyondDeno from the table");
+            assert.equal(code, 101, "Deno now handles this case: remove isNativeOnly from the table");
             return;
           }
           assert.equal(code, exitCode, `${stdout}${stderr}`);

@@ -6,7 +6,8 @@ import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
 type JsonSchema = z.core.JSONSchema.BaseSchema;
 
 const EXTENSION_NAMES = { lifecycle: "x-lifecycle", unit: "x-unit", defaultText: "x-default" } as const;
-const INTERNAL_KEYS = ["group", "placeholder", "flag", "expected", "staticWhy", ...Object.keys(EXTENSION_NAMES)];
+const UNPUBLISHED_KEYS: readonly (keyof FieldMeta)[] = ["group", "placeholder", "flag", "expected", "staticReason"];
+const INTERNAL_KEYS = [...UNPUBLISHED_KEYS, ...Object.keys(EXTENSION_NAMES)];
 
 /** Returns the JSON Schema of epochd.yaml, with the extensions `x-lifecycle`, `x-flag`, `x-unit` and `x-default`. */
 export function configJsonSchema(): JsonSchema {

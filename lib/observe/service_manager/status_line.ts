@@ -4,7 +4,7 @@ import { sanitiseLine } from "../format.ts";
 /** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
 export interface ManagedStatus {
   readonly services: Readonly<Record<string, ServiceStatus>>;
-  readonly getUpgradeStatus?: {
+  readonly upgrade?: {
     readonly phase: "starting" | "taken_over" | "failed";
     readonly version: string;
     readonly pid: number;
@@ -24,7 +24,7 @@ export function formatStatusLine(status: ManagedStatus, lastRefusal: string | un
   const texts = services.map(([name, service]) =>
     `${services.length > 1 ? `${name}: ` : ""}${formatServiceStatus(service)}`
   );
-  const { getUpgradeStatus: upgrade } = status;
+  const { upgrade } = status;
   const upgrading = upgrade === undefined || upgrade.phase === "failed"
     ? []
     : [`upgrade to epochd ${upgrade.version} (pid ${upgrade.pid}) ${upgrade.phase.replace("_", " ")}`];
