@@ -154,7 +154,10 @@ export const LATE_TERMINATE_MS = 2_500;
 export const CLOSED_LISTENERS_WAIT_MS = 1_500;
 /** Timeout for acquiring handoff.lock for the last peer check of a shutdown. */
 export const VERIFY_LOCK_MS = 1_000;
-/** How long after a handover a peer that writes a heartbeat but no owner.json counts as Ready. */
+/**
+ * How long after our Envoy has exited the new pod is assumed to be Ready, if its supervisor only writes the heartbeat
+ * file. epochd reports its readiness in owner.json, but the Go supervisor that it interoperates with does not.
+ */
 export const READY_BY_HEARTBEAT_MS = 3_000;
 /** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
 export const READY_HANDOVER_MS = 30_000;

@@ -15,8 +15,8 @@ import type { StepBuilder } from "../model/step_builder.ts";
 export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): void {
   const { desiredSlot, phase } = b.state;
   if (named === desiredSlot.named) return;
-  // The file that names the serving container may have caused a takeover before this supervisor started. That is
-  // determined later from owner.json.
+  // At startup it is unknown whether a takeover was already attempted for this value, before the container restarted.
+  // Leave `isPending` undefined: the serving container records such attempts in owner.json, which is read later.
   const isPending = phase.kind === "idle" ? undefined : true;
   b.set({ desiredSlot: { ...desiredSlot, named, isPending, settled: undefined } });
 }

@@ -84,7 +84,7 @@ export class Meter {
     this.#storeFailure("broken_stream", detail, client);
   }
 
-  recordVersion(version: string): void {
+  recordEnvoyVersion(version: string): void {
     this.#versions.add(version);
   }
 

@@ -143,7 +143,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
     while (!signal.aborted) {
       try {
         const info = await serverInfo(admin, 1_000);
-        if (info.state === "LIVE") meter.recordVersion(info.version);
+        if (info.state === "LIVE") meter.recordEnvoyVersion(info.version);
       } catch { /* the admin interface is briefly down during a handoff */ }
       await sleep(ADMIN_EVERY_MS, signal);
     }
