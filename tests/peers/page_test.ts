@@ -41,7 +41,7 @@ testUnlessSkipped("the status page shows epochs, connections, a drain and a refu
   await waitForHandoff(epochd, 1);
   await untilPageShows(/connections of draining epoch 0, which exits in \d/);
   if (screenshotDir !== undefined) await browser.screenshot(`${screenshotDir}/page-drain.png`, "dark");
-  await untilPageShows(/envoy 0 → 1\s+under way\s+SIGHUP/);
+  await untilPageShows(/envoy 0 → 1\s+in progress\s+SIGHUP/);
   here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   // A change that is queued behind a drain is still validated immediately.
   await epochd.waitForEvent("trigger_dropped");

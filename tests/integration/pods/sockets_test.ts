@@ -41,7 +41,7 @@ Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until 
   assert.deepEqual(await readHotRestartSocketKinds(b), ["abstract", "abstract"]);
   assertNoFailures(await traffic.stop());
   const { stdout, stderr } = await b.command("status");
-  assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained` to switch/);
+  assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained changes them/);
   assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 inherited abstract sockets/);
   await drainAndColdRestart(b);
   assert.deepEqual(await readHotRestartSocketKinds(b), ["files", undefined]);
