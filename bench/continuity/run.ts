@@ -56,8 +56,6 @@ export const HELD = "clients: connections held";
 export const SINK_REQUESTS = "sink: requests";
 export const SINK_CONNECTIONS = "sink: connections held";
 export const REQUESTS = 'envoy_http_downstream_rq_total{envoy_http_conn_manager_prefix="main"}';
-export const RESPONSES_2XX =
-  'envoy_http_downstream_rq_xx{envoy_response_code_class="2",envoy_http_conn_manager_prefix="main"}';
 /** Matches the series names of counters and histograms. */
 const CUMULATIVE_SERIES = /_(?:total|xx|count|sum|bucket)\{/;
 export const HANDOFFS = 'epochd_handoffs_total{service="envoy",source="signal",result="live"}';

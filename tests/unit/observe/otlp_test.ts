@@ -135,8 +135,8 @@ Deno.test("the OTLP exporter ignores HTTP_PROXY for a collector on localhost", a
     const { OtlpExporter } = await import(${JSON.stringify(lib("otlp.ts"))});
     const { readOtelSettings } = await import(${JSON.stringify(lib("otel_settings.ts"))});
     const otlp = new OtlpExporter({ ...readOtelSettings((name) => Deno.env.get(name)), onError: (problem) => { throw new Error(problem); } });
-    otlp.send(${JSON.stringify(entry)});
-    await otlp.close();`;
+    otlp.enqueueHandoffTrace(${JSON.stringify(entry)});
+    await otlp.flushWithoutRetry();`;
   const [dead] = freePorts(1);
   const { code, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["eval", program],
