@@ -54,7 +54,7 @@ Deno.test("a second supervisor with the same arguments is refused and leaves the
   assert.ok(await watched > 3);
   assert.equal(refused.code, 3, refused.stderr);
   assert.match(refused.stderr, /base_id_held/);
-  assert.match(refused.stderr, new RegExp(`held by the supervisor with pid ${first.pid}`));
+  assert.match(refused.stderr, new RegExp(`in use by the supervisor with pid ${first.pid}`));
   assert.doesNotMatch(refused.stderr, /removed the stale ready marker/);
   assert.equal(await fetchApiOwnerPid(first), first.pid);
   assert.deepEqual(findEvents(first, "api_link_held"), []);
