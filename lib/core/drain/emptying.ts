@@ -160,7 +160,7 @@ export function explainWhyDrainCannotBeForcedToEnd(state: State, settings: Setti
   const number = drainingEpochNumber(state);
   const no = (why: string) => refusal("drain_not_finished", why);
   if (settings.onSupervisorDeath === "serve") {
-    return no("with on_supervisor_death: serve a predecessor keeps its time: it may be another supervisor's");
+    return no("a drain cannot be finished early with on_supervisor_death: serve");
   }
   if (phase.kind === "handing_over") {
     const where = settings.slot === undefined ? "in the new pod" : `in slot ${settings.slot.name === "a" ? "b" : "a"}`;
