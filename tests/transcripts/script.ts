@@ -11,12 +11,12 @@ import type {
   Inventory,
   ProcessCheckResult,
   StandInEnd,
-  Subscription,
   WatchedFile,
 } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
 import type { TrafficCounters } from "../../lib/core/model/traffic.ts";
+import type { Subscription } from "../../lib/core/model/xds.ts";
 
 export function launchPlanFromName(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
@@ -28,7 +28,6 @@ export function launchPlanFromName(name: string): Plan {
     binaryPath: "/envoy",
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     // In a transcript, the bootstrap named "xds" has a control plane, and the one named "lds" has dynamic listeners.
-    ...(bootstrap === "xds" ? { controlPlaneClusters: ["xds"] } : {}),
     ...(bootstrap === "lds" ? { hasDynamicListeners: true } : {}),
   };
 }
@@ -50,7 +49,7 @@ export function launchPlanFromName(name: string): Plan {
  *     stands ATTEMPT                      stood ATTEMPT terminated|bound_over|name_taken|failed
  *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
- *     peers [slots=SLOT,SLOT] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [stands_in=EPOCH[:now]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
+ *     peers [slots=SLOT,SLOT] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [stands_in=EPOCH[:now]] [xds[=rejected]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
  *     gate [held|kept] [SNAPSHOT]         the persisted gate record, read before the start
@@ -271,11 +270,13 @@ function parseListenerAndClusterCounts(args: readonly string[]): Inventory | und
 
 function parseXdsSubscription(word: string): Subscription {
   const [kind = "", counts = ""] = word.split("=");
-  const name = kind === "lds" ? "listener_manager.lds" : "http.ingress.rds.routes";
+  const identity = kind === "lds"
+    ? { name: "listener_manager.lds", type: "LDS", resource: "" } as const
+    : { name: "http.ingress.rds.routes", type: "RDS", resource: "routes" } as const;
   const [inMs, ofMs] = (counts.split(":")[1] ?? "").split("/").map(Number);
   const givesUp = inMs === undefined || ofMs === undefined ? {} : { givesUp: { inMs, ofMs } };
   const [accepted = 0, rejected = 0] = counts.startsWith("none") ? [] : counts.split("/").map(Number);
-  return { name, hasAcceptedUpdate: accepted > 0, accepted, rejected, ...givesUp };
+  return { ...identity, acceptedAtMs: accepted || undefined, updates: { accepted, rejected, aborted: 1 }, ...givesUp };
 }
 
 /** Parses Envoy's traffic counters from a transcript line: either `none` or `FLUSH REQUESTS FAILED [SLOW]`. */
@@ -300,6 +301,10 @@ function parsePeerObservation(args: readonly string[]): PeerObservation {
   const [beat, owner, answers, slots, relieved] = ["beat", "owner", "answers", "slots", "stands_in"].map(value);
   const relief = relieved === undefined ? {} : { standsInFor: parseInt(relieved), endsNow: relieved.endsWith(":now") };
   const overdue = args.includes("overdue") && { isPredecessorOverdue: true };
+  const rejections = value("xds") === undefined ? [] : [{ subscription: "http.ingress.rds.routes", acceptedAtMs: 1 }];
+  const xds = args.some((word) => word.startsWith("xds"))
+    ? { rejections, rejectedUpdates: rejections.length }
+    : undefined;
   const [epoch, ready] = owner?.split(":") ?? [];
   const [slot, word] = value("slot")?.split(":") ?? [];
   const before = word === "traffic" ? { traffic: parseTraffic(["0", "900", "0"]) } : {};
@@ -311,7 +316,7 @@ function parsePeerObservation(args: readonly string[]): PeerObservation {
     ...(args.includes("succeeded") ? { hasSucceededUs: true } : {}),
     socketIndexes: slots === undefined ? [] : slots.split(",").map(Number),
     ...(owner === undefined ? {} : {
-      owner: { ...OWNER, epoch: Number(epoch), ready: ready === "ready", ...relief, ...overdue, ...itsSlot },
+      owner: { ...OWNER, epoch: Number(epoch), ready: ready === "ready", ...relief, ...overdue, ...itsSlot, xds },
       sameBoot: true,
     }),
     ...(answers === undefined

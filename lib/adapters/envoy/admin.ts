@@ -6,23 +6,15 @@
 
 import { createMainThreadBusyCheck } from "../processes/proc_stat.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
-import type { Connections, IdentityResult, Inventory, Subscription } from "../../core/model/event.ts";
-import type { Admin } from "../../runtime/service/ports.ts";
+import type { Connections, IdentityResult, Inventory } from "../../core/model/event.ts";
+import type { Admin, InventoryQuery } from "../../runtime/service/ports.ts";
 import { formatAddress } from "../../base/address.ts";
 import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
-import { addInitialFetchTimeRemaining, CONFIG_SOURCES_URL, DYNAMIC_LISTENERS_URL } from "../xds/fetch_timeouts.ts";
-import { findListenerError, LISTENER_ERROR_DETAILS_URL, LISTENER_ERRORS_URL } from "../xds/listener_errors.ts";
+import { InventoryReader } from "../xds/inventory_reader.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
-import {
-  hasSubscriptions,
-  LDS_STAT_PREFIX,
-  parseSubscriptions,
-  UPDATE_COUNTERS_FILTER,
-  UPDATE_TIME_FILTER,
-} from "../xds/subscriptions.ts";
 
 /** Limits and dependencies of the `EnvoyAdmin` client. */
 export interface EnvoyAdminOptions {
@@ -54,7 +46,7 @@ export class EnvoyAdmin implements Admin {
   readonly #maxBytes: number;
   readonly #holder: AdminSocketVerifier;
   readonly #pids: () => Iterable<number>;
-  #listenerError: { readonly key: string; readonly why: string | undefined } | undefined;
+  readonly #inventoryReaders = new Map<number, InventoryReader>();
   #stall: { readonly atMs: number; readonly found: string | undefined } | undefined;
 
   constructor(options: EnvoyAdminOptions = {}) {
@@ -79,67 +71,16 @@ export class EnvoyAdmin implements Admin {
     return { kind: "silent", why: "garbage", detail };
   }
 
-  async queryLoadedResources(
-    admin: AdminAddress,
-    controlPlaneClusters?: readonly string[],
-    pid?: number,
-    envoyAgeMs?: number,
-  ): Promise<Inventory | undefined> {
-    const stats = await this.#fetchStats(
-      admin,
-      pid,
-      buildGaugesUrl(buildResourceStatsFilter(controlPlaneClusters ?? [])),
-    );
-    const listeners = stats?.get("listener_manager.total_listeners_active");
-    const clusters = stats?.get("cluster_manager.active_clusters");
-    if (stats === undefined || listeners === undefined || clusters === undefined) return undefined;
-    const connected = stats.get("control_plane.connected_state");
-    const controlPlane = connected === undefined
-      ? {}
-      : { controlPlaneConnected: connected > 0 && !isControlPlaneConnectionPending(stats) };
-    if (!hasSubscriptions(stats)) return { listeners, clusters, ...controlPlane };
-    // `usedonly` omits counters that were never incremented, which cuts the query to a third of the time with 1,000
-    // listeners.
-    const counters = await this.#fetchStats(
-      admin,
-      pid,
-      `${buildStatsUrl(UPDATE_COUNTERS_FILTER)}&type=Counters&usedonly`,
-    );
-    if (counters === undefined) return undefined;
-    const subscriptions = await this.#attachLdsRejectionReason(admin, pid, parseSubscriptions(stats, counters));
-    const found = { listeners, clusters, ...controlPlane, subscriptions };
-    if (envoyAgeMs === undefined || subscriptions.every(({ hasAcceptedUpdate }) => hasAcceptedUpdate)) return found;
-    const now = Date.now();
-    const waiting = {
-      subscriptions,
-      updatedAt: (name: string) => stats.get(`${name}.update_time`) ?? 0,
-      startedAt: now - envoyAgeMs,
-      now,
-      sources: await this.#fetchAdminBody(admin, pid, CONFIG_SOURCES_URL),
-      listeners: await this.#fetchAdminBody(admin, pid, DYNAMIC_LISTENERS_URL),
-    };
-    return { ...found, subscriptions: addInitialFetchTimeRemaining(waiting) };
-  }
-
-  /**
-   * Adds Envoy's error message to the LDS subscription if it has rejected an update. The message is fetched once per
-   * update, because /config_dump is slow with many listeners.
-   */
-  async #attachLdsRejectionReason(
-    admin: AdminAddress,
-    pid: number | undefined,
-    subscriptions: readonly Subscription[],
-  ): Promise<readonly Subscription[]> {
-    const lds = subscriptions.find(({ name, rejected }) => name === LDS_STAT_PREFIX && rejected > 0);
-    if (lds === undefined) return subscriptions;
-    const key = `${pid} ${lds.accepted} ${lds.rejected}`;
-    if (this.#listenerError?.key !== key) {
-      const why = findListenerError(await this.#fetchAdminBody(admin, pid, LISTENER_ERRORS_URL) ?? "") ??
-        findListenerError(await this.#fetchAdminBody(admin, pid, LISTENER_ERROR_DETAILS_URL) ?? "");
-      this.#listenerError = { key, why };
-    }
-    const { why } = this.#listenerError;
-    return why === undefined ? subscriptions : subscriptions.map((one) => one === lds ? { ...one, why } : one);
+  queryLoadedResources(admin: AdminAddress, pid?: number, query?: InventoryQuery): Promise<Inventory | undefined> {
+    const reader = (pid === undefined ? undefined : this.#inventoryReaders.get(pid)) ?? new InventoryReader({
+      fetchBody: (urlPath) => this.#fetchAdminBody(admin, pid, urlPath),
+      fetchGauges: (filter) => this.#fetchStats(admin, pid, buildGaugesUrl(filter)),
+      fetchUsedCounters: (filter) => this.#fetchStats(admin, pid, `${buildStatsUrl(filter)}&type=Counters&usedonly`),
+    });
+    const running = new Set(this.#pids());
+    for (const known of this.#inventoryReaders.keys()) if (!running.has(known)) this.#inventoryReaders.delete(known);
+    if (pid !== undefined && running.has(pid)) this.#inventoryReaders.set(pid, reader);
+    return reader.read(query);
   }
 
   async #fetchAdminBody(admin: AdminAddress, pid: number | undefined, urlPath: string): Promise<string | undefined> {
@@ -250,32 +191,6 @@ export const CONNECTION_STATS_URL = buildStatsUrl("^listener\\..*\\.downstream_c
  */
 export function buildGaugesUrl(filter: string): string {
   return `${buildStatsUrl(filter)}&type=Gauges`;
-}
-
-/** Builds the stats filter for listener, cluster and xDS state. Envoy replaces `:` with `_` in stat names. */
-function buildResourceStatsFilter(controlPlaneClusters: readonly string[]): string {
-  const names = controlPlaneClusters.map((name) => name.replaceAll(":", "_").replaceAll(/[^\w]/g, "\\$&"));
-  const rows = [
-    "control_plane\\.connected_state",
-    "listener_manager\\.total_listeners_active",
-    "cluster_manager\\.active_clusters",
-    UPDATE_TIME_FILTER,
-    ...(names.length === 0 ? [] : [`cluster\\.(${names.join("|")})\\.upstream_rq_(pending_)?active`]),
-  ];
-  return `^(${rows.join("|")})$`;
-}
-
-/**
- * Whether the xDS stream is still waiting for a connection to the control plane. `connected_state` cannot tell: Envoy
- * sets it when it opens the stream, so for an unreachable host it is 1 during every connect timeout (1.38 to 1.40).
- */
-function isControlPlaneConnectionPending(stats: ReadonlyMap<string, number>): boolean {
-  let [pending, active] = [0, 0];
-  for (const [name, value] of stats) {
-    if (name.endsWith(".upstream_rq_pending_active")) pending += value;
-    else if (name.endsWith(".upstream_rq_active")) active += value;
-  }
-  return pending > 0 && active === 0;
 }
 
 const BLOCKED_OUTPUT_CACHE_MS = 1_000;

@@ -1,6 +1,6 @@
 /**
- * Extracts what epochd needs from the text of a bootstrap: the admin address, the static addresses, referenced files
- * and control plane clusters. Validation is left to Envoy.
+ * Extracts what epochd needs from the text of a bootstrap: the admin address, the static addresses and referenced
+ * files. Validation is left to Envoy.
  *
  * @module
  */
@@ -20,8 +20,6 @@ export type Bootstrap =
     readonly kind: "parsed";
     readonly admin: AdminLookup;
     readonly namedFiles: readonly string[];
-    /** The names of the clusters through which Envoy reaches its gRPC control plane. */
-    readonly controlPlaneClusters: readonly string[];
     /** Whether listeners come from LDS. */
     readonly hasDynamicListeners: boolean;
     /** The admin endpoints that epochd needs but `admin.allow_paths` blocks. */
@@ -72,11 +70,6 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
     hasDynamicListeners: [file, extra].some((tree) =>
       getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
     ),
-    controlPlaneClusters: [
-      ...new Set(
-        [file, extra].flatMap((tree) => [...collectGrpcClusterNames(getProtoField(tree, "dynamic_resources"))]),
-      ),
-    ],
   };
 }
 
@@ -145,19 +138,6 @@ export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Ge
     if (typeof value !== "string") yield* collectInputFiles(value, seen);
     else if (FILE_KEYS.has(key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`))) yield value;
   }
-}
-
-/** Yields the cluster name of every `envoy_grpc` service. LDS, CDS and ADS can each use a different one. */
-function* collectGrpcClusterNames(tree: unknown, seen = new Set<unknown>()): Generator<string> {
-  if (checkAndMarkVisited(tree, seen)) return;
-  if (Array.isArray(tree)) {
-    for (const item of tree) yield* collectGrpcClusterNames(item, seen);
-    return;
-  }
-  const fields = asJsonObject(tree) ?? {};
-  const name = getProtoField(asJsonObject(getProtoField(fields, "envoy_grpc")) ?? {}, "cluster_name");
-  if (typeof name === "string") yield name;
-  for (const value of Object.values(fields)) yield* collectGrpcClusterNames(value, seen);
 }
 
 function checkAndMarkVisited(tree: unknown, seen: Set<unknown>): boolean {

@@ -134,9 +134,6 @@ export class EnvoyPreflight implements Preflight {
       bootstrapPath: snapshot.path,
       binaryPath: envoyPath,
       admin: read.value.admin,
-      ...(read.value.controlPlaneClusters.length === 0
-        ? {}
-        : { controlPlaneClusters: read.value.controlPlaneClusters }),
       ...(read.value.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
     const files = await fingerprintFileStats(read.value.namedFiles);
@@ -280,10 +277,10 @@ export class EnvoyPreflight implements Preflight {
     }
     const parsed = this.#parsed.bootstrap;
     if (parsed.kind === "malformed") return refuse("bootstrap_invalid", `read ${bootstrapPath}: ${parsed.problem}`);
-    const { namedFiles, controlPlaneClusters, addresses, hasDynamicListeners } = parsed.kind === "parsed"
+    const { namedFiles, addresses, hasDynamicListeners } = parsed.kind === "parsed"
       ? parsed
-      : { namedFiles: [], controlPlaneClusters: [], addresses: [], hasDynamicListeners: false };
-    const value = { namedFiles, controlPlaneClusters, addresses, hasDynamicListeners };
+      : { namedFiles: [], addresses: [], hasDynamicListeners: true };
+    const value = { namedFiles, addresses, hasDynamicListeners };
     const ok = (admin: AdminAddress) => ({ kind: "ok", value: { ...value, admin } } as const);
     if (parsed.kind === "parsed") {
       const { admin, missingAdminPaths } = parsed;

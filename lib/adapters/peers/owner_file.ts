@@ -35,6 +35,20 @@ const traffic = z.lazy(() => {
   });
 });
 
+const rejectionRecord = z.lazy(() =>
+  z.object({
+    rejections: z.array(z.object({
+      subscription: z.string(),
+      acceptedAtMs: z.optional(z.number()),
+      why: z.optional(z.string()),
+      suspects: z.optional(
+        z.object({ names: z.array(z.string()), count: z.int(), versions: z.record(z.string(), z.string()) }),
+      ),
+    })),
+    rejectedUpdates: z.number(),
+  })
+);
+
 /** Schema of owner.json. Unknown fields are allowed, because a newer epochd may add some. */
 const ownerSchema = z.lazy(() =>
   z.looseObject({
@@ -57,6 +71,7 @@ const ownerSchema = z.lazy(() =>
     version: z.string(),
     envoyVersion: z.string(),
     proof: z.optional(z.string()),
+    xds: z.optional(rejectionRecord),
     slot: z.optional(z.object({
       name: slotName,
       settled: z.optional(slotName),

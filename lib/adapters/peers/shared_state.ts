@@ -47,7 +47,10 @@ export interface SharedPodStateOptions {
    * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
    * `writeHeartbeatAndOwner`.
    */
-  readonly self: () => Omit<Owner, "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "slot" | "succeeds">;
+  readonly self: () => Omit<
+    Owner,
+    "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "xds" | "slot" | "succeeds"
+  >;
   /**
    * The files in which the epochd-launch helper records the Envoys that it starts. Set only if Envoy processes outlive
    * their supervisor.

@@ -105,7 +105,7 @@ const service = z.looseObject(
     }).optional().describe("this node's fleet lock; absent without a fleet gate"),
     loaded: z.looseObject({
       listeners: count,
-      clusters: count,
+      clusters: count.optional().describe("absent if a stats_matcher hides the number"),
       controlPlane: z.looseObject({ connected: z.boolean(), forMs: ms }).optional().describe(
         "state of the gRPC connection to the control plane",
       ),

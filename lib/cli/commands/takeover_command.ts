@@ -30,7 +30,7 @@ export function defineTakeoverCommand(command: Command, terminal: Terminal, setE
   const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
   command.addOption(waitOption(until))
     .option("--service <NAME>", "name of the service; required if there are several")
-    .option("--force", "proceed even if a file referenced by the bootstrap is rejected")
+    .option("--force", "proceed even if the control plane is unreachable or Envoy rejects an xDS resource")
     .option(
       "--drained",
       "drain and stop the other slot's Envoy, then start this one, instead of hot restarting; closes all connections",

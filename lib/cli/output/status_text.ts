@@ -140,8 +140,9 @@ function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, pai
     : `, control plane ${controlPlane.connected ? "connected" : paint("yellow", "disconnected")} for ${
       formatDuration(controlPlane.forMs)
     }`;
+  const clusterCount = clusters === undefined ? "number of clusters unknown" : formatCount(clusters, "cluster");
   return [
-    `${formatCount(listeners, "listener")}, ${formatCount(clusters, "cluster")}${since}`,
+    `${formatCount(listeners, "listener")}, ${clusterCount}${since}`,
     ...(rejected.length === 0 ? [] : [
       `${paint("yellow", "rejected the last update of")} ${
         sanitiseLine(rejected.join(", "))

@@ -13,6 +13,8 @@ import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS, predecessorDrainTimeoutMs } 
 import { readyEpoch } from "../status/readiness.ts";
 import { peerEpochWithStandIn } from "../drain/stand_in.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
+import { lastKnownResources } from "../envoys/inventory.ts";
+import { buildRejectionRecord } from "../envoys/rejections.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
 export function epochToPublish(phase: Phase): Epoch | undefined {
@@ -73,6 +75,8 @@ export function publishEpochToPeers(b: StepBuilder): void {
   const isPredecessorOverdue = number > 0 &&
     b.nowMs - epoch.liveAtMs >= predecessorDrainTimeoutMs(b.settings, epoch.plan);
   const slot = buildSlotEntryForOwnerFile(b, epoch);
+  const known = lastKnownResources(b.state, epoch);
+  const isStatic = known !== undefined && (known.last.subscriptions ?? known.last.controlPlaneConnected) === undefined;
   b.addEffects({
     kind: "publish",
     epoch: number,
@@ -83,6 +87,7 @@ export function publishEpochToPeers(b: StepBuilder): void {
     standsInFor,
     endsNow,
     ...(isPredecessorOverdue && { isPredecessorOverdue }),
+    xds: isStatic ? undefined : buildRejectionRecord(known?.last.subscriptions ?? [], known?.rejections ?? []),
     slot,
   });
   b.setTimer("heartbeat", HEARTBEAT_MS);

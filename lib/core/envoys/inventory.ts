@@ -5,19 +5,21 @@
  */
 
 import type { Epoch } from "../model/epoch.ts";
-import type { Inventory, Subscription } from "../model/event.ts";
+import type { Inventory } from "../model/event.ts";
 import type { KnownInventory, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { CONTROL_PLANE_POLL_MS, INVENTORY_POLL_MS } from "../model/timing.ts";
+import type { Subscription } from "../model/xds.ts";
+import { findInheritedCounts, updateRejections } from "./rejections.ts";
 
 /** Queries an epoch's loaded resources and its control plane connection. */
-export function queryLoadedResources(b: StepBuilder, { attempt, plan: { admin, controlPlaneClusters } }: Epoch): void {
-  b.addEffects({
-    kind: "query_inventory",
-    attempt,
-    admin,
-    controlPlaneClusters,
-  });
+export function queryLoadedResources(b: StepBuilder, { attempt, plan: { admin } }: Epoch): void {
+  b.addEffects({ kind: "query_inventory", attempt, admin });
+}
+
+/** Queries everything that an epoch has loaded, so that its successor can be compared with it. */
+export function queryResourcesBeforeHandoff(b: StepBuilder, { attempt, plan: { admin } }: Epoch): void {
+  b.addEffects({ kind: "query_inventory", attempt, admin, isThorough: true });
 }
 
 /**
@@ -52,21 +54,36 @@ export function storeResourcesAndCheckIfXdsRejectionsCleared(
 ): boolean {
   const before = lastKnownResources(b.state, epoch);
   const isSame = before?.last.controlPlaneConnected === inventory.controlPlaneConnected;
-  const rejected = rejectedSubscriptions(inventory, before);
+  const { subscriptions = [] } = inventory;
+  const previous = before === undefined
+    ? firstBaseline(b.state, epoch, subscriptions)
+    : before.last.subscriptions ?? [];
+  const rejections = updateRejections(subscriptions, previous, before?.rejections ?? []);
   b.set({
     inventory: {
       attempt: epoch.attempt,
       last: inventory,
       controlPlaneSinceMs: before !== undefined && isSame ? before.controlPlaneSinceMs : b.nowMs,
-      rejected,
+      rejections,
     },
   });
-  const known = before?.rejected ?? [];
-  const hasNewRejection = rejected.some((name) => !known.includes(name));
+  const rejected = rejections.map(({ subscription }) => subscription);
+  const known = new Set(before?.rejections.map(({ subscription }) => subscription));
+  const hasNewRejection = rejected.some((name) => !known.has(name));
   if (hasNewRejection) b.report({ kind: "update_rejected", epoch: epoch.number, subscriptions: rejected });
-  const isResolved = rejected.length === 0 && known.length > 0;
+  const isResolved = rejected.length === 0 && known.size > 0;
   if (isResolved) b.report({ kind: "update_accepted", epoch: epoch.number });
   return isResolved;
+}
+
+function firstBaseline(
+  { phase }: State,
+  epoch: Epoch,
+  subscriptions: readonly Subscription[],
+): readonly Subscription[] {
+  if (epoch.number === 0) return [];
+  const predecessor = phase.kind === "serving" ? phase.compare : undefined;
+  return findInheritedCounts(subscriptions, predecessor && (predecessor.subscriptions ?? []));
 }
 
 /**
@@ -77,23 +94,6 @@ export function scheduleLoadedResourcesPoll(b: StepBuilder, epoch: Epoch, isUrge
   const known = lastKnownResources(b.state, epoch);
   if (known !== undefined && known.last.subscriptions === undefined) return;
   b.setTimer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_POLL_MS);
-}
-
-/**
- * Returns the subscriptions whose last update was rejected. Envoy only counts accepted and rejected updates, so this
- * compares with the previous poll. If both counters grew, the update counts as accepted.
- */
-function rejectedSubscriptions(
-  { subscriptions = [] }: Inventory,
-  before: KnownInventory | undefined,
-): readonly string[] {
-  const was = new Map(before?.last.subscriptions?.map((one) => [one.name, one]));
-  const isRejected = ({ name, hasAcceptedUpdate, accepted, rejected }: Subscription) => {
-    const last = was.get(name);
-    if (!hasAcceptedUpdate || last === undefined || accepted > last.accepted) return false;
-    return rejected > last.rejected || before?.rejected.includes(name) === true;
-  };
-  return subscriptions.filter(isRejected).map(({ name }) => name);
 }
 
 /**
@@ -110,11 +110,8 @@ export function subscriptionsAboutToTimeOut(predecessor: Inventory, successor: I
 
 /** Returns the xDS subscriptions for which the predecessor has received a response but the successor has not. */
 export function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
-  const had = new Set(
-    predecessor.subscriptions?.filter(({ hasAcceptedUpdate }) => hasAcceptedUpdate).map(({ name }) => name),
-  );
-  return (successor.subscriptions ?? []).filter(({ name, hasAcceptedUpdate }) => !hasAcceptedUpdate && had.has(name))
-    .map((
-      { name },
-    ) => name);
+  const key = ({ type, resource }: Subscription) => `${type} ${resource}`;
+  const had = new Set(predecessor.subscriptions?.filter((one) => one.acceptedAtMs !== undefined).map(key));
+  const pending = (successor.subscriptions ?? []).filter((one) => one.acceptedAtMs === undefined);
+  return pending.filter((one) => had.has(key(one))).map(({ name }) => name);
 }

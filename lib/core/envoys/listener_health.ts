@@ -12,8 +12,6 @@ import { lastKnownResources, queryLoadedResources, storeResourcesAndCheckIfXdsRe
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
-const LDS_SUBSCRIPTION = "listener_manager.lds";
-
 /**
  * How many consecutive checks must find no listening socket before the listeners count as closed. One is not enough: a
  * successor that has just become LIVE also closes its parent's listeners.
@@ -95,10 +93,8 @@ function updateListenerHealthFromStats(
   epoch: Epoch,
   { listeners, subscriptions = [] }: Inventory,
 ): void {
-  const hasLdsResponse = subscriptions.some(({ name, hasAcceptedUpdate }) =>
-    name === LDS_SUBSCRIPTION && hasAcceptedUpdate
-  );
-  const isAwaited = listeners === 0 && !hasLdsResponse && mustAwaitXdsListeners(b, epoch);
+  const isLdsPending = subscriptions.some(({ type, acceptedAtMs }) => type === "LDS" && acceptedAtMs === undefined);
+  const isAwaited = listeners === 0 && isLdsPending && mustAwaitXdsListeners(b, epoch);
   const listenerHealth = currentListenerHealth(b.state, epoch);
   const areBack = listeners > 0 && lastKnownResources(b.state, epoch)?.last.listeners === 0;
   setListenerHealth(b, epoch, {

@@ -13,7 +13,7 @@ import { demotePredecessorToThirdGeneration, trackDrainingPredecessor } from "..
 import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
-import { lastKnownResources, queryLoadedResources, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
+import { lastKnownResources, queryResourcesBeforeHandoff, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
 import {
   continueWithoutParent,
   inferChildLiveTimeFromParentExit,
@@ -43,6 +43,7 @@ import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
+import { rejectionRefusal } from "../envoys/rejections.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
@@ -142,7 +143,7 @@ function handlePreflightResult(
     step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },
   });
   if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
-  else queryLoadedResources(b, phase.from);
+  else queryResourcesBeforeHandoff(b, phase.from);
 }
 
 /**
@@ -160,10 +161,10 @@ function handleControlPlaneWait(
     b.setPhase({ ...phase, step: { ...step, isRepairing: false } });
     return isRecoveryHandoff(phase.handoff)
       ? lockAndSpawnSuccessor(b, step.plan, lastKnownResources(b.state, phase.from)?.last)
-      : queryLoadedResources(b, phase.from);
+      : queryResourcesBeforeHandoff(b, phase.from);
   }
   if (step.isRepairing) return;
-  if (event.kind === "timer" && event.name === "control_plane_poll") return queryLoadedResources(b, phase.from);
+  if (event.kind === "timer" && event.name === "control_plane_poll") return queryResourcesBeforeHandoff(b, phase.from);
   if (event.kind === "timer" && event.name === "control_plane_deadline") {
     const seconds = b.settings.controlPlaneWaitMs / 1000;
     return failBeforeSpawn(
@@ -177,23 +178,15 @@ function handleControlPlaneWait(
     );
   }
   if (event.kind !== "inventory" || event.attempt !== phase.from.attempt) return;
-  const rejected = lastKnownResources(b.state, phase.from)?.rejected ?? [];
-  if (rejected.length > 0 && !phase.handoff.force) {
-    const reasons = new Map(
-      lastKnownResources(b.state, phase.from)?.last.subscriptions?.map(({ name, why }) => [name, why]),
-    );
-    const names = rejected.map((name) => reasons.get(name) === undefined ? name : `${name} (${reasons.get(name)})`)
-      .join(
-        ", ",
-      );
-    const detail =
-      `epoch ${phase.from.number} rejected the last update of ${names} and still serves the previous version, ` +
-      "which a new epoch cannot fetch; if the control plane has already reverted to that version, it sends no update: " +
-      "run `epochd restart --force`";
-    return failBeforeSpawn(b, phase, refusal("resource_rejected", detail), step.plan);
+  // A periodic poll that was sent before this handoff began is neither fresh nor thorough.
+  if (event.sentAtMs < phase.handoff.beganAtMs) return;
+  const known = lastKnownResources(b.state, phase.from);
+  if (known !== undefined && known.rejections.length > 0 && !phase.handoff.force) {
+    const why = rejectionRefusal(phase.from.number, known.rejections, "`epochd restart --force`");
+    return failBeforeSpawn(b, phase, why, step.plan);
   }
   const isDisconnected = event.inventory?.controlPlaneConnected === false;
-  if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, event.inventory);
+  if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, known?.last);
   if (b.state.pending?.force === true) {
     // Fail now, so that the queued forced handoff does not wait for this one.
     const detail = `epoch ${phase.from.number} is disconnected from its control plane, a forced handoff follows`;

@@ -63,7 +63,8 @@ export type Effect =
     /** The age of a starting child. If set, the result includes how long it will still wait for its control plane. */
     readonly ageMs?: number;
     readonly admin: AdminAddress;
-    readonly controlPlaneClusters?: readonly string[];
+    /** Set before a handoff: also list the subscriptions that a `stats_matcher` hides, which is slow. */
+    readonly isThorough?: true;
   }
   /** Query a predecessor's remaining connections, from its sockets and from its successor's statistics. */
   | {

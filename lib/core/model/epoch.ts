@@ -21,9 +21,7 @@ export interface Plan {
   readonly bootstrapPath: string;
   readonly binaryPath: string;
   readonly admin: AdminAddress;
-  /** The clusters through which Envoy reaches its gRPC control plane. */
-  readonly controlPlaneClusters?: readonly string[];
-  /** Set if Envoy gets its listeners by xDS. */
+  /** Set if Envoy gets its listeners by xDS, or if epochd cannot parse the bootstrap and so cannot tell. */
   readonly hasDynamicListeners?: true;
   /**
    * A fingerprint with which two supervisors can tell that they run the same Envoy configuration. Absent if that

@@ -9,6 +9,7 @@ import type { GateRecord, GateResponse } from "./gate.ts";
 import type { Refusal, RefusedBootstrap } from "./refusal.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { TrafficCounters } from "./traffic.ts";
+import type { Subscription } from "./xds.ts";
 
 /**
  * What requested a new epoch.
@@ -85,34 +86,15 @@ export type IdentityResult =
  */
 export type AdminFailure = "refused" | "timeout" | "garbage" | "unasked";
 
-/** An Envoy's loaded resources and control plane connection, from /stats. */
+/** An Envoy's loaded resources and control plane connection. */
 export interface Inventory {
-  /** `control_plane.connected_state`: absent without xDS over gRPC. */
+  /** Absent without xDS over gRPC, or if the state of the connection cannot be seen. */
   readonly controlPlaneConnected?: boolean;
   readonly listeners: number;
-  readonly clusters: number;
+  /** Absent if a `stats_matcher` hides the number. */
+  readonly clusters?: number;
   /** Absent if the configuration is fully static. */
   readonly subscriptions?: readonly Subscription[];
-}
-
-/** An xDS subscription for listeners, clusters, routes or a secret. */
-export interface Subscription {
-  /**
-   * Its prefix in Envoy's statistics, for example `listener_manager.lds`, `http.ingress.rds.routes` or
-   * `sds.certificate`.
-   */
-  readonly name: string;
-  /** True once this epoch has accepted an update, even an empty one. */
-  readonly hasAcceptedUpdate: boolean;
-  /** The numbers of accepted and rejected updates. A successor inherits part of its predecessor's counts. */
-  readonly accepted: number;
-  readonly rejected: number;
-  /** Why the last update was rejected, if the admin endpoint reports it. */
-  readonly why?: string;
-  /**
-   * For a starting Envoy: the time left until it serves without this resource, and its whole `initial_fetch_timeout`.
-   */
-  readonly givesUp?: { readonly inMs: number; readonly ofMs: number };
 }
 
 /** Downstream connection counts over all listeners except the admin listener. */

@@ -78,6 +78,8 @@ export type Fact =
   }
   | { readonly kind: "preflight_refused"; readonly refusal: Refusal; readonly tookMs: number }
   | { readonly kind: "control_plane_awaited"; readonly epoch: number; readonly timeoutMs: number }
+  /** A peer's epoch has rejected an xDS update, so this supervisor does not take over from it yet. */
+  | { readonly kind: "join_deferred"; readonly refusal: Refusal; readonly timeoutMs: number }
   | { readonly kind: "epoch_spawned"; readonly epoch: number; readonly attempt: number; readonly pid: number }
   | { readonly kind: "epoch_progress"; readonly epoch: number; readonly state: string; readonly tookMs: number }
   | {
@@ -151,7 +153,8 @@ export type Fact =
     readonly kind: "successor_has_fewer";
     readonly epoch: number;
     readonly listeners: readonly [number, number];
-    readonly clusters: readonly [number, number];
+    /** Absent if a `stats_matcher` hides either number. */
+    readonly clusters?: readonly [number, number];
     /** The xDS subscriptions for which the predecessor had resources and this epoch has none. */
     readonly lacks: readonly string[];
   }

@@ -6,6 +6,7 @@
 
 import type { AdminAddress, Identity } from "./epoch.ts";
 import type { Traffic } from "./traffic.ts";
+import type { RejectionRecord } from "./xds.ts";
 
 /** One of the two containers of a pod that can run Envoy. */
 export type PodSlot = "a" | "b";
@@ -67,6 +68,8 @@ export interface Owner {
   readonly envoyVersion: string;
   /** A fingerprint of the serving bootstrap and binary. A peer with the same fingerprint can skip validation. */
   readonly proof?: string;
+  /** The epoch's rejected xDS updates. Absent if its configuration is known to be fully static. */
+  readonly xds?: RejectionRecord;
   /** The serving container's details. Absent unless the pod has two Envoy containers (slots). */
   readonly slot?: OwnerSlot;
 }
@@ -74,7 +77,16 @@ export interface Owner {
 /** The fields of owner.json that the core provides. The adapter adds the supervisor's identity and settings. */
 export type Published = Pick<
   Owner,
-  "epoch" | "ready" | "admin" | "envoyVersion" | "proof" | "standsInFor" | "endsNow" | "isPredecessorOverdue" | "slot"
+  | "epoch"
+  | "ready"
+  | "admin"
+  | "envoyVersion"
+  | "proof"
+  | "standsInFor"
+  | "endsNow"
+  | "isPredecessorOverdue"
+  | "xds"
+  | "slot"
 >;
 
 /** The heartbeat file `epoch`. Its age is by the wall clock, and is negative if its timestamp is in the future. */

@@ -9,6 +9,7 @@ import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Emptying, Predecessor, StartGoal, Takeover } from "./envoys.ts";
+import type { RejectionRecord } from "./xds.ts";
 
 /** The phase before a cross-pod start, in which the supervisor looks for a peer's epoch to succeed. */
 export interface Joining {
@@ -27,6 +28,8 @@ export interface Joining {
   readonly takeover: Takeover | undefined;
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
+  /** Since when the join has been waiting for the peer's epoch to accept an xDS update that it had rejected. */
+  readonly rejectedSinceMs?: number;
   /** The pid of a dead supervisor's Envoy that is still starting. The wait for it has been reported. */
   readonly awaited?: number;
   readonly step:
@@ -39,13 +42,15 @@ export interface Joining {
       readonly plan: Plan;
       readonly admin: AdminAddress;
       readonly epoch: number;
+      /** What the peer has published about its epoch's rejected xDS updates. See `findPeerRejections`. */
+      readonly published: RejectionRecord | undefined;
       readonly sinceMs: number;
       readonly hasReportedWait: boolean;
     }
     | { readonly kind: "repairing"; readonly goal: StartGoal }
     /**
-     * The peer's newest Envoy died during the wait. Release the lock briefly, so that its own supervisor can restart
-     * it.
+     * Release the lock briefly, so that the peer can start an Envoy itself: its newest one died during the wait, or has
+     * rejected an xDS update and may need a forced restart.
      */
     | { readonly kind: "giving_way" }
     /** This container was restarted after another pod took over from it. Wait as long as that pod serves. */

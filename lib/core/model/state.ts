@@ -20,6 +20,7 @@ import type { ExitCode } from "./fact.ts";
 import type { Orphan } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { ErrorRateCheck, Samples } from "./traffic.ts";
+import type { Rejection } from "./xds.ts";
 
 /** Why queued triggers cannot start their handoff yet. */
 export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
@@ -307,11 +308,7 @@ export interface KnownInventory {
   readonly last: Inventory;
   /** When the epoch's control plane connection last changed state. */
   readonly controlPlaneSinceMs: number;
-  /**
-   * The subscriptions whose last xDS update the epoch rejected. It still serves the previous version, which a successor
-   * could not fetch.
-   */
-  readonly rejected: readonly string[];
+  readonly rejections: readonly Rejection[];
 }
 
 /** Whether the epoch identified by `attempt` accepts connections. */

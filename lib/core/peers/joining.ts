@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Event } from "../model/event.ts";
+import type { Event, Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Plan } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -14,6 +14,7 @@ import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import {
   CONTROL_PLANE_POLL_MS,
+  INVENTORY_POLL_MS,
   LOCK_YIELD_MS,
   OBSERVATION_MAX_AGE_MS,
   PEER_POLL_FAST_MS,
@@ -30,11 +31,12 @@ import { startStandInForOrphan } from "../drain/stand_in.ts";
 import { beginFirstStart } from "../lifecycle/starting.ts";
 import { markServiceEnded } from "../lifecycle/shutdown.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
+import { findPeerRejections, rejectionRefusal } from "../envoys/rejections.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
 /** What a join is for: restarting a dead epoch, taking over from the pod's other Envoy container, or neither. */
-export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "gapSinceMs">>;
+export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "gapSinceMs" | "rejectedSinceMs">>;
 
 /**
  * Enters the `joining` phase and requests handoff.lock. In a pod with two Envoy containers, a running Envoy is
@@ -43,7 +45,7 @@ export type JoinPurpose = Partial<Pick<Joining, "restartGoal" | "takeover" | "ga
 export function beginJoining(
   b: StepBuilder,
   tries: number,
-  { restartGoal, takeover, gapSinceMs }: JoinPurpose = {},
+  { restartGoal, takeover, gapSinceMs, rejectedSinceMs }: JoinPurpose = {},
 ): void {
   const attempt = b.allocateAttemptId();
   b.setPhase({
@@ -56,6 +58,7 @@ export function beginJoining(
     restartGoal,
     takeover,
     gapSinceMs,
+    rejectedSinceMs,
     adopted: undefined,
     step: { kind: "locking" },
   });
@@ -76,7 +79,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
       b.addEffects({ kind: "observe_peers", probeLock: false });
     }
     if (step.kind === "giving_way" && event.name === "observe_peers") {
-      beginJoining(b, phase.tries, { takeover: phase.takeover });
+      beginJoining(b, phase.tries, { takeover: phase.takeover, rejectedSinceMs: phase.rejectedSinceMs });
     }
     if (step.kind === "awaiting_control_plane" && event.name === "control_plane_poll") {
       queryPeerControlPlane(b, attempt, step);
@@ -123,7 +126,7 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
   }
   if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
-    return continueJoinIfPeerHasControlPlane(b, phase, step, event.inventory?.controlPlaneConnected !== false);
+    return onPeerInventory(b, phase, step, event.inventory);
   }
   if (step.kind === "repairing" && event.kind === "segment_repaired") {
     if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
@@ -288,7 +291,9 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
     return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
   const timeoutMs = predecessorSearchTimeoutMs(b, seen);
-  const mayWait = decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
+  // The control plane is checked after this wait, so do not start the wait again.
+  const hasWaited = phase.hasReportedWait && step.controlPlane === "there";
+  const mayWait = !hasWaited && decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
   if (mayWait) {
     if (!phase.hasReportedWait) {
       b.report({ kind: "predecessor_search_began", socketIndexes: seen.socketIndexes, timeoutMs, why: decision });
@@ -305,16 +310,18 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   // bootstrap was read.
   if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
   const epoch = epochToJoin(seen, decision) ?? 0;
-  if (
-    plan.controlPlaneClusters !== undefined && step.controlPlane === "unasked" &&
-    epochNumberSourceFor(decision) === "admin"
-  ) {
-    const admin = seen.sameBoot === true && seen.owner !== undefined ? seen.owner.admin : plan.admin;
+  const owner = seen.sameBoot === true ? seen.owner : undefined;
+  // Without a record, the peer's epoch is known to be static, or was not started by epochd.
+  const published = owner?.epoch === epoch ? owner.xds : undefined;
+  const mayUseXds = published !== undefined || (owner?.epoch !== epoch && epochNumberSourceFor(decision) === "admin");
+  if (step.controlPlane === "unasked" && mayUseXds) {
+    const admin = owner?.admin ?? plan.admin;
     const nextStep = {
       kind: "awaiting_control_plane",
       plan,
       admin,
       epoch,
+      published,
       sinceMs: b.nowMs,
       hasReportedWait: false,
     } as const;
@@ -335,12 +342,37 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   repairSharedMemoryThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
 }
 
-function queryPeerControlPlane(
+function queryPeerControlPlane(b: StepBuilder, attempt: number, { admin }: StepOf<"awaiting_control_plane">): void {
+  b.addEffects({ kind: "query_inventory", attempt, admin });
+}
+
+/** Applies the checks of a handoff to the peer's epoch: it must have no rejected xDS update, and a control plane. */
+function onPeerInventory(
   b: StepBuilder,
-  attempt: number,
-  { admin, plan: { controlPlaneClusters } }: StepOf<"awaiting_control_plane">,
+  phase: Joining,
+  step: StepOf<"awaiting_control_plane">,
+  inventory: Inventory | undefined,
 ): void {
-  b.addEffects({ kind: "query_inventory", attempt, admin, controlPlaneClusters });
+  const { takeover } = phase;
+  const isForced = takeover?.handoff.force === true;
+  // If the pod's other container is shutting down, its older resources are lost anyway.
+  const rejections = isForced || takeover?.isPeerStopping
+    ? []
+    : findPeerRejections(inventory?.subscriptions, step.published);
+  if (rejections.length === 0) {
+    return continueJoinIfPeerHasControlPlane(b, phase, step, isForced || inventory?.controlPlaneConnected !== false);
+  }
+  if (takeover !== undefined) {
+    const why = rejectionRefusal(step.epoch, rejections, "`epochd takeover --force`");
+    return failJoin(b, phase, 4, why.detail, why);
+  }
+  const why = rejectionRefusal(step.epoch, rejections, "`epochd restart --force` on the supervisor of that epoch");
+  const { rejectedSinceMs = b.nowMs } = phase;
+  const timeoutMs = b.settings.controlPlaneWaitMs;
+  if (b.nowMs - rejectedSinceMs >= timeoutMs) return failJoin(b, phase, 4, `${why.name}: ${why.detail}`);
+  if (phase.rejectedSinceMs === undefined) b.report({ kind: "join_deferred", refusal: why, timeoutMs });
+  b.setPhase({ ...phase, rejectedSinceMs, step: { kind: "giving_way" } });
+  b.setTimer("observe_peers", INVENTORY_POLL_MS);
 }
 
 /**

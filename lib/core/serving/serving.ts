@@ -173,15 +173,15 @@ function reportMissingResources(
   currentResources: Inventory,
 ): void {
   const missing = missingSubscriptions(predecessorResources, currentResources);
-  if (
-    currentResources.listeners >= predecessorResources.listeners &&
-    currentResources.clusters >= predecessorResources.clusters && missing.length === 0
-  ) return;
+  const [before, now] = [predecessorResources.clusters, currentResources.clusters];
+  const clusters = before === undefined || now === undefined ? undefined : [before, now] as const;
+  const hasFewerClusters = clusters !== undefined && clusters[1] < clusters[0];
+  if (currentResources.listeners >= predecessorResources.listeners && !hasFewerClusters && missing.length === 0) return;
   b.report({
     kind: "successor_has_fewer",
     epoch,
     listeners: [predecessorResources.listeners, currentResources.listeners],
-    clusters: [predecessorResources.clusters, currentResources.clusters],
+    clusters,
     lacks: missing,
   });
 }

@@ -115,7 +115,8 @@ export interface ServiceStatus {
   /** The resources that the serving epoch has loaded. Absent before the first query. */
   readonly loaded?: {
     readonly listeners: number;
-    readonly clusters: number;
+    /** Absent if a `stats_matcher` hides the number. */
+    readonly clusters?: number;
     /** Whether the gRPC control plane is connected, and for how long it has been in that state. */
     readonly controlPlane?: { readonly connected: boolean; readonly forMs: number };
     /** The xDS subscriptions whose last update Envoy rejected. */

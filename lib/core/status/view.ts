@@ -165,7 +165,8 @@ function loadedResourcesStatus(state: State, nowMs: number): Pick<ServiceStatus,
   const newest = runningEnvoys(state).find(([, role]) => role === "newest")?.[0];
   const known = newest && lastKnownResources(state, newest);
   if (known === undefined) return {};
-  const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejected } = known;
+  const { last: { listeners, clusters, controlPlaneConnected: connected }, controlPlaneSinceMs, rejections } = known;
+  const rejected = rejections.map(({ subscription }) => subscription);
   const controlPlane = connected === undefined ? undefined : { connected, forMs: nowMs - controlPlaneSinceMs };
   return { loaded: { listeners, clusters, rejected, controlPlane } };
 }

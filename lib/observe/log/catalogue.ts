@@ -191,6 +191,14 @@ export const catalogue: LogDefinitions<Fact> = {
         formatDuration(fact.timeoutMs)
       }`,
   },
+  join_deferred: {
+    level: "warn",
+    fields: { refusal: "refusal", timeoutMs: "ms" },
+    message: (fact) =>
+      `delaying the takeover from another supervisor for up to ${
+        formatDuration(fact.timeoutMs)
+      }: ${fact.refusal.detail}`,
+  },
   epoch_spawned: {
     level: "info",
     fields: { epoch: "number", attempt: "number", pid: "number" },
@@ -266,7 +274,7 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "warn",
     fields: { epoch: "number", listeners: "pair", clusters: "pair", lacks: "list" },
     message: (fact) => {
-      const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters.join(" to ")}`;
+      const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters?.join(" to ") ?? "unknown"}`;
       const missing = fact.lacks.length === 0 ? "" : `; no xDS response yet for ${fact.lacks.join(", ")}`;
       return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${missing}`;
     },

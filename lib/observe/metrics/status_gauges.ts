@@ -118,7 +118,9 @@ export function addStatusGauges(registry: client.Registry, { status, connections
     forEachService((service, { loaded }) => loaded && metric.set({ service }, loaded.listeners));
   });
   gauge("epochd_clusters", "Active clusters of the serving Envoy", [], (metric) => {
-    forEachService((service, { loaded }) => loaded && metric.set({ service }, loaded.clusters));
+    forEachService((service, { loaded }) => {
+      if (loaded?.clusters !== undefined) metric.set({ service }, loaded.clusters);
+    });
   });
   gauge("epochd_control_plane_connected", "1 if the serving Envoy is connected to its control plane, otherwise 0", [], (
     metric,

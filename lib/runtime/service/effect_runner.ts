@@ -89,17 +89,15 @@ export class EffectRunner {
         });
       }
       case "query_inventory": {
-        const { attempt, admin, controlPlaneClusters, ageMs } = effect;
+        const { attempt, admin, ageMs, isThorough } = effect;
         // Run one query for Envoy's listeners and clusters at a time. With thousands of listeners, the response is
         // large and slow.
         return this.#runQueryOrReplaceQueuedOne(`inventory ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
-          const inventory = await this.ports.admin.queryLoadedResources(
-            admin,
-            controlPlaneClusters,
-            this.#getEnvoyPid(attempt),
+          const inventory = await this.ports.admin.queryLoadedResources(admin, this.#getEnvoyPid(attempt), {
             ageMs,
-          );
+            isThorough,
+          });
           this.submit({ kind: "inventory", attempt, sentAtMs, inventory });
         });
       }

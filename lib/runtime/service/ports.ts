@@ -85,13 +85,7 @@ export interface Processes {
  */
 export interface Admin {
   queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
-  queryLoadedResources(
-    admin: AdminAddress,
-    controlPlaneClusters?: readonly string[],
-    pid?: number,
-    /** Age of a starting Envoy. If given, the result includes how much longer it will wait for its control plane. */
-    ageMs?: number,
-  ): Promise<Inventory | undefined>;
+  queryLoadedResources(admin: AdminAddress, pid?: number, query?: InventoryQuery): Promise<Inventory | undefined>;
   queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
   queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
   drain(
@@ -99,6 +93,14 @@ export interface Admin {
     form: "fail_health" | "listeners",
     pid?: number,
   ): Promise<{ readonly ok: boolean; readonly detail: string }>;
+}
+
+/** What to read in addition to the cheap parts of an Envoy's inventory. */
+export interface InventoryQuery {
+  /** Age of a starting Envoy. If given, the result includes how much longer it will wait for its control plane. */
+  readonly ageMs?: number;
+  /** Also list the subscriptions that a `stats_matcher` hides, which takes a dump of the whole configuration. */
+  readonly isThorough?: true;
 }
 
 export interface PreflightRequest {

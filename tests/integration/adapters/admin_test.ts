@@ -170,12 +170,10 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`EnvoyAdmin, Envoy ${version}: an unreachable control plane is reported as disconnected`, async () => {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 200 } });
     await envoy.startLive(0);
-    // Pass the xDS cluster's name so that its stats are checked too, because Envoy briefly reports the control plane as
-    // connected during each connection attempt.
-    const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.plan.admin, ["xds"]) ??
+    const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.plan.admin) ??
       {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
-    deepStrictEqual(subscriptions.map(({ name, hasAcceptedUpdate }) => [name, hasAcceptedUpdate]), [
+    deepStrictEqual(subscriptions.map(({ name, acceptedAtMs }) => [name, acceptedAtMs !== undefined]), [
       ["cluster_manager.cds", false],
       ["listener_manager.lds", false],
     ]);

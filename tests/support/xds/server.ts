@@ -1,8 +1,9 @@
 /**
- * A minimal xDS control plane for tests: state-of-the-world ADS over gRPC, implemented on node:http2.
+ * A minimal xDS control plane for tests: ADS over gRPC (state of the world and delta), implemented on node:http2.
  *
  * @module
  */
+import { createHash } from "node:crypto";
 import http2 from "node:http2";
 import { encodeResources, isTypeUrl, type Snapshot, type TypeUrl } from "./resources.ts";
 import { decodeBytesFields, decodeText, encodeFrame, encodeMessage, FrameDecoder } from "./wire.ts";
@@ -81,8 +82,8 @@ class Server implements XdsServer {
       session.on("error", () => {});
       session.on("close", () => this.#sessions.delete(session));
     });
-    server.on("stream", (stream) => {
-      const ads = new AdsStream(stream, {
+    server.on("stream", (stream, headers) => {
+      const ads = new AdsStream(stream, headers[":path"]?.includes("/Delta") === true, {
         onRequest: (request) => void this.requests.push(request),
         currentResources: (type) => ({
           version: String(this.#version),
@@ -126,18 +127,33 @@ interface StreamBackend {
   readonly responseMode: () => ResponseMode;
 }
 
+interface Subscription {
+  /** The requested names. Empty means all. */
+  readonly names: readonly string[];
+  /** The last version sent. Undefined if a response is owed even though nothing has changed. */
+  sent?: string;
+  /** Delta xDS: the version of each resource as last sent, whether or not Envoy accepted it. */
+  readonly sentByName: Map<string, string>;
+}
+
 /** The ADS stream of one Envoy, with its subscriptions. */
 class AdsStream {
   readonly #frames = new FrameDecoder();
-  /** For each resource type, the requested names (empty means all) and the last version sent. */
-  readonly #subscriptions = new Map<TypeUrl, { names: readonly string[]; sent: string }>();
+  readonly #subscriptions = new Map<TypeUrl, Subscription>();
   readonly #timers = new Set<ReturnType<typeof setTimeout>>();
   #nonce = 0;
 
-  constructor(private readonly stream: http2.ServerHttp2Stream, private readonly backend: StreamBackend) {
+  constructor(
+    private readonly stream: http2.ServerHttp2Stream,
+    private readonly isDelta: boolean,
+    private readonly backend: StreamBackend,
+  ) {
     stream.respond({ ":status": 200, "content-type": "application/grpc" });
     stream.on("data", (bytes: Uint8Array) => {
-      for (const request of this.#frames.decodeChunk(bytes)) this.#onRequest(request);
+      for (const request of this.#frames.decodeChunk(bytes)) {
+        if (isDelta) this.#onDeltaRequest(request);
+        else this.#onRequest(request);
+      }
     });
     // Envoy resets its streams when it exits, so ignore stream errors.
     stream.on("error", () => {});
@@ -165,7 +181,25 @@ class AdsStream {
     if (!isTypeUrl(type) || refused !== undefined) return;
     const before = this.#subscriptions.get(type);
     if (before !== undefined && before.names.join() === names.join()) return;
-    this.#subscriptions.set(type, { names, sent: "" });
+    this.#subscriptions.set(type, { names, sentByName: new Map() });
+    this.#scheduleResponse(type);
+  }
+
+  /** Handles an encoded envoy.service.discovery.v3.DeltaDiscoveryRequest. */
+  #onDeltaRequest(request: Uint8Array): void {
+    const fields = decodeBytesFields(request);
+    const type = decodeText(fields.get(2)?.[0]);
+    const [added, removed] = [(fields.get(3) ?? []).map(decodeText), (fields.get(4) ?? []).map(decodeText)];
+    const error = fields.get(7)?.[0];
+    const errorDetail = error === undefined ? undefined : decodeText(decodeBytesFields(error).get(2)?.[0]);
+    this.backend.onRequest({ type, version: "", names: added, errorDetail });
+    if (!isTypeUrl(type)) return;
+    const before = this.#subscriptions.get(type);
+    if (before !== undefined && added.length + removed.length === 0) return;
+    const sentByName = before?.sentByName ?? new Map<string, string>();
+    for (const name of [...added, ...removed]) sentByName.delete(name);
+    const names = [...(before?.names ?? []).filter((name) => !removed.includes(name)), ...added];
+    this.#subscriptions.set(type, { names, sentByName });
     this.#scheduleResponse(type);
   }
 
@@ -181,16 +215,28 @@ class AdsStream {
     this.#timers.add(timer);
   }
 
-  /** Sends an envoy.service.discovery.v3.DiscoveryResponse, unless Envoy already has the current version. */
+  /** Sends a DiscoveryResponse or DeltaDiscoveryResponse, unless Envoy already has the current version. */
   #sendResourcesIfChanged(type: TypeUrl): void {
     const subscription = this.#subscriptions.get(type);
     const { version, resources } = this.backend.currentResources(type);
     if (subscription === undefined || subscription.sent === version) return;
+    const { names, sent, sentByName } = subscription;
     subscription.sent = version;
-    const { names } = subscription;
-    const chosen = names.length === 0 || names.includes("*")
-      ? [...resources.values()]
-      : names.flatMap((name) => resources.get(name) ?? []);
-    this.stream.write(encodeFrame(encodeMessage({ 1: version, 2: chosen, 4: type, 5: String(++this.#nonce) })));
+    const isWildcard = names.length === 0 || names.includes("*");
+    const chosen = new Map([...resources].filter(([name]) => isWildcard || names.includes(name)));
+    const common = { 1: version, 4: type, 5: String(++this.#nonce) };
+    if (!this.isDelta) {
+      return void this.stream.write(encodeFrame(encodeMessage({ ...common, 2: [...chosen.values()] })));
+    }
+    const removed = [...sentByName.keys()].filter((name) => !chosen.has(name));
+    for (const name of removed) sentByName.delete(name);
+    const changed = [...chosen].flatMap(([name, resource]) => {
+      const digest = createHash("sha256").update(resource).digest("hex");
+      if (sentByName.get(name) === digest) return [];
+      sentByName.set(name, digest);
+      return [encodeMessage({ 1: digest, 2: resource, 3: name })];
+    });
+    if (sent !== undefined && changed.length + removed.length === 0) return;
+    this.stream.write(encodeFrame(encodeMessage({ ...common, 2: changed, 6: removed })));
   }
 }

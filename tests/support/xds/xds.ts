@@ -7,7 +7,7 @@ import type { Json } from "../envoy/listeners.ts";
 
 export type Xds =
   /** ADS over gRPC from a port on 127.0.0.1. */
-  | { readonly kind: "ads"; readonly port: number; readonly initialFetchTimeoutMs?: number }
+  | { readonly kind: "ads"; readonly port: number; readonly initialFetchTimeoutMs?: number; readonly isDelta?: boolean }
   | { readonly kind: "rest"; readonly port: number; readonly initialFetchTimeoutMs?: number }
   /** File-based LDS and CDS. Each file holds a DiscoveryResponse in YAML or JSON. */
   | { readonly kind: "filesystem"; readonly ldsPath: string; readonly cdsPath: string };
@@ -26,7 +26,11 @@ export function dynamicResources(xds: Xds): Json {
     const source = { ads: {}, ...common };
     const services = [{ envoy_grpc: { cluster_name: "xds" } }];
     return {
-      ads_config: { api_type: "GRPC", transport_api_version: "V3", grpc_services: services },
+      ads_config: {
+        api_type: xds.isDelta ? "DELTA_GRPC" : "GRPC",
+        transport_api_version: "V3",
+        grpc_services: services,
+      },
       lds_config: source,
       cds_config: source,
     };

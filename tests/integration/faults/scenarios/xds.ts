@@ -22,16 +22,8 @@ export const scenarios: readonly Scenario[] = [{
       const [broken, name] of [[RDS, /^http\.dynamic_\d+\.rds\.routes$/], [LDS, /\blistener_manager\.lds\b/]] as const
     ) {
       const begun = fixture.getLogPosition();
-      // Keep resending, as control planes do: if epochd sees an accepted and a rejected update in one poll interval, it
-      // assumes that the accepted one was last.
-      await until("the rejected update is logged", () => {
-        xds.serve({ ...snapshot, broken });
-        return fixture.countEvents("update_rejected", begun) > 0;
-      }, { everyMs: 500 });
-      // The event for a rejected LDS update may also name the route subscription, if epochd polled between two xDS
-      // responses.
-      const event = await fixture.waitForEvent("update_rejected", undefined, begun);
-      assert.match(String(event.subscriptions), name);
+      xds.serve({ ...snapshot, broken });
+      await fixture.waitForEvent("update_rejected", ({ subscriptions }) => name.test(String(subscriptions)), begun);
       const { code, stderr } = await fixture.epochd.command("restart", "--wait=live");
       assert.equal(code, 1);
       assert.match(stderr, /resource_rejected\): epoch 0 rejected the last update of /);

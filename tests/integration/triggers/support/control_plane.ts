@@ -20,15 +20,20 @@ export interface XdsFixture {
   readonly dynamicTraffic: Traffic;
 }
 
+export interface XdsOptions extends Pick<Snapshot, "routesTimeoutS" | "usesEdsAndEcds"> {
+  readonly initialFetchTimeoutMs?: number;
+  readonly isDelta?: boolean;
+}
+
 /**
  * Starts an ADS server and epochd, waits until Envoy has its resources, and sends traffic to the static and the dynamic
  * listener.
  */
 export async function startServingWithXds(
   context: ScenarioContext,
-  options: FixtureOptions & { readonly initialFetchTimeoutMs?: number; readonly routesTimeoutS?: number } = {},
+  options: FixtureOptions & XdsOptions = {},
 ): Promise<XdsFixture> {
-  const { initialFetchTimeoutMs, routesTimeoutS, ...rest } = options;
+  const { initialFetchTimeoutMs, routesTimeoutS, usesEdsAndEcds, isDelta, ...rest } = options;
   const [port, listenPort] = [freePort(), freePort()];
   const snapshot = {
     listenPorts: [listenPort],
@@ -36,11 +41,12 @@ export async function startServingWithXds(
     generation: "xds-1",
     extraClusters: 2,
     routesTimeoutS,
+    usesEdsAndEcds,
   };
   const xds = context.use(await startXdsServer(port, snapshot));
   const fixture = await context.startServing({
     ...rest,
-    bootstrap: { xds: { kind: "ads", port, initialFetchTimeoutMs }, ...rest.bootstrap },
+    bootstrap: { xds: { kind: "ads", port, initialFetchTimeoutMs, isDelta }, ...rest.bootstrap },
   });
   const real = { ...snapshot, upstreamPort: fixture.base.upstreamPort ?? 0 };
   xds.serve(real);

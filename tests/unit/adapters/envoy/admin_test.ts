@@ -94,51 +94,6 @@ Deno.test("connection totals exclude the admin listener and per-worker stats", (
   deepStrictEqual(sumConnections(stats), { active: 5, total: 50 });
 });
 
-Deno.test("the inventory needs the listener and cluster stats, and omits the control plane without xDS", async () => {
-  const rows = (stats: Record<string, number>) =>
-    JSON.stringify({ stats: Object.entries(stats).map(([name, value]) => ({ name, value })) });
-  const both = { "listener_manager.total_listeners_active": 2, "cluster_manager.active_clusters": 5 };
-  const fetchInventory = (stats: Record<string, number>) =>
-    withStubAdmin(rows(stats), 200, (admin, port) => admin.queryLoadedResources(loopbackAddress(port)));
-  deepStrictEqual(await fetchInventory(both), { listeners: 2, clusters: 5 });
-  deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 0 }), {
-    listeners: 2,
-    clusters: 5,
-    controlPlaneConnected: false,
-  });
-  deepStrictEqual(await fetchInventory({ ...both, "control_plane.connected_state": 1 }), {
-    listeners: 2,
-    clusters: 5,
-    controlPlaneConnected: true,
-  });
-  strictEqual(await fetchInventory({ "cluster_manager.active_clusters": 5 }), undefined);
-});
-
-Deno.test("the control plane does not count as connected while its cluster is still connecting", async () => {
-  const isControlPlaneConnected = async (stats: Record<string, number>) => {
-    const rows = {
-      "listener_manager.total_listeners_active": 1,
-      "cluster_manager.active_clusters": 1,
-      "control_plane.connected_state": 1,
-      ...stats,
-    };
-    const body = JSON.stringify({ stats: Object.entries(rows).map(([name, value]) => ({ name, value })) });
-    return await withStubAdmin(body, 200, async (admin, port) => {
-      return (await admin.queryLoadedResources(loopbackAddress(port), ["xds:one", "x.two"]))?.controlPlaneConnected;
-    });
-  };
-  const [pending, active] = ["cluster.xds_one.upstream_rq_pending_active", "cluster.xds_one.upstream_rq_active"];
-  strictEqual(await isControlPlaneConnected({ [pending]: 1, [active]: 0 }), false);
-  strictEqual(await isControlPlaneConnected({ [pending]: 0, [active]: 1 }), true);
-  // One connected cluster out of two is enough. A cluster whose stats are missing (it may use another stat name) is
-  // ignored.
-  strictEqual(
-    await isControlPlaneConnected({ [pending]: 1, [active]: 0, "cluster.x.two.upstream_rq_active": 1 }),
-    true,
-  );
-  strictEqual(await isControlPlaneConnected({}), true);
-});
-
 Deno.test("a drain request fails unless Envoy responds with 200", async () => {
   deepStrictEqual(await withStubAdmin("OK\n", 200, (admin, port) => admin.drain(loopbackAddress(port), "listeners")), {
     ok: true,
@@ -160,12 +115,15 @@ Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to ev
     return new Response('{"stats":[]}');
   });
   try {
-    await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port), ["xds"]);
+    await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port));
     await queryActiveAndDrainingConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
     // This query also reads connection totals, which are counters.
     await new EnvoyAdmin().queryConnections(loopbackAddress(server.addr.port));
   } finally {
     await server.shutdown();
   }
-  deepStrictEqual(requests.map(({ searchParams }) => searchParams.get("type")), ["Gauges", "Gauges", null]);
+  deepStrictEqual(
+    requests.filter(({ pathname }) => pathname === "/stats").map(({ searchParams }) => searchParams.get("type")),
+    ["Gauges", "Gauges", null],
+  );
 });

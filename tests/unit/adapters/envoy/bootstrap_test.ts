@@ -89,24 +89,6 @@ Deno.test("duplicate keys and many aliases in a bootstrap are left for Envoy to 
   strictEqual(parseBootstrap(anchors, "a.yaml").kind, "parsed");
 });
 
-Deno.test("control plane clusters are found in both spellings, and other gRPC services are ignored", () => {
-  const text = `
-admin: {address: {pipe: {path: /run/admin.sock}}}
-dynamic_resources:
-  ads_config: {api_type: GRPC, grpc_services: [{envoy_grpc: {cluster_name: ads}}]}
-  lds_config: {api_config_source: {grpc_services: {envoyGrpc: {clusterName: lds}}}}
-  cds_config: {ads: {}}
-stats_sinks: [{typed_config: {grpc_service: {envoy_grpc: {cluster_name: metrics}}}}]
-`;
-  const parsed = parseBootstrap(
-    text,
-    "a.yaml",
-    "dynamicResources: {adsConfig: {grpcServices: [{envoyGrpc: {clusterName: ads}}]}}",
-  );
-  if (parsed.kind !== "parsed") throw new Error(JSON.stringify(parsed));
-  deepStrictEqual(parsed.controlPlaneClusters, ["ads", "lds"]);
-});
-
 Deno.test("the bootstrap's referenced files include those that Envoy reads, but not logs or sockets", () => {
   const text = `
 admin: {access_log: [{typed_config: {path: /var/log/admin}}], address: {pipe: {path: /run/admin.sock}}}

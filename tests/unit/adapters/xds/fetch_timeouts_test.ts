@@ -1,51 +1,49 @@
 import assert from "node:assert/strict";
+import type { DeclaredSubscription } from "../../../../lib/adapters/xds/config_sources.ts";
 import { addInitialFetchTimeRemaining } from "../../../../lib/adapters/xds/fetch_timeouts.ts";
+import { buildHiddenSubscription } from "../../../../lib/adapters/xds/subscriptions.ts";
+import type { XdsType } from "../../../../lib/core/model/xds.ts";
 
-const names = ["cluster_manager.cds", "listener_manager.lds", "http.a.rds.b"] as const;
-const adsConfigSource = (timeout?: string) => ({ ads: {}, initial_fetch_timeout: timeout });
-
-function computeFetchDeadlines(
-  updateTimeBySubscription: Partial<Record<string, number>>,
-  listenerConfigDump: unknown,
-  lds = adsConfigSource("30s"),
+/** Returns the deadline of each pending subscription of an Envoy that started at 1 s, in Unix seconds. */
+function computeDeadlines(
+  acceptedAtS: Partial<Record<XdsType, number | "pending">>,
+  { ldsTimeoutMs = 30_000, declared = [] as readonly DeclaredSubscription[] } = {},
 ) {
-  const dynamic_resources = { ads_config: { api_type: "GRPC" }, lds_config: lds, cds_config: adsConfigSource() };
-  return addInitialFetchTimeRemaining({
-    subscriptions: names.map((name) => ({
-      name,
-      hasAcceptedUpdate: name in updateTimeBySubscription,
-      accepted: 0,
-      rejected: 0,
-    })),
-    updatedAt: (name) => updateTimeBySubscription[name] ?? 0,
-    startedAt: 1_000,
-    now: 5_000,
-    sources: JSON.stringify({ configs: [{ bootstrap: { dynamic_resources } }] }),
-    listeners: listenerConfigDump === undefined ? undefined : JSON.stringify({ configs: [listenerConfigDump] }),
-  }).map(({ givesUp }) => givesUp);
+  const subscriptions = addInitialFetchTimeRemaining({
+    subscriptions: Object.entries(acceptedAtS).map(([type, atS]) =>
+      buildHiddenSubscription(type as XdsType, "a", atS === "pending" ? undefined : atS * 1_000)
+    ),
+    settings: {
+      lds: { fetchTimeoutMs: ldsTimeoutMs, isDelta: false },
+      cds: { fetchTimeoutMs: 15_000, isDelta: false },
+    },
+    declared,
+    startedAtMs: 1_000,
+    nowMs: 0,
+  });
+  return Object.fromEntries(
+    subscriptions.flatMap(({ type, givesUp }) => givesUp ? [[type, givesUp.inMs / 1_000]] : []),
+  );
 }
 
 Deno.test("each xDS fetch timeout counts from when Envoy subscribes: clusters, then listeners, then routes", () => {
-  assert.deepEqual(computeFetchDeadlines({}, undefined), [{ inMs: 11_000, ofMs: 15_000 }, {
-    inMs: 26_000,
-    ofMs: 30_000,
-  }, undefined]);
-  const listener = {
-    warming_state: {
-      listener: { filter: [{ rds: { config_source: adsConfigSource("2s") } }, { sds_config: adsConfigSource() }] },
-    },
-  };
-  const updated = { [names[0]]: 2_000, [names[1]]: 4_000 };
-  assert.deepEqual(computeFetchDeadlines(updated, listener), [undefined, undefined, { inMs: 1_000, ofMs: 2_000 }]);
+  assert.deepEqual(computeDeadlines({ CDS: "pending", LDS: "pending" }), { CDS: 16, LDS: 46 });
+  assert.deepEqual(computeDeadlines({ CDS: 2, LDS: "pending" }), { LDS: 32 });
+  const declared = [{ type: "RDS", resource: "a", declaredIn: "listener", fetchTimeoutMs: 2_000 }] as const;
+  assert.deepEqual(computeDeadlines({ CDS: 2, LDS: 4, RDS: "pending" }, { declared }), { RDS: 6 });
+});
+
+Deno.test("the timeout for listeners does not run while Envoy still waits for endpoints", () => {
+  assert.deepEqual(computeDeadlines({ CDS: 2, EDS: "pending", LDS: "pending" }), { EDS: 17, LDS: 47 });
+  assert.deepEqual(computeDeadlines({ CDS: 2, EDS: 9, LDS: "pending" }), { LDS: 39 });
+});
+
+Deno.test("the routes of a static listener have a deadline without LDS", () => {
+  const declared = [{ type: "RDS", resource: "a", declaredIn: "listener", fetchTimeoutMs: 2_000 }] as const;
+  assert.deepEqual(computeDeadlines({ RDS: "pending" }, { declared }), { RDS: 3 });
 });
 
 Deno.test("a fetch timeout of 0s means no deadline, and routes use the LDS timeout if their own is unknown", () => {
-  assert.deepEqual(computeFetchDeadlines({ [names[0]]: 2_000 }, undefined, adsConfigSource("0s")), [
-    undefined,
-    undefined,
-    undefined,
-  ]);
-  const updated = { [names[0]]: 2_000, [names[1]]: 4_000 };
-  assert.deepEqual(computeFetchDeadlines(updated, undefined)[2], { inMs: 29_000, ofMs: 30_000 });
-  assert.deepEqual(computeFetchDeadlines(updated, undefined, adsConfigSource("0s"))[2], undefined);
+  assert.deepEqual(computeDeadlines({ CDS: 2, LDS: "pending", RDS: "pending" }, { ldsTimeoutMs: Infinity }), {});
+  assert.deepEqual(computeDeadlines({ CDS: 2, LDS: 4, RDS: "pending" }), { RDS: 34 });
 });

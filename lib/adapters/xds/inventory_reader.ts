@@ -1,0 +1,240 @@
+/**
+ * Reads an Envoy's inventory: its listeners, clusters, xDS subscriptions and control plane connection. Statistics are
+ * the cheapest source. What a `stats_matcher` hides is read from /listeners, /clusters and /config_dump instead.
+ *
+ * @module
+ */
+
+import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
+import type { Inventory } from "../../core/model/event.ts";
+import type { Subscription } from "../../core/model/xds.ts";
+import type { InventoryQuery } from "../../runtime/service/ports.ts";
+import { parseConfigDump } from "./config_dump.ts";
+import {
+  findDeclaredSubscriptions,
+  findLastClusterUpdateMs,
+  FULL_DUMP_URL,
+  parseXdsSettings,
+  XDS_SETTINGS_URL,
+  type XdsSettings,
+} from "./config_sources.ts";
+import {
+  CLUSTER_STATES_URLS,
+  findListenerError,
+  LISTENER_ERRORS_URL,
+  LISTENER_STATES_URL,
+  parseClusterVersions,
+  parseDynamicListeners,
+} from "./dynamic_resources.ts";
+import { addInitialFetchTimeRemaining } from "./fetch_timeouts.ts";
+import {
+  buildHiddenSubscription,
+  hasSubscriptions,
+  parseSubscriptions,
+  toStatName,
+  UPDATE_COUNTERS_FILTER,
+  UPDATE_TIME_FILTER,
+} from "./subscriptions.ts";
+
+type Stats = ReadonlyMap<string, number>;
+
+/** Requests to one Envoy's admin interface. Each resolves to undefined if it fails. */
+export interface AdminQueries {
+  fetchBody(urlPath: string): Promise<string | undefined>;
+  fetchGauges(filter: string): Promise<Stats | undefined>;
+  /** Omits counters that were never incremented, which cuts the query to a third of the time with 1,000 listeners. */
+  fetchUsedCounters(filter: string): Promise<Stats | undefined>;
+}
+
+/** A full dump is reused for this multiple of the time that it took, so that polling does not slow a starting Envoy. */
+const DUMP_REUSE_FACTOR = 5;
+
+/** Reads the inventory of one Envoy process, and caches what is slow to read. */
+export class InventoryReader {
+  #settings: XdsSettings | undefined;
+  #declared: { readonly untilMs: number; readonly value: ReturnType<typeof parseFullDump> } | undefined;
+  /** The last result of `#readResourceStates` for each subscription, with the counters that it belongs to. */
+  readonly #resourceStates = new Map<string, { readonly key: string; readonly states: Partial<Subscription> }>();
+
+  constructor(private readonly admin: AdminQueries) {}
+
+  /** Returns the inventory, or undefined if the admin interface does not respond or does not allow these requests. */
+  async read({ ageMs, isThorough }: InventoryQuery = {}): Promise<Inventory | undefined> {
+    const startedAtMs = Date.now() - (ageMs ?? 0);
+    const dump = this.#settings === undefined ? await this.#fetchDump(XDS_SETTINGS_URL) : undefined;
+    const settings = this.#settings ??= dump && parseXdsSettings(dump);
+    const gauges = await this.admin.fetchGauges(buildGaugeFilter(settings));
+    if (gauges === undefined) return undefined;
+    const listeners = gauges.get("listener_manager.total_listeners_active") ??
+      (settings && countListeners(await this.admin.fetchBody("/listeners?format=json")));
+    const counters = hasSubscriptions(gauges) ? await this.admin.fetchUsedCounters(UPDATE_COUNTERS_FILTER) : new Map();
+    if (listeners === undefined || counters === undefined) return undefined;
+    const needsFullDump = ageMs !== undefined || (isThorough === true && settings?.hasStatsMatcher === true);
+    const full = needsFullDump ? await this.#readFullDump() : undefined;
+    const known = addHiddenSubscriptions(parseSubscriptions(gauges, counters), settings, full);
+    const subscriptions: Subscription[] = [];
+    for (const one of known) {
+      const detailed = await this.#addResourceStates(one, settings);
+      if (detailed === undefined) return undefined;
+      subscriptions.push(detailed);
+    }
+    const controlPlaneConnected = await this.#isControlPlaneConnected(gauges, settings);
+    const clusters = gauges.get("cluster_manager.active_clusters");
+    const found = {
+      listeners,
+      ...(clusters !== undefined && { clusters }),
+      ...(controlPlaneConnected !== undefined && { controlPlaneConnected }),
+    };
+    if (subscriptions.length === 0 && settings?.cds === undefined) return found;
+    if (ageMs === undefined) return { ...found, subscriptions };
+    const state = { subscriptions, settings, declared: full?.declared ?? [], startedAtMs, nowMs: Date.now() };
+    return { ...found, subscriptions: addInitialFetchTimeRemaining(state) };
+  }
+
+  async #fetchDump(urlPath: string): Promise<readonly JsonObject[] | undefined> {
+    return parseConfigDump(await this.admin.fetchBody(urlPath));
+  }
+
+  async #readFullDump(): Promise<ReturnType<typeof parseFullDump>> {
+    const beganAtMs = performance.now();
+    if (this.#declared !== undefined && beganAtMs < this.#declared.untilMs) return this.#declared.value;
+    const value = parseFullDump(await this.#fetchDump(FULL_DUMP_URL));
+    const nowMs = performance.now();
+    this.#declared = { untilMs: nowMs + DUMP_REUSE_FACTOR * (nowMs - beganAtMs), value };
+    return value;
+  }
+
+  /**
+   * Adds what /config_dump says about the resources of an LDS or CDS subscription, if that is needed to follow a
+   * rejection. Returns undefined if the state of the subscription is unknown, or inconsistent with its counters.
+   */
+  async #addResourceStates(read: Subscription, settings: XdsSettings | undefined): Promise<Subscription | undefined> {
+    const subscription: Subscription = isDelta(read, settings) ? { ...read, isDelta: true } : read;
+    const { name, type, updates, acceptedAtMs } = subscription;
+    if (type !== "LDS" && !(type === "CDS" && subscription.isDelta)) return subscription;
+    if (updates === undefined) {
+      const states = type === "LDS" ? await this.#readResourceStates(subscription) : {};
+      return states && { ...subscription, ...states };
+    }
+    if (updates.rejected === 0) return subscription;
+    // Read the dump once per update, because it is slow with many resources.
+    const key = `${acceptedAtMs} ${updates.rejected}`;
+    const cached = this.#resourceStates.get(name);
+    if (cached?.key === key) return { ...subscription, ...cached.states };
+    const states = await this.#readResourceStates(subscription);
+    if (states === undefined) return subscription;
+    // An update that shows in the dump before it shows in the counters would be taken for a revert at the next poll.
+    const gauge = `${name}.update_time`;
+    const latestMs = (await this.admin.fetchGauges(`^${gauge}$`))?.get(gauge);
+    if (subscription.isDelta && latestMs !== (acceptedAtMs ?? 0)) return undefined;
+    this.#resourceStates.set(name, { key, states });
+    return { ...subscription, ...states };
+  }
+
+  async #readResourceStates({ type, isDelta, updates }: Subscription): Promise<Partial<Subscription> | undefined> {
+    if (type === "CDS") {
+      const dumps = await Promise.all(CLUSTER_STATES_URLS.map((url) => this.#fetchDump(url)));
+      return dumps.every((one) => one !== undefined) ? { versions: parseClusterVersions(dumps.flat()) } : undefined;
+    }
+    const dump = await this.#fetchDump(LISTENER_STATES_URL);
+    if (dump === undefined) return undefined;
+    const { versions, lastUpdatedMs, rejectedNames } = parseDynamicListeners(dump);
+    return {
+      ...(isDelta && { versions }),
+      ...(updates === undefined && { acceptedAtMs: lastUpdatedMs }),
+      rejectedNames,
+      why: rejectedNames && findListenerError(await this.#fetchDump(LISTENER_ERRORS_URL) ?? dump),
+    };
+  }
+
+  /** Returns undefined if Envoy has no gRPC control plane, or if the state of the connection cannot be seen. */
+  async #isControlPlaneConnected(gauges: Stats, settings: XdsSettings | undefined): Promise<boolean | undefined> {
+    const state = gauges.get("control_plane.connected_state");
+    if (state === 0) return false;
+    // Envoy sets `connected_state` when it opens the stream, so for an unreachable host it is 1 during every connect
+    // timeout (1.38 to 1.40). A stream is connected only once it counts as an active request of its cluster.
+    const streams = settings?.grpcStreams.filter((clusters) => clusters.length > 0) ?? [];
+    const sum = (clusters: readonly string[], gauge: string) => {
+      const values = clusters.map((name) => gauges.get(`cluster.${toStatName(name)}.${gauge}`));
+      return values.every((one) => one !== undefined) ? values.reduce((total, one) => total + one, 0) : undefined;
+    };
+    let isKnown = state !== undefined;
+    for (const clusters of streams) {
+      const pending = sum(clusters, "upstream_rq_pending_active");
+      // If Envoy reports a connection and nothing is pending, it is connected.
+      if (state !== undefined && pending === 0) continue;
+      const active = sum(clusters, "upstream_rq_active") ??
+        countActiveRequests(await this.admin.fetchBody(buildClustersUrl(clusters)), clusters);
+      if (active === 0) return false;
+      isKnown ||= active !== undefined;
+    }
+    return isKnown ? true : undefined;
+  }
+}
+
+function parseFullDump(dump: readonly JsonObject[] | undefined) {
+  return dump && { declared: findDeclaredSubscriptions(dump), clustersUpdatedAtMs: findLastClusterUpdateMs(dump) };
+}
+
+/** Adds the subscriptions that Envoy's configuration has but its statistics do not show. */
+function addHiddenSubscriptions(
+  visible: readonly Subscription[],
+  settings: XdsSettings | undefined,
+  full: ReturnType<typeof parseFullDump>,
+): readonly Subscription[] {
+  if (settings?.hasStatsMatcher !== true) return visible;
+  const configured = [
+    ...(settings.lds ? [buildHiddenSubscription("LDS", "")] : []),
+    ...(settings.cds && full ? [buildHiddenSubscription("CDS", "", full.clustersUpdatedAtMs)] : []),
+    ...(full?.declared ?? []).map((one) => buildHiddenSubscription(one.type, one.resource, one.acceptedAtMs)),
+  ];
+  const hidden = new Map(configured.map((one) => [`${one.type} ${one.resource}`, one]));
+  for (const { type, resource } of visible) hidden.delete(`${type} ${resource}`);
+  return [...visible, ...hidden.values()];
+}
+
+function isDelta({ type }: Subscription, settings: XdsSettings | undefined): boolean {
+  if (type === "CDS") return settings?.cds?.isDelta === true;
+  // Scoped routes name their source in a listener. It is nearly always the one that the listener came from.
+  if (type === "LDS" || type === "SRDS") return settings?.lds?.isDelta === true;
+  return type === "VHDS" || type === "LEDS";
+}
+
+function buildGaugeFilter(settings: XdsSettings | undefined): string {
+  const clusters = (settings?.grpcStreams.flat() ?? []).map((name) => escapeRegex(toStatName(name)));
+  const gauges = [
+    "control_plane\\.connected_state",
+    "listener_manager\\.total_listeners_active",
+    "cluster_manager\\.active_clusters",
+    UPDATE_TIME_FILTER,
+    ...(clusters.length === 0 ? [] : [`cluster\\.(${clusters.join("|")})\\.upstream_rq_(pending_)?active`]),
+  ];
+  return `^(${gauges.join("|")})$`;
+}
+
+function buildClustersUrl(clusters: readonly string[]): string {
+  return `/clusters?format=json&filter=${encodeURIComponent(`^(${clusters.map(escapeRegex).join("|")})$`)}`;
+}
+
+function escapeRegex(text: string): string {
+  return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+}
+
+function countListeners(body: string | undefined): number | undefined {
+  return parseList(body, "listener_statuses")?.length;
+}
+
+/** Sums the clusters' active requests in a /clusters response. No `stats_matcher` applies to these per-host gauges. */
+function countActiveRequests(body: string | undefined, clusters: readonly string[]): number | undefined {
+  return parseList(body, "cluster_statuses")?.filter(({ name }) => clusters.includes(String(name)))
+    .flatMap((cluster) => asObjectList(cluster.host_statuses)).flatMap((host) => asObjectList(host.stats))
+    .filter(({ name }) => name === "rq_active").reduce((total, { value }) => total + Number(value ?? 0), 0);
+}
+
+function parseList(body: string | undefined, field: string): readonly JsonObject[] | undefined {
+  try {
+    return asObjectList(asJsonObject(JSON.parse(body ?? ""))?.[field]);
+  } catch {
+    return undefined;
+  }
+}

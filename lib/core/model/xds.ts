@@ -1,0 +1,72 @@
+/**
+ * Types for an Envoy's xDS subscriptions and the updates that it has rejected.
+ *
+ * @module
+ */
+
+/** A discovery service, by Envoy's abbreviation. `other` stands for those that this version of epochd does not know. */
+export type XdsType = "LDS" | "CDS" | "RDS" | "SRDS" | "VHDS" | "EDS" | "LEDS" | "SDS" | "ECDS" | "RTDS" | "other";
+
+/** An xDS subscription, over any transport: gRPC, REST or a file. */
+export interface Subscription {
+  /** Its prefix in Envoy's statistics, for example `listener_manager.lds` or `http.ingress.rds.routes`. */
+  readonly name: string;
+  readonly type: XdsType;
+  /** The name of the subscribed resource. Empty for LDS and CDS, which subscribe to all resources. */
+  readonly resource: string;
+  /** When this epoch last accepted an update, in Unix milliseconds. Absent until the first one. */
+  readonly acceptedAtMs?: number;
+  /** Absent if a `stats_matcher` hides the counters. */
+  readonly updates?: UpdateCounts;
+  /** Set if the subscription covers many resources and each update carries only the changed ones (delta xDS). */
+  readonly isDelta?: true;
+  /** For a delta subscription that has rejected an update: the loaded resources. Absent if they are unknown. */
+  readonly versions?: ResourceVersions;
+  /** The resources that were rejected in the latest update. Envoy reports them for listeners only. */
+  readonly rejectedNames?: readonly string[];
+  /** Envoy's error message for the first of `rejectedNames`. */
+  readonly why?: string;
+  /**
+   * For a starting Envoy: the time left until it serves without this resource, and its whole `initial_fetch_timeout`.
+   */
+  readonly givesUp?: { readonly inMs: number; readonly ofMs: number };
+}
+
+/** The update counters of a subscription. During a drain, Envoy adds the predecessor's increments to them. */
+export interface UpdateCounts {
+  readonly accepted: number;
+  /** Over gRPC, one invalid resource counts as a rejection in every subscription of its type (Envoy 1.38 to 1.40). */
+  readonly rejected: number;
+  /** Update attempts without a counted outcome. With delta xDS, this grows only where the invalid resource belongs. */
+  readonly aborted: number;
+}
+
+/** Maps resource names to an opaque value that changes whenever Envoy loads different content. */
+export type ResourceVersions = Readonly<Record<string, string>>;
+
+/** A rejected update that still stands: Envoy serves an older version, which a new epoch could not fetch. */
+export interface Rejection {
+  /** The name of the subscription. */
+  readonly subscription: string;
+  /** The subscription's `acceptedAtMs` when this record was last updated. */
+  readonly acceptedAtMs?: number;
+  readonly why?: string;
+  /** For a delta subscription: which resources may be the rejected ones. Absent if its resources are unknown. */
+  readonly suspects?: Suspects;
+}
+
+/** The resources of a delta subscription whose latest version Envoy may have rejected. */
+export interface Suspects {
+  readonly names: readonly string[];
+  /** How many of them can have been rejected at most. */
+  readonly count: number;
+  /** All resources of the subscription when this record was last updated. */
+  readonly versions: ResourceVersions;
+}
+
+/** What a supervisor publishes about its epoch's rejected updates, because only it has the history of the counters. */
+export interface RejectionRecord {
+  readonly rejections: readonly Rejection[];
+  /** The sum of the rejection counters at its last poll. A higher sum means that the record is out of date. */
+  readonly rejectedUpdates: number;
+}
