@@ -369,7 +369,8 @@ export const serviceFields = {
     placeholder: "POLICY",
   }),
   on_crash: defineField(z.prefault(oneOf("exit", "restart"), "exit"), {
-    description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
+    description:
+      "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0. An Envoy that quits on request has not crashed",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",

@@ -44,6 +44,15 @@ property("a stop while an epoch serves exits with code 0", scenarioWithoutStops,
   );
 });
 
+property("the service stops by itself with code 0 only if an Envoy was signalled from outside", anyScenario, {
+  runs: 400,
+}, (scenario) => {
+  const world = runScenario(scenario, SETTLE_MS);
+  const hasQuit = factsOfKind(world, "stop_requested").some(({ source }) => source.includes("/quitquitquit"));
+  const wasAsked = scenario.actions.some((timed) => JSON.stringify(timed).includes('"signal":"SIGTERM"'));
+  assert.ok(wasAsked || !hasQuit);
+});
+
 function isFatalCrash(fact: Fact): boolean {
   return fact.kind === "serving_epoch_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
 }

@@ -6,7 +6,7 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Child, Epoch, Exit } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Event, StandInEnd } from "../model/event.ts";
 import type { StandIn } from "../model/envoys.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -38,9 +38,8 @@ export function startStandInIfParentExitedEarly(
   // epochd itself terminated the predecessor early, so the stand-in process that answers in its place is already
   // running.
   if (now?.early === "needed" && now.epoch === epoch && now.step.kind !== "ending") return;
-  const isOrderly = exit.code === 0 && exit.signal === undefined;
   const atMs = parentShutdownDueAtMs(b, successor);
-  const isEarly = isOrderly
+  const isEarly = isCleanExit(exit)
     ? !mayHaveSentTerminate && b.nowMs < atMs - EXIT_TIME_TOLERANCE_MS
     : b.nowMs < atMs + EXIT_TIME_TOLERANCE_MS;
   if (isEarly) startStandIn(b, epoch, successor);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Epoch, Exit } from "../model/epoch.ts";
+import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
@@ -26,9 +26,11 @@ import {
   failBeforeSpawn,
   finishFailedHandoffFromAdminResponse,
   killSuccessor,
+  lostAdminState,
   onSharedMemoryRepaired,
   onSuccessorReaped,
 } from "./failure.ts";
+import { stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
@@ -348,6 +350,10 @@ export function onSuccessorLive(
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
+    if (isCleanExit(exit) && !mayHaveBeenReplaced(b, phase, exit)) {
+      b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
+      return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
+    }
     // The serving epoch has exited. A successor that has not attached yet may still start on its own
     // (--skip-hot-restart-on-no-parent).
     if (step.kind === "initialising" && step.lastResponse === undefined) {
@@ -371,6 +377,19 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     b.report(buildEpochExitedFact(b, step.child, exit, "child"));
     onSuccessorReaped(b, phase, step, exit);
   }
+}
+
+/**
+ * Whether the serving epoch's clean exit may be the regular end of a hot restart, rather than a request to quit. Such a
+ * request may also have gone to the successor, which passes it on to its parent.
+ */
+function mayHaveBeenReplaced(b: StepBuilder, { step, health }: Replacing, exit: Exit): boolean {
+  if (step.kind === "initialising") return inferChildLiveTimeFromParentExit(b, step, exit) !== undefined;
+  if (step.kind === "ending") {
+    return inferChildLiveTimeFromParentExit(b, { child: step.child, lastResponse: undefined }, exit) !== undefined;
+  }
+  // A successor that epochd did not start may have taken the admin endpoint.
+  return lostAdminState(health) !== undefined;
 }
 
 /** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */

@@ -158,7 +158,7 @@ export function startEpochAfterSuccessorCleanup(b: StepBuilder, goal: StartGoal)
  */
 export function inferChildLiveTimeFromParentExit(
   b: StepBuilder,
-  { child, lastResponse }: InitialisingChild,
+  { child, lastResponse }: Pick<InitialisingChild, "child" | "lastResponse">,
   exit: Exit,
 ): number | undefined {
   const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);

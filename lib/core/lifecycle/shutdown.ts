@@ -6,7 +6,7 @@
  */
 
 import { standbyPreflightAttempt } from "../model/peer_phases.ts";
-import type { Epoch, Exit } from "../model/epoch.ts";
+import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Connections, Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { ExitCode, Role } from "../model/fact.ts";
@@ -83,6 +83,28 @@ export function onStopRequested(b: StepBuilder, source: string): void {
   });
 }
 
+const QUIT_SOURCE = "/quitquitquit or a signal to Envoy";
+
+/**
+ * Stops the service with exit code 0, because someone asked Envoy itself to quit. That is not a crash, so `on_crash`
+ * does not apply. Nothing is drained: an Envoy that quits also tells its parent to terminate (1.38.3 to 1.40.0).
+ *
+ * The caller must have ruled out that a successor's Terminate caused the exit, which also gives exit code 0.
+ *
+ * @param remaining The starting child and the serving epoch, if they have not exited.
+ */
+export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "child" | "newest"> = NO_ENVOYS): void {
+  const { phase } = b.state;
+  b.report({ kind: "stop_requested", source: QUIT_SOURCE, times: 1 });
+  abandonColdRestart(b, phase, "stopping");
+  if (phase.kind === "replacing") {
+    if (phase.step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: phase.step.attempt });
+    reportHandoffFailedAndRevertBinary(b, phase, refusal("stopping", "Envoy was asked to quit"));
+  }
+  const reason = `stopped by ${QUIT_SOURCE}`;
+  enterStopping(b, { kind: "stopping", exitCode: 0, reason, times: 0, ...remaining, step: { kind: "ending_child" } });
+}
+
 /** Enters the `stopping` phase. A starting child is killed first, since it may be attached to the serving epoch. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
@@ -95,8 +117,9 @@ export function enterStopping(b: StepBuilder, stopping: Stopping): void {
 }
 
 function continueShutdownWithoutStartingChild(b: StepBuilder, phase: Stopping): void {
-  const isDrained = phase.times > 1 || phase.exitCode !== 0;
-  if (isDrained) return terminateNextEnvoy(b, phase);
+  // Only the first stop signal and a cold restart drain. A crash, a quit and a repeated signal do not.
+  const shouldDrain = phase.times === 1 || phase.after !== undefined;
+  if (!shouldDrain) return terminateNextEnvoy(b, phase);
   const last = nextToTerminate(b, phase)?.epoch;
   if (!b.settings.crossPod || last === undefined) return beginShutdownDrain(b, phase);
   b.setPhase({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, hasReportedWait: false } });
@@ -365,6 +388,8 @@ function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: E
   }
   if (attempt !== phase.newest?.attempt) return;
   b.report(buildEpochExitedFact(b, phase.newest, exit, "newest"));
+  // The epoch exited during the drain of a cold restart, before epochd signalled it. Do not start the new one.
+  if (phase.after !== undefined && phase.step.kind !== "terminating" && isCleanExit(exit)) return stopAfterEnvoyQuit(b);
   const rest = { ...phase, newest: undefined };
   b.setPhase(rest);
   // Wait for the child that is being killed: it may still be attached to the predecessor.

@@ -48,9 +48,14 @@ export interface Exit {
   readonly why?: string;
 }
 
+/** Whether the exit code is 0. Envoy exits so after /quitquitquit, SIGTERM, SIGINT or its successor's Terminate. */
+export function isCleanExit({ code, signal }: Exit): boolean {
+  return code === 0 && signal === undefined;
+}
+
 /** Whether an exit may have been a clean one: exit code 0, or an unknown status. */
-export function mayBeCleanExit({ code, signal }: Exit): boolean {
-  return (code === 0 && signal === undefined) || code === "unknown";
+export function mayBeCleanExit(exit: Exit): boolean {
+  return isCleanExit(exit) || exit.code === "unknown";
 }
 
 /** Formats an exit status, for example `exit code 1` or `killed by SIGSEGV`, followed by its cause if known. */

@@ -188,6 +188,7 @@ export interface Stopping {
   readonly kind: "stopping";
   readonly exitCode: ExitCode;
   readonly reason: string;
+  /** Number of stop signals received. 0 if the stop has another cause. */
   readonly times: number;
   /** A child that is not LIVE. It is killed first, so that no Envoy has an attached successor. */
   readonly child: Child | undefined;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Exit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Exit, isCleanExit, mayBeCleanExit } from "../model/epoch.ts";
 import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import {
   listenerProblem,
@@ -25,7 +25,9 @@ import {
 } from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
-import { scheduleAdminRecovery } from "../handoff/failure.ts";
+import { lostAdminState, scheduleAdminRecovery } from "../handoff/failure.ts";
+import { stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
+import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { failTakeoverAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
@@ -76,6 +78,13 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
 function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void {
   const { epoch, rejoins = 0 } = phase;
   const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
+  // A successor that epochd does not know of also makes its parent exit cleanly. It may be a peer's, which the
+  // `superseded` phase checks, or one that was started by hand and has taken the admin endpoint.
+  const mayHavePeerSuccessor = b.settings.crossPod && predecessor === undefined && peerEpoch === undefined;
+  if (isCleanExit(exit) && !mayHavePeerSuccessor && lostAdminState(phase.health) === undefined) {
+    b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
+    return stopAfterEnvoyQuit(b);
+  }
   if (!b.settings.crossPod || predecessor !== undefined) return onServingEpochDied(b, epoch, exit);
   const takeover = peerEpoch?.takeover;
   if (takeover?.isPeerStopping === false && b.settings.slot?.failover === true) {
