@@ -16,10 +16,8 @@ services:
     entrypoint: [/opt/epochd/epochd, envoy]
     command: [-c, /etc/envoy/envoy.yaml]
     environment:
-      # These let `docker compose exec envoy epochd` find the executable and the API socket.
+      # Lets `docker compose exec envoy epochd` find the executable.
       PATH: /opt/epochd:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-      EPOCHD_API_SOCKET: /tmp/epochd/api.sock
-      EPOCHD_STATE_DIR: /tmp/epochd/state
       # Stores binaries from `epochd push`. They are lost when the container is removed.
       EPOCHD_BINARY_DIR: /tmp/epochd/slots
       EPOCHD_ON_STOP: drain

@@ -6,6 +6,7 @@
 
 import { dirname } from "node:path";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
+import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
 import { queryActiveAndDrainingConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
@@ -132,7 +133,9 @@ export function createServiceAdapters(
     isShared: config.crossPod,
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
-  const snapshots = new Snapshots(config.stateDir, { isShared: config.crossPod });
+  // No part of a bootstrap that came through a pipe may reach the state directory, which may be on a disk.
+  const bootstrapDir = getPipedBootstrapDir(config.envoyConfig) ?? config.stateDir;
+  const snapshots = new Snapshots(bootstrapDir, { isShared: config.crossPod });
   const slots = config.binaryDir === undefined ? undefined : new FileBinaryStore(config.binaryDir, () => ({
     publicKeys: config.binaryPublicKeys,
     maxBytes: MAX_BINARY_BYTES,
@@ -199,7 +202,7 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const lastMessages = new LastMessages(config.stateDir, (plan) => preflight.getValidatedEnvoyFlags(plan));
+  const lastMessages = new LastMessages(bootstrapDir, (plan) => preflight.getValidatedEnvoyFlags(plan));
   const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,

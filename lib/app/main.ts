@@ -53,7 +53,11 @@ export async function main(args: readonly string[], terminal: Terminal = createS
       terminal.err(`error: write the output: ${error.message}\n`);
       return exitCode.refused;
     }
-    if (!(error instanceof CommanderError)) throw error;
+    if (!(error instanceof CommanderError)) {
+      if (!(error instanceof (await import("../cli/options.ts")).AmbiguousSupervisorError)) throw error;
+      terminal.err(`error: ${error.message}\n`);
+      return exitCode.usage;
+    }
     if (error.exitCode === 0) return exitCode.ok;
     if (error.code !== "commander.help") terminal.err("run epochd --help or epochd COMMAND --help for usage\n");
     return exitCode.usage;

@@ -12,6 +12,7 @@ import { installSignalHandlers } from "../adapters/system/signals.ts";
 import { createPredecessorAliveCheck } from "../adapters/peers/successor_supervisor.ts";
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/processes/proc_stat.ts";
+import type { ChosenBaseId } from "../cli/run_options.ts";
 import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
@@ -46,9 +47,9 @@ type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
 /**
  * Runs the supervisor and resolves to its exit code. The code is 2 if a directory or ready marker is unusable.
  *
- * @param chosenBaseId The base ID selected by `--base-id auto`, if any.
+ * @param chosen The base ID that epochd selected, if any.
  */
-export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number): Promise<number> {
+export async function runSupervisor(loaded: ValidConfig, chosen?: ChosenBaseId): Promise<number> {
   const { config } = loaded;
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findLogPathOwnerProblem);
   const logFileProblem = logFile?.open();
@@ -68,7 +69,7 @@ export async function runSupervisor(loaded: ValidConfig, chosenBaseId?: number):
   if (config.configPath !== undefined) {
     log.supervisor({ kind: "config_loaded", path: config.configPath, services: names });
   }
-  if (chosenBaseId !== undefined) log.supervisor({ kind: "base_id_chosen", baseId: chosenBaseId });
+  if (chosen !== undefined) log.supervisor({ kind: "base_id_chosen", ...chosen });
   const code = await superviseServices(loaded, log, () => logFile?.reopen());
   log.supervisor({ kind: "supervisor_exited", exitCode: code });
   await log.flush(FLUSH_TIMEOUT_MS);

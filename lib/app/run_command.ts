@@ -5,10 +5,16 @@
  */
 
 import type { Command } from "commander";
+import { copyBootstrapIfPiped } from "../adapters/bootstrap/piped_bootstrap.ts";
+import { removeDefaultPaths } from "../adapters/files/default_paths.ts";
+import { createPredecessorAliveCheck } from "../adapters/peers/successor_supervisor.ts";
+import { resolveFromStartDirectory } from "../base/start_directory.ts";
 import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";
 import { type ConfigFromFlags, getFlagValues, loadConfigFromFlags } from "../cli/run_options.ts";
-import { formatProblem } from "../config/rules/problem.ts";
+import { flagToEnvVarName, type FlagValues } from "../config/fields/flags.ts";
+import type { LoadedConfig } from "../config/load.ts";
+import { formatProblem, formatProblemValue } from "../config/rules/problem.ts";
 import { sanitiseLine } from "../observe/format.ts";
 
 export const runExamples = `
@@ -24,15 +30,42 @@ Exit codes: 0 epochd or Envoy was asked to stop, 1 the serving epoch crashed, 2 
 
 /** Runs `epochd run` with the parsed flags and resolves to the exit code. */
 export async function loadConfigAndRunSupervisor(command: Command, terminal: Terminal): Promise<number> {
-  return await runSupervisorIfConfigValid(
-    await loadConfigFromFlags(getFlagValues(command), Deno.env.toObject()),
-    terminal,
-  );
+  const piped = await replacePipeWithCopy(getFlagValues(command), "--envoy-config");
+  const config = piped.kind === "refused"
+    ? { loaded: piped }
+    : await loadConfigFromFlags(piped.flags, Deno.env.toObject());
+  return await runSupervisorIfConfigValid(config, terminal);
+}
+
+/**
+ * If the bootstrap is a pipe, reads it and returns flags that name its copy in memory. Otherwise returns `flags`.
+ *
+ * @param flagName The spelling of `--envoy-config` for an error message.
+ */
+export async function replacePipeWithCopy<Flags extends FlagValues>(
+  flags: Flags,
+  flagName: string,
+): Promise<{ readonly kind: "ok"; readonly flags: Flags } | Extract<LoadedConfig, { kind: "refused" }>> {
+  const variable = flagToEnvVarName("envoy-config");
+  const path = flags["envoy-config"] ?? Deno.env.get(variable);
+  if (typeof path !== "string" || path === "") return { kind: "ok", flags };
+  const isUpgradeSuccessor = createPredecessorAliveCheck() !== undefined;
+  const copy = await copyBootstrapIfPiped(resolveFromStartDirectory(path), { isUpgradeSuccessor });
+  switch (copy.kind) {
+    case "not_a_pipe":
+      return { kind: "ok", flags };
+    case "copied":
+      return { kind: "ok", flags: { ...flags, "envoy-config": copy.path } };
+    case "failed": {
+      const where = "envoy-config" in flags ? flagName : variable;
+      return { kind: "refused", problems: [{ where, value: formatProblemValue(path), expected: copy.problem }] };
+    }
+  }
 }
 
 /** Prints the configuration's problems, or runs the supervisor if there are none. Resolves to the exit code. */
 export async function runSupervisorIfConfigValid(
-  { loaded, chosenBaseId }: ConfigFromFlags,
+  { loaded, chosen }: ConfigFromFlags,
   terminal: Terminal,
 ): Promise<number> {
   if (loaded.kind === "refused") {
@@ -40,9 +73,12 @@ export async function runSupervisorIfConfigValid(
     return exitCode.usage;
   }
   const { runSupervisor } = await import("./run.ts");
-  const code = await runSupervisor(loaded, chosenBaseId);
-  if (chosenBaseId !== undefined) {
-    await (await import("../adapters/envoy/free_base_id.ts")).removeSharedMemoryIfUnused(chosenBaseId);
+  const code = await runSupervisor(loaded, chosen);
+  // No later run will reuse a random base ID.
+  if (chosen?.why === "auto") {
+    await (await import("../adapters/envoy/free_base_id.ts")).removeSharedMemoryIfUnused(chosen.baseId);
+    const { apiSocket, services } = loaded.config;
+    await removeDefaultPaths(chosen.baseId, [apiSocket, ...Object.values(services).map(({ stateDir }) => stateDir)]);
   }
   return code;
 }

@@ -5,7 +5,7 @@
  */
 
 import { InvalidArgumentError, Option } from "commander";
-import { defaultApiSocket, resolveApiSocket } from "../config/api_socket.ts";
+import { findDefaultApiSocket } from "../adapters/files/default_paths.ts";
 import { type Client, createApiClient } from "../api/client/client.ts";
 import { durationExamples, parseDurationMs } from "../base/duration.ts";
 
@@ -13,13 +13,28 @@ import { durationExamples, parseDurationMs } from "../base/duration.ts";
 export function apiSocketOption(): Option {
   return new Option(
     "--api-socket <FILE>",
-    `path of the supervisor's API socket (default $EPOCHD_API_SOCKET or ${defaultApiSocket})`,
+    "path of the supervisor's API socket (default $EPOCHD_API_SOCKET, else the system's or this user's supervisor)",
   );
 }
 
-/** Returns the API socket's path from --api-socket, EPOCHD_API_SOCKET or the default. */
+/** Thrown if several supervisors run and the user has not selected one. */
+export class AmbiguousSupervisorError extends Error {}
+
+/**
+ * Returns the API socket's path from --api-socket or EPOCHD_API_SOCKET, or else searches the default directories.
+ *
+ * @throws {AmbiguousSupervisorError} If the search finds several supervisors and prefers none.
+ */
 export function getApiSocketPath(options: { readonly apiSocket?: string }): string {
-  return resolveApiSocket(options.apiSocket, Deno.env.get("EPOCHD_API_SOCKET"));
+  const given = options.apiSocket ?? (Deno.env.get("EPOCHD_API_SOCKET") || undefined);
+  if (given !== undefined) return given;
+  // With an epochd.yaml, the socket's path need not contain the base id.
+  const baseId = Deno.env.get("EPOCHD_CONFIG") ? "" : Deno.env.get("EPOCHD_BASE_ID") ?? "";
+  const found = findDefaultApiSocket(/^\d{1,9}$/.test(baseId) ? Number(baseId) : undefined);
+  if (found.kind === "found") return found.path;
+  throw new AmbiguousSupervisorError(
+    `several supervisors are running; select one with --api-socket or EPOCHD_BASE_ID: ${found.paths.join(", ")}`,
+  );
 }
 
 /** Returns the --reason option, for commands that change something. */

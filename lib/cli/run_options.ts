@@ -5,6 +5,7 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { chooseDefaultPaths } from "../adapters/files/default_paths.ts";
 import type { FieldDescription, FieldGroup } from "../settings/field.ts";
 import { flagToEnvVarName, type FlagValues, runFlags, type Variables } from "../config/fields/flags.ts";
 import { type FlagDialect, type LoadedConfig, loadRunConfig } from "../config/load.ts";
@@ -55,35 +56,47 @@ export function addRunOptions(command: Command): void {
   });
 }
 
+/** A base ID that epochd selected. */
+export interface ChosenBaseId {
+  readonly baseId: number;
+  /** `auto` selects a random ID. With `zero_taken`, no ID was set and another user has the default. */
+  readonly why: "auto" | "zero_taken";
+}
+
 export interface ConfigFromFlags {
   readonly loaded: LoadedConfig;
-  /** The unused base ID that `--base-id auto` selected. */
-  readonly chosenBaseId?: number;
+  readonly chosen?: ChosenBaseId;
 }
 
-/** Loads the configuration from flags, environment variables and epochd.yaml, resolving `--base-id auto` first. */
+/** Loads the configuration from flags, environment variables and epochd.yaml, with this user's default paths. */
 export async function loadConfigFromFlags(given: FlagValues, variables: Variables): Promise<ConfigFromFlags> {
-  return await loadConfigWithBaseId(given, variables, await findFreeBaseIdIfAuto(given, variables));
+  return await loadConfigWithBaseId(given, variables, await chooseBaseId(given, variables));
 }
 
-/** Loads the configuration, using `chosenBaseId` (if defined) in place of `--base-id auto`. */
+/** Like {@link loadConfigFromFlags}, for a caller that has already called {@link chooseBaseId}. */
 export async function loadConfigWithBaseId(
   given: FlagValues,
   variables: Variables,
-  chosenBaseId: number | undefined,
+  chosen: ChosenBaseId | undefined,
   dialect?: FlagDialect,
 ): Promise<ConfigFromFlags> {
-  if (chosenBaseId === undefined) return { loaded: await loadRunConfig(given, variables, dialect) };
-  const loaded = await loadRunConfig({ ...given, "base-id": String(chosenBaseId) }, variables, dialect);
-  const problems = loaded.kind === "refused" ? [] : checkAutoBaseIdAllowed(loaded);
-  return { loaded: problems.length > 0 ? { kind: "refused", problems } : loaded, chosenBaseId };
+  const flags = chosen === undefined ? given : { ...given, "base-id": String(chosen.baseId) };
+  const loaded = await loadRunConfig(flags, variables, dialect, chooseDefaultPaths);
+  const problems = loaded.kind === "refused" || chosen?.why !== "auto" ? [] : checkAutoBaseIdAllowed(loaded);
+  return { loaded: problems.length > 0 ? { kind: "refused", problems } : loaded, chosen };
 }
 
-/** Returns an unused base ID if the base ID is set to `auto`, and otherwise undefined. */
-export async function findFreeBaseIdIfAuto(given: FlagValues, variables: Variables): Promise<number | undefined> {
-  if ((given["base-id"] ?? variables[flagToEnvVarName("base-id")]) !== "auto") return undefined;
-  const { findFreeBaseId } = await import("../adapters/envoy/free_base_id.ts");
-  return await findFreeBaseId();
+/** Flags that set the base ID, or with which it must match that of another supervisor. */
+const BASE_ID_FLAGS = ["base-id", "config", "cross-pod", "slot", "on-supervisor-death"];
+
+/** Selects a base ID for `--base-id auto`, or if none is set and this user cannot use 0. */
+export async function chooseBaseId(given: FlagValues, variables: Variables): Promise<ChosenBaseId | undefined> {
+  const read = (flag: string) => given[flag] ?? (variables[flagToEnvVarName(flag)] || undefined);
+  const isAuto = read("base-id") === "auto";
+  if (!isAuto && BASE_ID_FLAGS.some((flag) => read(flag) !== undefined)) return undefined;
+  const { findFreeBaseId, findSubstituteForBaseIdZero } = await import("../adapters/envoy/free_base_id.ts");
+  const baseId = await (isAuto ? findFreeBaseId() : findSubstituteForBaseIdZero());
+  return baseId === undefined ? undefined : { baseId, why: isAuto ? "auto" : "zero_taken" };
 }
 
 function checkAutoBaseIdAllowed({ config }: Extract<LoadedConfig, { kind: "loaded" }>): readonly Problem[] {

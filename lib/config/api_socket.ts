@@ -7,11 +7,6 @@
 
 export const defaultApiSocket = "/run/epochd/api.sock";
 
-/** Returns the API socket's path: the --api-socket value, else the EPOCHD_API_SOCKET value, else the default. */
-export function resolveApiSocket(given: string | undefined, environment: string | undefined): string {
-  return given ?? (environment === undefined || environment === "" ? defaultApiSocket : environment);
-}
-
 /** Maximum length of a unix socket path: `sun_path` has 108 bytes, including the terminating NUL. */
 const MAX_SOCKET_PATH_BYTES = 107;
 const encoder = new TextEncoder();

@@ -31,7 +31,7 @@ import {
 import { checkCrossSettingRules } from "./rules/rules.ts";
 import type { ListenConfig, RunConfig } from "./run_config.ts";
 import { type ConfigFields, configSchema, sectionFields, type SectionName, sectionNames } from "./fields/schema.ts";
-import { type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
+import { resolveStateDir, type ServiceConfig, toServiceConfig } from "../settings/service_config.ts";
 import {
   defaultServiceName,
   serviceFieldDescriptions,
@@ -47,6 +47,8 @@ export interface ConfigOrigin {
   readonly flags: readonly GivenFlag[];
   /** Defaults that replace the schema's, as set by `epochd envoy`. */
   readonly defaults?: readonly GivenFlag[];
+  /** The default state directory, if it differs from the schema's. */
+  readonly stateDir?: string;
   /** The value of PATH, used to find the Envoy binary. */
   readonly searchPath: string;
   /** The service to which per-service flags apply. Undefined if epochd.yaml defined several services at startup. */
@@ -84,14 +86,23 @@ export interface FlagDialect {
   readonly defaults: FlagValues;
 }
 
+/** The state directory and API socket to use if no setting names them. */
+export interface DefaultPaths {
+  readonly stateDir: string;
+  readonly apiSocket: string;
+}
+
 /**
  * Loads and validates the configuration at startup. Flags override environment variables, which override epochd.yaml.
  * Returns invalid input as problems instead of throwing.
+ *
+ * @param choosePaths Returns the default paths for the first service's base id. Without it, the schema's apply.
  */
 export async function loadRunConfig(
   values: FlagValues,
   variables: Variables,
   dialect?: FlagDialect,
+  choosePaths?: (baseId: number, hasConfigFile: boolean) => DefaultPaths,
 ): Promise<LoadedConfig> {
   const mistyped = findMisspelledEnvVars(variables);
   if (mistyped.length > 0) {
@@ -108,9 +119,18 @@ export async function loadRunConfig(
   if (file?.kind === "refused") return file;
   const sections = file?.sections ?? {};
   const names = Object.keys(asMapping(sections.services) ?? {});
+  const flags = collectSettingsFromFlagsAndEnv(values, variables, dialect?.names);
+  const baseId = flags.find(({ field }) => field.key === "base_id")?.value ??
+    asMapping(asMapping(sections.services)?.[names[0] ?? ""])?.base_id;
+  // An invalid base id is reported below.
+  const paths = choosePaths?.(Number.isSafeInteger(baseId) ? Number(baseId) : 0, file !== undefined);
   const origin: ConfigOrigin = {
-    flags: collectSettingsFromFlagsAndEnv(values, variables, dialect?.names),
-    defaults: collectSettingsFromFlagsAndEnv(dialect?.defaults ?? {}, {}),
+    flags,
+    defaults: collectSettingsFromFlagsAndEnv(
+      { ...(paths && { "api-socket": paths.apiSocket }), ...dialect?.defaults },
+      {},
+    ),
+    stateDir: paths?.stateDir,
     searchPath: variables.PATH ?? "",
     flagService: names.length > 1 ? undefined : names[0] ?? defaultServiceName,
     configPath,
@@ -154,7 +174,15 @@ export function validateConfigSections(
   const parsed = configSchema.safeParse(merged.raw, { jitless: true });
   const problems = [...merged.problems, ...(parsed.success ? [] : toProblems(parsed.error.issues, context))];
   if (problems.length > 0 || !parsed.success) return { kind: "refused", problems };
-  return checkAndBuildConfig(parsed.data, context.nameOf, origin, merged.given);
+  return checkAndBuildConfig(applyDefaultStateDir(parsed.data, origin), context.nameOf, origin, merged.given);
+}
+
+function applyDefaultStateDir(fields: ConfigFields, { stateDir }: ConfigOrigin): ConfigFields {
+  if (stateDir === undefined) return fields;
+  const services = Object.entries(fields.services).map(([name, service]) =>
+    [name, { ...service, state_dir: resolveStateDir(name, service, stateDir) }] as const
+  );
+  return { ...fields, services: Object.fromEntries(services) };
 }
 
 /** Returns the path of the first `__proto__` key, if any. Zod would drop such a key silently. */

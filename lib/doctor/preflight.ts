@@ -1,3 +1,4 @@
+import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
@@ -12,7 +13,7 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 
 /** Runs a handoff's preflight on the binary and the bootstrap now on disk, using a temporary state directory. */
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
-  const directory = await Deno.makeTempDir({ prefix: "epochd-doctor-" });
+  const directory = await Deno.makeTempDir({ dir: getPipedBootstrapDir(config.envoyConfig), prefix: "epochd-doctor-" });
   const binaryStore = createBinaryStore(config);
   try {
     const preflight = new EnvoyPreflight({

@@ -41,8 +41,8 @@ export function toServiceConfig(name: string, given: ServiceFields): ServiceConf
  * Returns a service's state directory. The default differs per service, because services that shared a directory would
  * prune each other's bootstrap snapshots.
  */
-export function resolveStateDir(name: string, fields: ServiceFields): string {
-  return fields.state_dir ?? (name === defaultServiceName ? defaultStateDir : `${defaultStateDir}-${name}`);
+export function resolveStateDir(name: string, fields: ServiceFields, defaultDir = defaultStateDir): string {
+  return fields.state_dir ?? (name === defaultServiceName ? defaultDir : `${defaultDir}-${name}`);
 }
 
 /**

@@ -313,7 +313,8 @@ export const serviceFields = {
     lifecycle: "static",
     staticReason: "it holds the bootstrap snapshots needed for restarts and rollbacks",
     placeholder: "DIR",
-    defaultText: `${defaultStateDir}, followed by -NAME for a service not named ${defaultServiceName}`,
+    defaultText:
+      `${defaultStateDir} or /tmp/epochd-UID/state, followed by -NAME for a service not named ${defaultServiceName}`,
   }),
   live_timeout: defineField(z.prefault(duration({ minMs: 1000 }), "60s"), {
     description: "Maximum time for a new epoch to become LIVE",

@@ -4,6 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { version } from "../../lib/base/version.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
@@ -179,4 +180,20 @@ Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort i
   assert.equal(fixture.findSupervisors().length, 1);
   assertNoFailures(await traffic.stop());
   await fixture.stop();
+});
+
+Deno.test("an upgrade keeps a bootstrap that came through a pipe", async () => {
+  await using fixture = await createUpgradeFixture();
+  const fifo = fixture.directory.at("piped.yaml");
+  execFileSync("mkfifo", [fifo]);
+  const written = Deno.writeFile(fifo, Deno.readFileSync(fixture.bootstrapPath)).then(() => Deno.remove(fifo));
+  const epochd = await fixture.start({ bootstrapPath: fifo });
+  await written;
+  const traffic = fixture.startTraffic();
+  const upgraded = await fixture.upgrade(fixture.other);
+  assert.equal(upgraded.code, 0, upgraded.stderr);
+  assert.equal((await within("the first supervisor's exit", epochd.exit)).code, 0);
+  const restarted = await epochd.command("restart", "--wait");
+  assert.equal(restarted.code, 0, restarted.stderr);
+  assertNoFailures(await traffic.stop());
 });

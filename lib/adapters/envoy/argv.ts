@@ -23,7 +23,7 @@ export interface EpochFlags {
  * @param socketPath The value of `--socket-path`, if the hot restart sockets are files instead of abstract sockets.
  */
 export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
-  const args = ["-c", bootstrapPath, "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
+  const args = ["-c", toReadablePath(bootstrapPath), "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
   if (!hasFlag(flags.userArgs, "--log-format")) args.push("--log-format", buildEpochLogFormat(epoch));
   if (socketPath !== undefined) {
     args.push("--socket-path", socketPath);
@@ -63,7 +63,7 @@ export function buildValidateArgs(flags: EpochFlags, bootstrapPath: string): str
     "--mode",
     "validate",
     "-c",
-    bootstrapPath,
+    toReadablePath(bootstrapPath),
     ...buildCommonArgs(flags),
     "-l",
     "warning",
@@ -76,6 +76,14 @@ export function buildValidateArgs(flags: EpochFlags, bootstrapPath: string): str
 /** Serializes all Envoy arguments except the epoch number and the bootstrap path, for use in cache keys. */
 export function serializeEnvoyFlags(flags: EpochFlags): string {
   return JSON.stringify([...buildCommonArgs(flags), ...flags.userArgs]);
+}
+
+/**
+ * Returns a path under which Envoy reads a snapshot in /dev/shm. Envoy 1.38.3 refuses every path in /dev except those
+ * that start with /dev/fd/, which is a link to /proc/self/fd. 1.39.3 and later also accept /dev/shm.
+ */
+function toReadablePath(path: string): string {
+  return path.startsWith("/dev/shm/") ? `/dev/fd/../root${path}` : path;
 }
 
 function buildCommonArgs(flags: EpochFlags): string[] {

@@ -38,6 +38,20 @@ export async function findFreeBaseId(
   return undefined;
 }
 
+/** Number of base ids above the automatic range, up to Envoy's largest. */
+const PER_USER_COUNT = 29_000_000;
+
+/**
+ * Returns a base id to use instead of 0 if the segment of 0 belongs to another user, whose Envoy may have exited long
+ * ago. Only root could replace that segment. The id depends only on the uid, so that a second run finds the first.
+ */
+export async function findSubstituteForBaseIdZero(paths: BaseIdOptions = {}): Promise<number | undefined> {
+  const uid = Deno.uid() ?? 0;
+  if (uid === 0) return undefined;
+  const segment = await new SharedMemory(0, paths).inspect();
+  return segment.kind === "present" && !segment.ours ? FIRST + COUNT + uid % PER_USER_COUNT : undefined;
+}
+
 /**
  * Removes the shared memory segment of an automatic base id, unless an Envoy still runs on it. Envoy never removes the
  * segment, and no later run will reuse a random id.

@@ -4,7 +4,9 @@
  * @module
  */
 
+export const SOCK_STREAM = 1;
 export const SOCK_DGRAM = 2;
+export const SOCK_NONBLOCK = 0o4000;
 export const SOCK_CLOEXEC = 0o2000000;
 
 export const ENOENT = 2;
@@ -105,6 +107,7 @@ const FUNCTIONS = {
   inotify_init1: { parameters: ["i32"], result: "i32" },
   inotify_add_watch: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   inotify_rm_watch: { parameters: ["i32", "i32"], result: "i32" },
+  access: { parameters: ["buffer", "i32"], result: "i32" },
   getxattr: { parameters: ["buffer", "buffer", "pointer", "usize"], result: "isize" },
   // libc functions that change the state of this process.
   execv: { parameters: ["buffer", "buffer"], result: "i32" },

@@ -1,11 +1,22 @@
 /**
- * Probes and reserves the names of unix datagram sockets. It calls libc directly, because Deno can neither connect such
- * a socket nor create one that a child inherits (2.6.10, 2.9.8).
+ * Probes and reserves the names of unix sockets. It calls libc directly, because Deno can neither connect a datagram
+ * socket nor create one that a child inherits (2.6.10, 2.9.8).
  *
  * @module
  */
 
-import { EACCES, ECONNREFUSED, ENOENT, ENOTDIR, errno, libc, SOCK_CLOEXEC, SOCK_DGRAM } from "./libc.ts";
+import {
+  EACCES,
+  ECONNREFUSED,
+  ENOENT,
+  ENOTDIR,
+  errno,
+  libc,
+  SOCK_CLOEXEC,
+  SOCK_DGRAM,
+  SOCK_NONBLOCK,
+  SOCK_STREAM,
+} from "./libc.ts";
 
 const AF_UNIX = 1;
 /** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
@@ -27,14 +38,16 @@ function isSocket(path: string): boolean {
   }
 }
 
-/**
- * Tests whether a socket file is in use by connecting to it. Connecting a datagram socket sends nothing to the other
- * side.
- */
-function isBound(path: string): boolean {
+/** Whether a process listens on the stream socket `path`, and this user may connect to it. Never blocks. */
+export function isListening(path: string): boolean {
+  return new TextEncoder().encode(path).length <= MAX_NAME_BYTES && isBound(path, SOCK_STREAM | SOCK_NONBLOCK);
+}
+
+/** Tests whether a socket file is in use by connecting to it. No data is sent. */
+function isBound(path: string, type = SOCK_DGRAM): boolean {
   const { socket, connect, close } = libc();
   const address = encodeUnixAddress(path);
-  const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  const fd = socket(AF_UNIX, type | SOCK_CLOEXEC, 0);
   if (fd < 0) throw new Error(`cannot check whether ${path} is in use: cannot create a socket`);
   try {
     if (connect(fd, address, address.length) === 0) return true;

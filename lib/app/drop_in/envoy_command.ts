@@ -4,21 +4,21 @@
  * @module
  */
 
+import { chooseDefaultPaths } from "../../adapters/files/default_paths.ts";
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
 import { createPredecessorAliveCheck } from "../../adapters/peers/successor_supervisor.ts";
 import { exec } from "../../adapters/system/libc.ts";
 import { describeError } from "../../base/errors.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { Terminal } from "../../cli/output/terminal.ts";
-import { findFreeBaseIdIfAuto, loadConfigWithBaseId } from "../../cli/run_options.ts";
+import { chooseBaseId, loadConfigWithBaseId } from "../../cli/run_options.ts";
 import { flagToEnvVarName, type FlagValues } from "../../config/fields/flags.ts";
 import { findExecutable } from "../../config/rules/paths.ts";
 import { formatProblem, formatProblemValue, type Problem } from "../../config/rules/problem.ts";
 import { sanitiseLine } from "../../observe/format.ts";
-import { runSupervisorIfConfigValid } from "../run_command.ts";
+import { replacePipeWithCopy, runSupervisorIfConfigValid } from "../run_command.ts";
 import { buildBootstrapFlags, type OnExit } from "./bootstrap_flags.ts";
 import { type SupervisedArgs, translateEnvoyArgs } from "./command_line.ts";
-import { createDefaultStateDir, type DefaultPaths } from "./default_paths.ts";
 
 /** The exit code with which Envoy reports a failed start. */
 const EXIT_FAILED = 1;
@@ -81,29 +81,25 @@ async function superviseEnvoy(
   onExit: OnExit,
 ): Promise<number | Problem> {
   // Environment variables override flags here: the user sets them for epochd, but cannot change the launcher's flags.
-  const flags: SupervisedArgs["flags"] = Object.fromEntries(
-    Object.entries(translated.flags).filter(([flag]) => readEnvVarForFlag(flag) === undefined),
+  const piped = await replacePipeWithCopy(
+    Object.fromEntries(
+      Object.entries(translated.flags).filter(([flag]) => readEnvVarForFlag(flag) === undefined),
+    ),
+    "--config-path",
   );
+  if (piped.kind === "refused") return piped.problems[0]!;
+  const { flags } = piped;
   const config = flags["envoy-config"] ?? readEnvVarForFlag("envoy-config");
   if ((config ?? flags.config ?? readEnvVarForFlag("config") ?? translated.configYaml) === undefined) {
     return { where: "--config-path", expected: "missing, and so is --config-yaml" };
   }
   const variables = Deno.env.toObject();
-  const chosen = await findFreeBaseIdIfAuto(flags, variables);
-  const baseId = String(chosen ?? flags["base-id"] ?? readEnvVarForFlag("base-id") ?? 0);
-  const [given, socket] = [readEnvVarForFlag("state-dir"), readEnvVarForFlag("api-socket")];
-  // Look for default paths only if one is needed, because the search creates a directory.
-  const paths: DefaultPaths = given !== undefined && socket !== undefined
-    ? { stateDir: given, apiSocket: socket }
-    : await createDefaultStateDir(baseId);
-  const { warning, temporaryDir } = paths;
-  if (warning !== undefined) terminal.err(`epochd: ${sanitiseLine(warning)}\n`);
-  if (temporaryDir !== undefined) onExit(() => Deno.remove(temporaryDir, { recursive: true }));
-  const stateDir = given === undefined ? paths.stateDir : resolveFromStartDirectory(given);
-  // The base ID was chosen automatically, so no later run will reuse this state directory.
-  if (chosen !== undefined && given === undefined && warning === undefined) {
-    onExit(() => Deno.remove(stateDir, { recursive: true }));
-  }
+  const chosen = await chooseBaseId(flags, variables);
+  const baseId = chosen?.baseId ?? (Number(flags["base-id"] ?? readEnvVarForFlag("base-id")) || 0);
+  const hasConfigFile = (flags.config ?? readEnvVarForFlag("config")) !== undefined;
+  const stateDir = resolveFromStartDirectory(
+    readEnvVarForFlag("state-dir") ?? chooseDefaultPaths(baseId, hasConfigFile).stateDir,
+  );
   const isInline = config === undefined && translated.configYaml !== undefined;
   const untrusted = isInline ? await prepareStateDir(stateDir) : undefined;
   if (untrusted !== undefined) return { where: flagToEnvVarName("state-dir"), expected: untrusted };
@@ -124,7 +120,6 @@ async function superviseEnvoy(
       ...translated.defaults,
       ...(envoyPath === undefined ? {} : { "envoy-path": envoyPath }),
       "state-dir": stateDir,
-      "api-socket": paths.apiSocket,
     },
   });
   return await runSupervisorIfConfigValid(asGiven, terminal) === 0 ? 0 : EXIT_FAILED;

@@ -99,8 +99,9 @@ async function loadConfigToCheck(command: Command, flags: Flags, terminal: Termi
     const { loaded } = await loadConfigFromFlags(values, Deno.env.toObject());
     return loaded.kind === "loaded" ? { config: loaded.config, problems: [] } : { problems: loaded.problems };
   }
-  const socketOwner = findUserControllingSocketPath(getApiSocketPath(flags));
-  const client = createApiClient(getApiSocketPath(flags));
+  const socket = getApiSocketPath(flags);
+  const socketOwner = findUserControllingSocketPath(socket);
+  const client = createApiClient(socket);
   const [status, config] = [await client.status(), await client.config()];
   if (status.kind !== "ok") {
     const code = reportFailure(status, terminal, flags.json === true);

@@ -91,7 +91,7 @@ function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: Se
       const { historyCommand } = await import("./history_command.ts");
       const { service, since, kind, stateDir, json = false } = flags;
       const options: HistoryOptions = {
-        socket: getApiSocketPath(flags),
+        socket: stateDir === undefined ? getApiSocketPath(flags) : "",
         json,
         kind,
         last: flags.last ?? (since === undefined ? 30 : Infinity),

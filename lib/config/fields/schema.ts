@@ -15,7 +15,8 @@ const staticReason = "the API listeners are created at startup";
 
 export const apiFields = {
   socket: defineField(z.prefault(path(), defaultApiSocket), {
-    description: "Path of the API's unix socket. All commands also read it from EPOCHD_API_SOCKET",
+    description:
+      "Path of the API's unix socket. A user who cannot write to /run/epochd gets /tmp/epochd-UID/api.sock. All commands also read it from EPOCHD_API_SOCKET",
     group: "API",
     lifecycle: "static",
     staticReason,

@@ -133,8 +133,11 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
   },
   base_id_chosen: {
     level: "info",
-    fields: { baseId: "number" },
-    message: (fact) => `base id ${fact.baseId} is free, using it for this run`,
+    fields: { baseId: "number", why: "text" },
+    message: ({ baseId, why }) =>
+      why === "auto"
+        ? `base id ${baseId} is free, using it for this run`
+        : `using base id ${baseId}, because the shared memory of base id 0 belongs to another user`,
   },
   concurrency_chosen: {
     level: "info",

@@ -74,7 +74,7 @@ export type SupervisorFact =
   /** Lists the files that are watched because the bootstrap references them (`watch_files`). */
   | { readonly kind: "referenced_files_watched"; readonly service: string; readonly files: readonly string[] }
   | { readonly kind: "start_refused"; readonly problem: string }
-  | { readonly kind: "base_id_chosen"; readonly baseId: number }
+  | { readonly kind: "base_id_chosen"; readonly baseId: number; readonly why: "auto" | "zero_taken" }
   | { readonly kind: "concurrency_chosen"; readonly concurrency: number; readonly why: string }
   | {
     readonly kind: "binary_switched";
