@@ -162,6 +162,21 @@ testInNamespaces("one user runs two supervisors, and a client selects one by its
   assert.deepEqual(host.list(`/tmp/epochd-${USER}`), ["base-id-1"]);
 });
 
+testInNamespaces("three users run supervisors at the same time, and root does not break the first one", async () => {
+  await using host = await createHost(
+    'echo "admin: {address: {pipe: {path: /tmp/c}}}" > /run/c.yaml; chmod 644 /run/c.yaml',
+  );
+  const start = (uid: number, name: string) =>
+    startSupervisor(host.epochd(uid), "run", "--envoy-config", `/run/${name}.yaml`, ...SHUTDOWN_FLAGS);
+  await using first = await start(USER, "a");
+  await using second = await start(OTHER, "b");
+  await using third = await start(0, "c");
+  for (const [uid, { pid }] of [[USER, first], [OTHER, second], [0, third]] as const) {
+    assert.equal(await fetchSupervisorPid(host.epochd(uid)), pid);
+  }
+  await assertSucceeds(host.epochd(USER), "restart", "--wait");
+});
+
 // Root is covered above, and would write to this machine's /run.
 if (Deno.uid() !== 0) {
   Deno.test("the user who runs the tests needs no path flags", async () => {

@@ -43,13 +43,19 @@ const PER_USER_COUNT = 29_000_000;
 
 /**
  * Returns a base id to use instead of 0 if the segment of 0 belongs to another user, whose Envoy may have exited long
- * ago. Only root could replace that segment. The id depends only on the uid, so that a second run finds the first.
+ * ago. The id depends only on the uid, so that a second run finds the first.
  */
 export async function findSubstituteForBaseIdZero(paths: BaseIdOptions = {}): Promise<number | undefined> {
   const uid = Deno.uid() ?? 0;
-  if (uid === 0) return undefined;
   const segment = await new SharedMemory(0, paths).inspect();
-  return segment.kind === "present" && !segment.ours ? FIRST + COUNT + uid % PER_USER_COUNT : undefined;
+  if (segment.kind !== "present" || segment.ours) return undefined;
+  if (uid === 0) {
+    // Root may replace the segment, but not while another user's epochd needs it for its next hot restart. That Envoy's
+    // socket files are in a state directory which no later check knows.
+    const sockets = await Deno.readTextFile(`${paths.procDir ?? "/proc"}/net/unix`).catch(() => "");
+    if (!/\/envoy_parent_[012]$/m.test(sockets)) return undefined;
+  }
+  return FIRST + COUNT + uid % PER_USER_COUNT;
 }
 
 /**
