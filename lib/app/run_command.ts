@@ -25,8 +25,8 @@ Examples:
   epochd run --config epochd.yaml
 
 Signals: SIGHUP hot restarts Envoy. SIGTERM and SIGINT drain and exit. SIGUSR1 reopens the logs of Envoy and epochd.
-Exit codes: 0 epochd or Envoy was asked to stop, 1 the serving epoch crashed, 2 usage or configuration error,
-3 preflight failed at startup, 4 no epoch became LIVE in time, 70 internal error.`;
+Exit codes: 0 stopped on request, 1 the serving epoch crashed, 2 usage or configuration error, 3 preflight failed at
+startup, 4 no epoch became LIVE in time, 70 internal error.`;
 
 /** Runs `epochd run` with the parsed flags and resolves to the exit code. */
 export async function loadConfigAndRunSupervisor(command: Command, terminal: Terminal): Promise<number> {

@@ -369,9 +369,15 @@ export const serviceFields = {
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  on_crash: defineField(z.prefault(oneOf("exit", "restart"), "exit"), {
+  on_quit: defineField(z.prefault(oneOf("crash", "stop"), "crash"), {
     description:
-      "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0. An Envoy that quits on request has not crashed",
+      "Action when Envoy itself is asked to quit, by /quitquitquit or SIGTERM: apply --on-crash (crash), or exit with status 0, as the sidecar of a Job must (stop)",
+    group: "Failure handling",
+    lifecycle: "dynamic",
+    placeholder: "POLICY",
+  }),
+  on_crash: defineField(z.prefault(oneOf("exit", "restart"), "exit"), {
+    description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",

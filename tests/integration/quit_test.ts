@@ -46,7 +46,7 @@ for (const [when, prepare] of Object.entries(SITUATIONS)) {
   });
 }
 
-for (const extraArguments of [[], ["--cross-pod"]]) {
+for (const extraArguments of [["--on-quit", "stop"], ["--on-quit", "stop", "--cross-pod"]]) {
   Deno.test(`${["epochd run", ...extraArguments].join(" ")} exits with 0 after a SIGTERM to Envoy`, async () => {
     await using fixture = createFixture();
     const epochd = await fixture.start({ extraArguments });

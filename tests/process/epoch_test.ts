@@ -8,13 +8,14 @@ import { existsSync } from "node:fs";
 import { until, within } from "../support/until.ts";
 import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
-Deno.test("epochd exits with 0 if the serving epoch exits with 0 after an external SIGTERM", async () => {
+Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with code 0", async () => {
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start();
   const { pid } = await epochd.waitForEvent("epoch_live");
   Deno.kill(Number(pid), "SIGTERM");
-  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.deepEqual(findEvents(epochd, "serving_epoch_died"), []);
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
+  const [died] = findEvents(epochd, "serving_epoch_died");
+  assert.deepEqual([died?.exitCode, died?.answer], [0, "exit"]);
 });
 
 for (

@@ -116,7 +116,12 @@ function translateToRunFlags(
     passed: passThroughArgs,
     names,
     // Do not drain on SIGTERM: a launcher drains Envoy itself, and kills it if it does not exit promptly.
-    defaults: { "on-stop": "end", "api-optional": true, "log-level": toEpochdLogLevel(envoyFlags.get("--log-level")) },
+    defaults: {
+      "on-stop": "end",
+      "on-quit": "stop",
+      "api-optional": true,
+      "log-level": toEpochdLogLevel(envoyFlags.get("--log-level")),
+    },
     configYaml: envoyFlags.get("--config-yaml"),
   };
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Child, type Exit, formatExit, isCleanExit, type Plan } from "../model/epoch.ts";
+import { type Child, type Exit, formatExit, type Plan } from "../model/epoch.ts";
 import type { IdentityResult, ProcessCheckResult, RepairOutcome } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type AdminLost, type Handoff, type Health, isRecoveryHandoff } from "../model/envoys.ts";
@@ -15,7 +15,7 @@ import { killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { onSuccessorDiedBeforeSeenLive } from "../lifecycle/recovery.ts";
-import { stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
+import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { beginRecoveryHandoff } from "./begin.ts";
 import { reportHangAndKillIfConfigured } from "../envoys/health.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
@@ -76,7 +76,7 @@ export function onSuccessorReaped(
   const tookAdmin = step.kind === "ending" ? step.tookAdmin : step.lastResponse !== undefined;
   // A successor that has taken the admin endpoint receives /quitquitquit in place of the serving epoch. Exit code 0
   // alone is not enough: a broken binary may exit so at once, and that must leave the serving epoch untouched.
-  if (tookAdmin && isCleanExit(exit)) return stopAfterEnvoyQuit(b, { child: undefined, newest: phase.from });
+  if (tookAdmin && isQuit(b, exit)) return stopAfterEnvoyQuit(b, { child: undefined, newest: phase.from });
   const { attempt, plan } = child;
   b.setPhase({
     ...phase,
@@ -126,7 +126,7 @@ export function checkParentListenersAfterSuccessorDied(
   const { alive, listens } = vitals;
   const hasClosedListeners = alive && listens !== undefined && !listens.admin && !listens.traffic;
   if (hasClosedListeners && wasAcceptingConnections(b.state, phase)) {
-    if (isCleanExit(step.exit)) return stopAfterEnvoyQuit(b, { child: undefined, newest: phase.from });
+    if (isQuit(b, step.exit)) return stopAfterEnvoyQuit(b, { child: undefined, newest: phase.from });
     return onSuccessorDiedBeforeSeenLive(b, phase, step);
   }
   if (step.tookAdmin) onAdminLost(b, phase, step.plan, step.refusal);
@@ -175,7 +175,7 @@ export function finishFailedHandoffFromAdminResponse(
   }
   const isRefused = response.kind === "silent";
   // The successor took the admin endpoint and quit between two polls.
-  if (isRefused && lost === undefined && isCleanExit(step.exit)) {
+  if (isRefused && lost === undefined && isQuit(b, step.exit)) {
     return stopAfterEnvoyQuit(b, { child: undefined, newest: from });
   }
   if (isRefused && step.isClean && lost === undefined) return onSuccessorDiedBeforeSeenLive(b, phase, step);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
+import { type Epoch, type Exit } from "../model/epoch.ts";
 import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing, State } from "../model/state.ts";
@@ -30,7 +30,7 @@ import {
   onSharedMemoryRepaired,
   onSuccessorReaped,
 } from "./failure.ts";
-import { stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
+import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
@@ -350,7 +350,7 @@ export function onSuccessorLive(
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
-    if (isCleanExit(exit) && !mayHaveBeenReplaced(b, phase, exit)) {
+    if (isQuit(b, exit) && !mayHaveBeenReplaced(b, phase, exit)) {
       b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
       return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
     }

@@ -85,6 +85,11 @@ export function onStopRequested(b: StepBuilder, source: string): void {
 
 const QUIT_SOURCE = "/quitquitquit or a signal to Envoy";
 
+/** Whether an Envoy's exit status may mean that it was asked to quit, and the service is to stop with it then. */
+export function isQuit(b: StepBuilder, exit: Exit): boolean {
+  return b.settings.onQuit === "stop" && isCleanExit(exit);
+}
+
 /**
  * Stops the service with exit code 0, because someone asked Envoy itself to quit. That is not a crash, so `on_crash`
  * does not apply. Nothing is drained: an Envoy that quits also tells its parent to terminate (1.38.3 to 1.40.0).
@@ -389,7 +394,7 @@ function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: E
   if (attempt !== phase.newest?.attempt) return;
   b.report(buildEpochExitedFact(b, phase.newest, exit, "newest"));
   // The epoch exited during the drain of a cold restart, before epochd signalled it. Do not start the new one.
-  if (phase.after !== undefined && phase.step.kind !== "terminating" && isCleanExit(exit)) return stopAfterEnvoyQuit(b);
+  if (phase.after !== undefined && phase.step.kind !== "terminating" && isQuit(b, exit)) return stopAfterEnvoyQuit(b);
   const rest = { ...phase, newest: undefined };
   b.setPhase(rest);
   // Wait for the child that is being killed: it may still be attached to the predecessor.

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Child, type Epoch, type Exit, formatExit, isCleanExit } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
@@ -26,7 +26,7 @@ import { trackPeerEpoch } from "../drain/peer_epoch.ts";
 import { killThirdGenerations, trackDrainingPredecessor, untrackPredecessor } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { isHotRestartSocketFreeForEpoch, startStandIn, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
-import { markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
+import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { reportTakeoverLive } from "../coordination/takeover.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
@@ -85,7 +85,7 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
         // Exit code 0 is a request to quit only if the process has shown that it is an Envoy.
         const isEnvoy = step.lastResponse !== undefined ||
           b.state.proven.some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
-        if (isEnvoy && isCleanExit(event.exit)) return stopAfterEnvoyQuit(b);
+        if (isEnvoy && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
         const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${formatExit(event.exit)}`);
         return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
       }
@@ -240,7 +240,7 @@ function handleDiagnosticPreflightResult(
     return markServiceEnded(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
   }
   if (event.kind === "preflight_passed" && event.attempt === step.attempt) {
-    if (isCleanExit(step.exit)) return stopAfterEnvoyQuit(b);
+    if (isQuit(b, step.exit)) return stopAfterEnvoyQuit(b);
     markServiceEnded(b, 1, `epoch 0 exited before LIVE: ${formatExit(step.exit)}`);
   }
 }

@@ -7,7 +7,7 @@
 
 import type { Event } from "../model/event.ts";
 import type { PhaseChange, StepBuilder } from "../model/step_builder.ts";
-import { type Epoch, type Exit, isCleanExit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Epoch, type Exit, mayBeCleanExit } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver, Superseded } from "../model/peer_phases.ts";
 import {
@@ -36,7 +36,7 @@ import { killOrphanPastLiveTimeout } from "../drain/orphans.ts";
 import { HEARTBEAT_MAX_SKEW_MS, HEARTBEAT_STALE_MS } from "./join_table.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
-import { enterStopping, markServiceEnded, resumeShutdown, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
+import { enterStopping, isQuit, markServiceEnded, resumeShutdown, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { dropQueuedTriggers, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { markSlotFileHandled } from "../triggers/desired_slot.ts";
 
@@ -229,7 +229,7 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   if (!phase.verified) {
     // A successor that gets SIGTERM terminates its parent too (Envoy 1.38.3 to 1.40.0), so no Envoy is left.
     if (!isPresent && phase.attached) return restartAfterPeerVanished(b, epoch, false);
-    if (!isPresent && isCleanExit(phase.exit)) {
+    if (!isPresent && isQuit(b, phase.exit)) {
       b.report(buildEpochExitedFact(b, epoch, phase.exit, "newest"));
       return stopAfterEnvoyQuit(b);
     }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Exit, isCleanExit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Exit, mayBeCleanExit } from "../model/epoch.ts";
 import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import {
   listenerProblem,
@@ -26,7 +26,7 @@ import {
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
 import { lostAdminState, scheduleAdminRecovery } from "../handoff/failure.ts";
-import { stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
+import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
@@ -81,7 +81,7 @@ function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void 
   // A successor that epochd does not know of also makes its parent exit cleanly. It may be a peer's, which the
   // `superseded` phase checks, or one that was started by hand and has taken the admin endpoint.
   const mayHavePeerSuccessor = b.settings.crossPod && predecessor === undefined && peerEpoch === undefined;
-  if (isCleanExit(exit) && !mayHavePeerSuccessor && lostAdminState(phase.health) === undefined) {
+  if (isQuit(b, exit) && !mayHavePeerSuccessor && lostAdminState(phase.health) === undefined) {
     b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
     return stopAfterEnvoyQuit(b);
   }

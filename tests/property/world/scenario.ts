@@ -118,6 +118,7 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   gateWaitMs: fc.constantFrom(0, 20_000),
   gateWhenUnreachable: fc.constantFrom("wait" as const, "go" as const),
   preDrainDelayMs: fc.constantFrom(0, 0, 2_000),
+  onQuit: fc.constantFrom("crash" as const, "stop" as const),
   onStop: fc.constantFrom("drain" as const, "drain" as const, "end" as const),
   controlPlaneWaitMs: fc.constantFrom(0, 3_000),
   rollbackWithinMs: fc.constantFrom(0, 0, 10_000),

@@ -8,7 +8,9 @@ import { replayTranscript } from "../../transcripts/player.ts";
 
 /** Plays the events with `on_crash: restart`, and returns the core's output after the last `---`. */
 function play(...lines: string[]): string {
-  const script = ["settings onCrash=restart", ...lines].map((line) => line === "---" ? "# ---" : `> ${line}`);
+  const script = ["settings onCrash=restart onQuit=stop", ...lines].map((line) =>
+    line === "---" ? "# ---" : `> ${line}`
+  );
   return replayTranscript(`${script.join("\n")}\n`).split("# ---").at(-1)!;
 }
 

@@ -57,7 +57,7 @@ Deno.test("if the parent crashes or exits before parent shutdown time, its child
       exit,
       atMs,
     }, settings);
-    assert.equal(state.phase.kind, exit.code === 0 ? "stopping" : "starting");
+    assert.equal(state.phase.kind, "starting");
   }
 });
 

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { adminRequest } from "../../../support/envoy/admin.ts";
 import { listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
@@ -77,6 +78,10 @@ function waitForSingleEpoch(fixture: ScenarioFixture): Promise<EpochStatus> {
     const { phase, epochs, ready } = await fixture.fetchStatus();
     return phase === "serving" && ready && epochs.length === 1 && epochs[0]!;
   });
+}
+
+function postQuitQuitQuit(fixture: ScenarioFixture): Promise<unknown> {
+  return adminRequest({ port: fixture.adminPort }, "/quitquitquit", "POST");
 }
 
 export const scenarios: readonly Scenario[] = [{
@@ -236,11 +241,59 @@ export const scenarios: readonly Scenario[] = [{
     return `epoch ${epoch} serves`;
   },
 }, {
-  name: "on_crash restart: the last good bootstrap serves after `pkill -9 envoy` while the successor waits for xDS",
+  name: "on_crash exit: epochd exits with 1 after /quitquitquit",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const fixture = await context.startServing();
+    await postQuitQuitQuit(fixture);
+    await assertExitCodeAndNoLeftovers(fixture, 1);
+    const died = await fixture.waitForEvent("serving_epoch_died", undefined, 0);
+    assert.deepEqual([died.exitCode, died.answer], [0, "exit"]);
+    return "exit 1";
+  },
+}, {
+  name: "on_crash restart: Envoy is restarted in place after /quitquitquit",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const fixture = await context.startServing({ extraArguments: RESTART });
+    const since = fixture.getLogPosition();
+    await postQuitQuitQuit(fixture);
+    const gap = await waitForOutageDurationMs(fixture, since);
+    await fixture.assertHealthy(0);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+    return `restarted as epoch 0; connections refused for ${gap} ms`;
+  },
+}, {
+  name: "on_crash restart: Envoy is restarted in place after an external SIGTERM",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const fixture = await context.startServing({ extraArguments: RESTART });
+    const since = fixture.getLogPosition();
+    Deno.kill(fixture.getEpochPid(0), "SIGTERM");
+    const gap = await waitForOutageDurationMs(fixture, since);
+    await fixture.assertHealthy(0);
+    return `restarted as epoch 0; connections refused for ${gap} ms`;
+  },
+}, {
+  name: "on_crash restart: the service recovers from an external SIGTERM during a drain",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments: RESTART });
+    await fixture.sighupAndWait();
+    const since = fixture.getLogPosition();
+    Deno.kill(fixture.getEpochPid(1), "SIGTERM");
+    await fixture.waitForEvent("serving_epoch_died", undefined, since);
+    const { epoch } = await waitForSingleEpoch(fixture);
+    await fixture.assertHealthy(epoch);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
+    return `epoch ${epoch} serves; the terminated Envoy also terminated its predecessor`;
+  },
+}, {
+  name: "on_crash restart: the last good bootstrap serves after `pkill envoy` while the successor waits for xDS",
   mayFail: NO_EPOCH_SERVES,
   run: (context) =>
     crashDuringStuckHandoff(context, (fixture) => {
-      for (const epoch of [0, 1]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
+      for (const epoch of [0, 1]) Deno.kill(fixture.getEpochPid(epoch), "SIGTERM");
     }),
 }, {
   name: "on_crash restart: the last good bootstrap serves if a stuck successor dies just before the serving epoch",
@@ -250,8 +303,9 @@ export const scenarios: readonly Scenario[] = [{
       const failed = fixture.waitForEvent("handoff_failed");
       const serving = fixture.getEpochPid(0);
       Deno.kill(serving, "SIGSTOP");
+      Deno.kill(serving, "SIGTERM");
       Deno.kill(fixture.getEpochPid(1), "SIGKILL");
       assert.equal((await failed).refusal, "child_died");
-      Deno.kill(serving, "SIGKILL");
+      Deno.kill(serving, "SIGCONT");
     }),
 }];
