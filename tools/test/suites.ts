@@ -40,6 +40,7 @@ export const SUITES: readonly Suite[] = [
   },
   { name: "systemd", group: "system", needs: { root: true, packages: ["systemd"] } },
   { name: "contract", group: "system" },
+  { name: "differential", group: "system", needs: { packages: ["openssl"] } },
   {
     // The slow fault injection tests. The fast ones are in the `integration` suite.
     name: "faults",

@@ -117,3 +117,14 @@ export function busyThreadCount(pid: number): number {
   const threads = [...Deno.readDirSync(`/proc/${pid}/task`)];
   return threads.filter(({ name }) => readProc(pid, `task/${name}/wchan`)?.includes("futex") === false).length;
 }
+
+/** Returns the pids of running processes whose working directory is `path`, which must have no symbolic links. */
+export function processesInDirectory(path: string): number[] {
+  return allPids().filter((pid) => {
+    try {
+      return Deno.readLinkSync(`/proc/${pid}/cwd`) === path;
+    } catch {
+      return false;
+    }
+  });
+}
