@@ -4,7 +4,7 @@
  * @module
  */
 import { compareWithEnvoy } from "./compare.ts";
-import { address, ADMIN_ADDRESS, extension, LISTENERS, PLAIN, text } from "./parts.ts";
+import { address, ADMIN_ADDRESS, changing, extension, LISTENERS, PLAIN, text } from "./parts.ts";
 import { probeHttpAndAdmin } from "./probes.ts";
 
 const probeAdminPort = probeHttpAndAdmin(({ ADMIN_PORT }) => ({ port: ADMIN_PORT }));
@@ -94,8 +94,7 @@ compareWithEnvoy("admin", [
   {
     name: "a log format that first appears in the changed bootstrap",
     envoy: "serves",
-    bootstrap: ({ VERSION }) =>
-      VERSION === "version-1" ? PLAIN : `${PLAIN}\napplication_log_config: {log_format: {text_format: "%v"}}`,
+    bootstrap: changing(PLAIN, `${PLAIN}\napplication_log_config: {log_format: {text_format: "%v"}}`),
   },
   {
     name: "logging switched off and sent to a file",
@@ -108,4 +107,6 @@ compareWithEnvoy("admin", [
     envoy: { rejects: /malformed IP address/ },
     bootstrap: `admin: {address: ${address("$ADMIN_PORT", "localhost")}}\n${LISTENERS}`,
   },
+  { name: "the changed bootstrap adds an admin", envoy: "serves", bootstrap: changing(LISTENERS, PLAIN) },
+  { name: "the changed bootstrap removes the admin", envoy: "serves", bootstrap: changing(PLAIN, LISTENERS) },
 ]);

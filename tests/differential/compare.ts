@@ -17,6 +17,7 @@ import { epochdCommand, runEpochd, startEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
 import { processesInDirectory } from "../support/system/procfs.ts";
 import { tempDir } from "../support/tempdir.ts";
+import { fetchOnce } from "../support/traffic/http_client.ts";
 import { startUpstream } from "../support/traffic/upstream.ts";
 import { until, within } from "../support/until.ts";
 import { startXdsServer } from "../support/xds/server.ts";
@@ -84,13 +85,21 @@ async function runOracle(row: Row): Promise<(command: Command) => Promise<void>>
       await assertNoProcessLeft(sandbox);
     };
   }
-  let hasExited = false;
-  envoy.exit.then(() => hasExited = true);
-  const probeUnlessExited = async () => hasExited || await sandbox.probe();
-  const response = await until("bare Envoy serves", probeUnlessExited, { timeoutMs: TIMEOUT_MS })
-    .catch((error: Error) => assert.fail(`${error.message}\n${envoy.log.tail(10)}`));
-  assert.ok(response !== true, `bare Envoy rejects this row:\n${envoy.log.tail(10)}`);
+  const response = await untilWhileRunning(envoy, "bare Envoy serves", sandbox.probe);
   return (command) => assertServesAndHandsOver(command, row, response);
+}
+
+/** Like `until`, but fails as soon as the process exits, and adds the end of its log to the error. */
+async function untilWhileRunning<T>(process: Process, what: string, poll: () => Promise<T>): Promise<T> {
+  let hasExited = false;
+  process.exit.then(() => hasExited = true);
+  try {
+    const result = await until(what, async () => hasExited || await poll(), { timeoutMs: TIMEOUT_MS, everyMs: 100 });
+    assert.ok(!hasExited, `the process exited while waiting until ${what}`);
+    return result as T;
+  } catch (cause) {
+    throw new Error(`${(cause as Error).message}\n${process.log.tail(10)}`, { cause });
+  }
 }
 
 async function assertRejects(process: Process, reason: RegExp): Promise<void> {
@@ -109,31 +118,35 @@ async function assertServesAndHandsOver(command: Command, row: Row, response: st
     assert.equal(code, 0, `${stdout}${stderr}`);
     assert.equal(JSON.parse(stdout).outcome, "drained", stdout);
   };
-  const isReady = () => epochd.log.events.findLast(({ event }) => event === "ready_changed")?.ready === true;
-  const changedResponse = response.replaceAll("version-1", "version-2");
+  const isReady = async (): Promise<boolean> => {
+    const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/status" });
+    return JSON.parse(body).services.envoy.ready;
+  };
+  const changedResponse = row.bootstrap === undefined ? response : response.replaceAll("version-1", "version-2");
 
   let stage = "start";
   try {
-    await epochd.log.waitFor("ready_changed", { where: ({ ready }) => ready === true, timeoutMs: TIMEOUT_MS });
-    await epochd.log.waitFor("api_listening", { timeoutMs: TIMEOUT_MS });
+    await untilWhileRunning(epochd, "the service is ready", isReady);
     assert.equal(await sandbox.probe(), response);
 
     stage = "handoff to a changed bootstrap";
     sandbox.changeBootstrap();
     await handOver();
-    assert.equal(await sandbox.probe(), row.bootstrap === undefined ? response : changedResponse);
+    assert.equal(await sandbox.probe(), changedResponse);
 
     // Epoch 1 differs from epoch 0 as a predecessor: it has inherited its sockets and statistics.
     stage = "second handoff";
     await handOver();
-    assert.equal(await sandbox.probe(), row.bootstrap === undefined ? response : changedResponse);
-    assert.ok(isReady(), "the service is not ready");
+    assert.equal(await sandbox.probe(), changedResponse);
+    assert.ok(await isReady(), "the service is not ready");
 
     stage = "stop";
     epochd.signal("SIGTERM");
     assert.equal((await within("epochd to exit", epochd.exit, TIMEOUT_MS)).code, 0);
     await assertNoProcessLeft(sandbox);
-    assert.ok(!epochd.log.events.some(({ level }) => level === "error"), "epochd logged an error");
+    // Where `--force` is needed, the handoff that the file change triggers may fail.
+    const hasLoggedError = epochd.log.events.some(({ level }) => level === "error");
+    assert.ok(!hasLoggedError || row.needsForceBecause !== undefined, "epochd logged an error");
   } catch (cause) {
     const problems = epochd.log.events.filter(({ level }) => level === "warn" || level === "error");
     const lines = problems.map(({ event, msg }) => `${event}: ${msg}`);
@@ -179,12 +192,14 @@ async function createSandbox(row: Row): Promise<Sandbox> {
   for (const [name, text] of Object.entries(row.files ?? {})) directory.write(name, substitute(text, variables));
 
   const { bootstrap, fileName = "envoy.yaml", probe = probeHttp } = row;
+  let written: Uint8Array | undefined;
   const writeBootstrap = (VERSION: string) => {
     if (bootstrap === undefined) return;
     const current = { ...variables, VERSION };
     const source = typeof bootstrap === "string" ? bootstrap : bootstrap(current);
     const bytes = typeof source === "string" ? new TextEncoder().encode(substitute(source, current)) : source;
-    assert.ok(row.envoy !== "serves" || new TextDecoder().decode(bytes).includes(VERSION), "$VERSION is not used");
+    assert.notDeepEqual(bytes, written, "the row does not use $VERSION");
+    written = bytes;
     Deno.writeFileSync(directory.at("next"), bytes);
     Deno.renameSync(directory.at("next"), directory.at(fileName));
   };
@@ -200,7 +215,8 @@ async function createSandbox(row: Row): Promise<Sandbox> {
   };
 }
 
-function substitute(text: string, variables: Variables): string {
+/** Replaces each `$NAME` with the variable's value. */
+export function substitute(text: string, variables: Variables): string {
   return text.replace(/\$([A-Z][A-Z_]*)/g, (_, name: keyof Variables) => {
     assert.ok(name in variables, `unknown variable $${name}`);
     return String(variables[name]);

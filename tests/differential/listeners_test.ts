@@ -7,7 +7,9 @@ import { compareWithEnvoy } from "./compare.ts";
 import {
   address,
   ADMIN,
+  ADMIN_ADDRESS,
   chains,
+  changing,
   cluster,
   extension,
   EXTENSIONS,
@@ -17,6 +19,7 @@ import {
   MAIN_ADDRESS,
   MAIN_LISTENER,
   NODE,
+  PLAIN,
   resources,
   ROUTER,
   routes,
@@ -197,5 +200,47 @@ compareWithEnvoy("listeners", [
     name: "a port that another process holds",
     envoy: { rejects: /in use/ },
     bootstrap: withListeners(listener("main", address("$UPSTREAM_PORT"))),
+  },
+  {
+    name: "two on port 0",
+    envoy: "serves",
+    bootstrap: withListeners(MAIN_LISTENER, listener("first", address("0")), listener("second", address("0"))),
+  },
+  {
+    name: "the changed bootstrap removes a listener and widens the other to the wildcard",
+    envoy: "serves",
+    bootstrap: changing(
+      withListeners(MAIN_LISTENER, listener("other", address("$OTHER_PORT"))),
+      withListeners(listener("main", address("$PORT", "0.0.0.0"))),
+    ),
+  },
+  {
+    name: "the changed bootstrap gives the admin's port to a listener",
+    envoy: "serves",
+    bootstrap: changing(
+      PLAIN,
+      `admin: {address: ${address("$OTHER_PORT")}}\n${resources([MAIN_LISTENER, listener("new", ADMIN_ADDRESS)])}`,
+    ),
+  },
+  {
+    name: "QUIC and TCP on one port",
+    envoy: "serves",
+    needs: "certificate",
+    bootstrap: text`
+      ${ADMIN}
+      static_resources:
+        listeners:
+        - ${MAIN_LISTENER}
+        - address: {socket_address: {protocol: 1, address: 127.0.0.1, port_value: $PORT}}
+          udp_listener_config: {quic_options: {}}
+          filter_chains:
+          - filters: [${http(`codec_type: HTTP3, ${routes()}`)}]
+            transport_socket:
+              name: quic
+              typed_config:
+                "@type": ${EXTENSIONS}.transport_sockets.quic.v3.QuicDownstreamTransport
+                downstream_tls_context:
+                  common_tls_context:
+                    tls_certificates: {certificate_chain: {filename: server.crt}, private_key: {filename: server.key}}`,
   },
 ]);

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { Variables } from "./probes.ts";
 
 export const EXTENSIONS = "type.googleapis.com/envoy.extensions";
 export const HCM_TYPE = `${EXTENSIONS}.filters.network.http_connection_manager.v3.HttpConnectionManager`;
@@ -80,6 +81,11 @@ export const ADMIN = `admin: {address: ${ADMIN_ADDRESS}}`;
 export const NODE = "node: {id: $VERSION, cluster: table}";
 export const LISTENERS = resources([MAIN_LISTENER]);
 export const PLAIN = `${ADMIN}\n${LISTENERS}`;
+
+/** A bootstrap whose structure changes at the first handoff. */
+export function changing(first: string, second: string): (variables: Variables) => string {
+  return ({ VERSION }) => VERSION === "version-1" ? first : second;
+}
 
 /** A template tag that removes the first line break and the indentation of the first line from every line. */
 export function text(strings: TemplateStringsArray, ...values: readonly (string | number)[]): string {

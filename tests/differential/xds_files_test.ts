@@ -228,8 +228,33 @@ compareWithEnvoy("xDS files", [
   {
     name: "a listener that has been invalid from the start, next to a valid one",
     envoy: "serves",
+    needsForceBecause: "Envoy has rejected a resource",
     files: { "lds.yaml": listeners(main(), listener("invalid", address("$OTHER_PORT", "not-an-address"))) },
     bootstrap: `${BASE}\n${LDS}`,
   },
   { name: "a file that does not exist", envoy: { rejects: /lds\.yaml/ }, bootstrap: `${BASE}\n${LDS}` },
+  {
+    name: "text protobuf",
+    envoy: "serves",
+    files: { "cds.pb_text": `resources { [${CONFIG}.cluster.v3.Cluster] { name: "empty" } }` },
+    bootstrap: `${BASE}\n${LISTENERS}\ndynamic_resources: {cds_config: {path_config_source: {path: ./cds.pb_text}}}`,
+  },
+  {
+    name: "scoped routes",
+    envoy: "serves",
+    files: {
+      "rds.yaml": response(`${CONFIG}.route.v3.RouteConfiguration`, `{name: routes, ${virtualHosts(RESPOND)}}`),
+      "srds.yaml": response(
+        `${CONFIG}.route.v3.ScopedRouteConfiguration`,
+        "{name: scope, route_configuration_name: routes, key: {fragments: [{string_key: 127.0.0.1}]}}",
+      ),
+    },
+    bootstrap: `${BASE}\n` + resources([main(
+      "",
+      http(`scoped_routes: {name: scopes,
+        scope_key_builder: {fragments: [{header_value_extractor: {name: ":authority", element_separator: ":", index: 0}}]},
+        rds_config_source: {path_config_source: {path: ./rds.yaml}},
+        scoped_rds: {scoped_rds_config_source: {path_config_source: {path: ./srds.yaml}}}}`),
+    )]),
+  },
 ]);

@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { compareWithEnvoy } from "./compare.ts";
+import { Buffer } from "node:buffer";
+import { compareWithEnvoy, type Row, substitute } from "./compare.ts";
 import {
   address,
   ADMIN,
@@ -22,6 +23,10 @@ import {
   UNBINDABLE,
 } from "./parts.ts";
 import { probeHttpAndAdmin } from "./probes.ts";
+
+function encoded(source: string, encoding: "utf16le" | "latin1"): Row["bootstrap"] {
+  return (variables) => Buffer.from(substitute(source, variables), encoding);
+}
 
 compareWithEnvoy("yaml", [
   {
@@ -206,4 +211,6 @@ compareWithEnvoy("yaml", [
       ${LISTENERS}`,
   },
   { name: "an unclosed bracket", envoy: { rejects: /line \d+/ }, bootstrap: `${PLAIN}\nnode: {id: [one}\n` },
+  { name: "UTF-16", envoy: "serves", bootstrap: encoded(`\uFEFF${PLAIN}`, "utf16le") },
+  { name: "Latin-1 in a comment", envoy: "serves", bootstrap: encoded(`# Z\xfcrich\n${PLAIN}`, "latin1") },
 ]);
