@@ -12,12 +12,27 @@ export function asJsonObject(value: unknown): JsonObject | undefined {
   return typeof value === "object" && value !== null && !Array.isArray(value) ? value as JsonObject : undefined;
 }
 
-/** Returns the objects in a repeated field, or an empty list if the value is not an array. */
+/** Returns the objects in a repeated field. Envoy also accepts a single object in place of the list. */
 export function asObjectList(value: unknown): readonly JsonObject[] {
-  return (Array.isArray(value) ? value : []).map(asJsonObject).filter((tree) => tree !== undefined);
+  return [value].flat(2).map(asJsonObject).filter((tree) => tree !== undefined);
 }
 
 /** Reads a field by its snake_case name or the camelCase equivalent, since proto JSON accepts both. */
 export function getProtoField(tree: JsonObject | undefined, name: string): unknown {
   return tree?.[name] ?? tree?.[name.replace(/_(\w)/g, (_, letter: string) => letter.toUpperCase())];
+}
+
+/**
+ * Reads a `bool` or `BoolValue` field, which Envoy also accepts as `"false"` or `{value: false}`. Returns undefined if
+ * it is not set.
+ */
+export function getProtoBool(tree: JsonObject | undefined, name: string): boolean | undefined {
+  const field = getProtoField(tree, name) ?? undefined;
+  if (field === undefined) return undefined;
+  return String((asJsonObject(field) ?? { value: field }).value) === "true";
+}
+
+/** Whether an enum field has the given value. Envoy accepts its name in any case, and its number, quoted or not. */
+export function isProtoEnum(field: unknown, name: string, number: number): boolean {
+  return [name, String(number)].includes(String(field).toUpperCase());
 }

@@ -126,7 +126,7 @@ Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor 
   deepStrictEqual(parsed.namedFiles, ["/etc/a"]);
   strictEqual(
     parseBootstrap(`dynamic_resources: &a {b: [*a]}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml").kind,
-    "parsed",
+    "malformed",
   );
   strictEqual(parseBootstrap("[".repeat(200_000), "a.yaml").kind, "malformed");
 });
