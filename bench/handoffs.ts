@@ -101,11 +101,7 @@ export async function startUnsupervisedEnvoy(
       drainTimeS: times.drainTimeMs / 1000,
       parentShutdownTimeS: times.parentShutdownTimeMs / 1000,
       // Pass the same flags as epochd does.
-      extraArguments: [
-        "--log-format",
-        `[%Y-%m-%d %T.%e][epoch ${epoch}][%t][%l][%n] [%g:%#] %v`,
-        ...(epoch > 0 ? ["--skip-hot-restart-on-no-parent"] : []),
-      ],
+      extraArguments: epoch > 0 ? ["--skip-hot-restart-on-no-parent"] : [],
     });
   const chain: BareEnvoy[] = [start(0)];
   const beganMs = performance.now();

@@ -39,10 +39,13 @@ export function readHandoffPhaseDurations(epochd: Epochd, handoff: number, trigg
     return found === undefined ? NaN : Date.parse(String(found.time));
   };
   const [from, to] = [Number(began.from), Number(began.to)];
-  const envoy = envoyStartupTimes(envoyLines.filter((line) => line.includes(`[epoch ${to}]`)));
-  const parent = envoyLines.findLast((line) =>
-    line.includes(`[epoch ${from}]`) && line.includes("caught ENVOY_SIGTERM")
-  );
+  // The id of Envoy's main thread, which its log lines include, is its pid.
+  const getLogLines = (epoch: number) => {
+    const pid = events.findLast((event) => event.event === "epoch_spawned" && event.epoch === epoch)?.pid;
+    return envoyLines.filter((line) => line.includes(`][${pid}][`));
+  };
+  const envoy = envoyStartupTimes(getLogLines(to));
+  const parent = getLogLines(from).findLast((line) => line.includes("caught ENVOY_SIGTERM"));
   const times = [
     triggeredAtMs,
     Date.parse(String(began.time)),

@@ -8,6 +8,8 @@ import { dirname } from "node:path";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
+import { AdminAddressFiles, getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
+import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
 import { queryActiveAndDrainingConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
 import { ApprovalFile } from "../adapters/gate/approval_file.ts";
@@ -141,6 +143,13 @@ export function createServiceAdapters(
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
+  const adminFiles = new AdminAddressFiles(
+    config.stateDir,
+    config.baseId,
+    (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
+  );
+  // The last bootstrap for which `bootstrap_unparsed` was logged.
+  let unparsedDigest: string | undefined;
   const createGeneration = (settings: ServiceConfig, executable?: string): PreflightWithFlags => {
     const flags = (): EpochFlags => ({
       baseId: settings.baseId,
@@ -156,7 +165,11 @@ export function createServiceAdapters(
         : () => slots.resolveExecutable(settings.envoyPath),
       bootstrapPath: settings.envoyConfig,
       flags,
-      adminAddress: settings.adminAddress,
+      addedAdminPath: getAddedAdminPath(settings.stateDir, settings.baseId),
+      onUnparsed: (digest, problem) => {
+        if (digest !== unparsedDigest) emit({ kind: "bootstrap_unparsed", path: settings.envoyConfig, problem });
+        unparsedDigest = digest;
+      },
       binaries,
       snapshots,
       checks,
@@ -230,13 +243,17 @@ export function createServiceAdapters(
         followsSupervisor: config.crossPod && launches === undefined,
       }),
     }),
-    lastMessage: (epoch, plan) => lastMessages.consumeExitReason(epoch, plan),
+    lastMessage: (epoch, plan, exit) => lastMessages.consumeExitReason(epoch, plan, exit),
+    adminFiles,
   });
   const admin = new EnvoyAdmin({
     holder,
     // Keep the admin timeout short. If the new Envoy is blocked on a suspended (SIGSTOP) parent, the first timeout
     // makes epochd resume that parent, which must happen before the new Envoy is considered hung.
     timeoutMs: 1_000,
+    restricted: new RestrictedAdminIdentity(adminFiles, segment),
+    onPathBlocked: (path) =>
+      emit({ kind: "admin_path_blocked", baseId: config.baseId, path, loss: describeBlockedPathLoss(path) }),
     pids: () => processes.living,
   });
   const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
@@ -255,6 +272,7 @@ export function createServiceAdapters(
       stateDir: config.stateDir,
       baseId: config.baseId,
       admin,
+      readNewestAdmin: () => adminFiles.readNewest()?.admin,
       sockets: (baseId) => readHotRestartSockets(baseId, { path: socketPath }),
       launches,
       self: () => ({

@@ -268,7 +268,6 @@ function resolveServicePaths(service: ServiceFields, envoyPath: string | undefin
     state_dir,
     ready_marker,
     binary_dir,
-    admin_address,
     gate_approved,
     gate_bootstrap,
   } = service;
@@ -281,9 +280,6 @@ function resolveServicePaths(service: ServiceFields, envoyPath: string | undefin
     gate_approved: gate_approved && resolveFromStartDirectory(gate_approved),
     gate_bootstrap: gate_bootstrap && resolveFromStartDirectory(gate_bootstrap),
     binary_dir: binary_dir && resolveFromStartDirectory(binary_dir),
-    ...(admin_address?.kind === "unix"
-      ? { admin_address: { ...admin_address, path: resolveFromStartDirectory(admin_address.path) } }
-      : {}),
   };
 }
 

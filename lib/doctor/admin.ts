@@ -5,7 +5,11 @@
  */
 
 import { dirname } from "node:path";
-import { AdminSocketVerifier, isDirectorySafeFromOtherWriters } from "../adapters/sockets/admin_socket_verifier.ts";
+import {
+  AdminSocketVerifier,
+  isDirectorySafeFromOtherWriters,
+  isSocketFile,
+} from "../adapters/sockets/admin_socket_verifier.ts";
 import { formatAddress } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
 
@@ -35,7 +39,7 @@ export async function checkAdmin({ serving, root }: CheckedService): Promise<Che
     );
   }
   const summary = `the admin reports epoch ${epoch}, ${identity.state}; ${describeSocketOwner(holder, serving)}`;
-  if (admin.kind === "tcp") {
+  if (admin.kind === "tcp" || !isSocketFile(admin)) {
     return ok(`${summary}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
   }
   const directory = dirname(admin.path);

@@ -5,14 +5,14 @@
  */
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
-import { runProgramWithTimeout } from "../adapters/processes/run_with_timeout.ts";
+import { readEnvoyVersion } from "../adapters/envoy/restricted_admin.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
-import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, isProtoEnum, type JsonObject } from "../base/proto_json.ts";
 
 /**
  * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
@@ -23,7 +23,7 @@ export async function checkUdpListenersAndFetchTimeouts(
 ): Promise<readonly Finding[]> {
   const bootstraps = readParsedBootstraps(config.envoyConfig, findFlagValue(config.envoyArgs, "--config-yaml"));
   if (bootstraps === undefined) {
-    const unreadable = unknown(`cannot read ${config.envoyConfig}; see the preflight check`);
+    const unreadable = unknown(`cannot read or parse ${config.envoyConfig}; see the preflight check`);
     return [{ check: "udp", ...unreadable }, { check: "control_plane", ...unreadable }];
   }
   const raw = findNonQuicUdpListeners(bootstraps);
@@ -43,21 +43,14 @@ async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<str
   return found?.kind === "found" ? found.path : config.envoyPath;
 }
 
-async function readEnvoyVersion(envoyPath: string): Promise<string | undefined> {
-  const ran = await runProgramWithTimeout(envoyPath, ["--version"], {
-    timeoutMs: 5_000,
-    signal: new AbortController().signal,
-  });
-  return ran.kind === "ended" ? /version: (\S+)/.exec(ran.stdout)?.[1] : undefined;
-}
-
 function readParsedBootstraps(path: string, configYaml: string | undefined): readonly JsonObject[] | undefined {
   try {
     const texts = [readTextSync(path), ...(configYaml === undefined ? [] : [configYaml])];
-    return texts.map((text) => {
-      const read = parseBootstrapYaml(text);
-      return (read.kind === "read" ? asJsonObject(read.value) : undefined) ?? {};
+    const trees = texts.map((text) => {
+      const read = parseBootstrapYaml(text || "{}");
+      return read.kind === "read" ? asJsonObject(read.value) : undefined;
     });
+    return trees.every((tree) => tree !== undefined) ? trees : undefined;
   } catch {
     return undefined;
   }
@@ -124,8 +117,7 @@ function hasLosslessUdpHandoff(version: string): boolean {
 
 function isUdpListener(listener: JsonObject): boolean {
   const address = asJsonObject(getProtoField(asJsonObject(getProtoField(listener, "address")), "socket_address"));
-  const protocol = getProtoField(address, "protocol");
-  return protocol === "UDP" || protocol === 1;
+  return isProtoEnum(address?.protocol, "UDP", 1);
 }
 
 function isQuicListener(listener: JsonObject): boolean {

@@ -4,6 +4,7 @@ import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
+import { getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
@@ -15,6 +16,7 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
   const directory = await Deno.makeTempDir({ dir: getPipedBootstrapDir(config.envoyConfig), prefix: "epochd-doctor-" });
   const binaryStore = createBinaryStore(config);
+  let unparsed: string | undefined;
   try {
     const preflight = new EnvoyPreflight({
       envoyPath: config.envoyPath,
@@ -27,7 +29,8 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
         parentShutdownTimeMs: config.parentShutdownTimeMs,
         userArgs: config.envoyArgs,
       }),
-      adminAddress: config.adminAddress,
+      addedAdminPath: getAddedAdminPath(config.stateDir, config.baseId),
+      onUnparsed: (_, problem) => unparsed = problem,
       binaries: new BinaryDigests(),
       snapshots: new Snapshots(directory),
       checks: new EnvoyChecks(),
@@ -45,7 +48,13 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       hotRestartVersion: servingVersion,
     }, new AbortController().signal);
     if (outcome.kind === "passed") {
-      return buildPassedFindings(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, servingVersion);
+      return [
+        ...buildPassedFindings(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, servingVersion),
+        ...(unparsed === undefined ? [] : [{
+          check: "addresses",
+          ...unknown(`Envoy accepts the bootstrap, but epochd cannot parse it (${unparsed}) and skips its own checks`),
+        }]),
+      ];
     }
     const { name, detail } = outcome.refusal;
     const { check, todo } = getAdviceForRefusal(name);
@@ -65,7 +74,7 @@ function buildPassedFindings(
     : ok(`${envoyPath} has hot restart version ${servingVersion}, the same as the serving epoch`);
   return [
     { check: "hot_restart_version", ...version },
-    { check: "preflight", ...ok(`bootstrap ${shortDigest(bootstrapDigest)} is valid and has a usable admin address`) },
+    { check: "preflight", ...ok(`bootstrap ${shortDigest(bootstrapDigest)} is valid`) },
   ];
 }
 
@@ -85,16 +94,6 @@ function getAdviceForRefusal(name: RefusalName): { readonly check: string; reado
       return {
         check: "resources",
         todo: "fix the file: the serving Envoy keeps the old resource, but the next one would start without it",
-      };
-    case "admin_paths_missing":
-      return {
-        check: "admin",
-        todo: "allow these paths in admin.allow_paths: epochd needs the admin to tell epochs apart",
-      };
-    case "admin_address_missing":
-      return {
-        check: "admin",
-        todo: "give the bootstrap an admin with a fixed address: epochd needs the admin to tell epochs apart",
       };
     case "binary_hangs":
     case "binary_missing":

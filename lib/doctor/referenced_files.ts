@@ -1,7 +1,9 @@
 import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
+import { parseBootstrap } from "../adapters/envoy/bootstrap.ts";
+import { readTextSync } from "../base/content.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { formatCount, sanitiseLine } from "../observe/format.ts";
-import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
+import { type CheckedService, type CheckResult, ok, unknown, warn } from "./check.ts";
 
 /**
  * Reports which files referenced by the bootstrap Envoy reloads by itself, and warns about symbolic links whose updates
@@ -9,7 +11,11 @@ import { type CheckedService, type CheckResult, ok, warn } from "./check.ts";
  */
 export function checkReferencedFilesAreReloaded({ config }: CheckedService): readonly CheckResult[] {
   const { envoyConfig, envoyArgs, watchFiles } = config;
-  const files = findReferencedFiles(envoyConfig, findFlagValue(envoyArgs, "--config-yaml"));
+  const configYaml = findFlagValue(envoyArgs, "--config-yaml");
+  if (parseBootstrap(readTextSync(envoyConfig), envoyConfig, configYaml).kind === "unparsed") {
+    return [unknown("epochd cannot parse the bootstrap, so the files that it refers to are unknown")];
+  }
+  const files = findReferencedFiles(envoyConfig, configYaml);
   if (files.length === 0) return [ok("the bootstrap refers to no files")];
   if (watchFiles) {
     return [

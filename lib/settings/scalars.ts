@@ -5,13 +5,7 @@
  */
 
 import * as z from "zod/mini";
-import {
-  adminAddressExamples,
-  type ListenAddress,
-  listenAddressExamples,
-  parseAdminAddress,
-  parseListenAddress,
-} from "./address.ts";
+import { type ListenAddress, listenAddressExamples, parseListenAddress } from "./address.ts";
 import { type ClientRole, clientRoleExamples, parseClientRole } from "./client_role.ts";
 import {
   durationExamples,
@@ -110,11 +104,6 @@ export function httpUrl() {
     return url !== null && ["http:", "https:"].includes(url.protocol) && url.username + url.password === "" &&
       !/[?#\s]/.test(text);
   }, { error }));
-}
-
-/** Returns a schema that parses a TCP or unix socket address. */
-export function adminAddress() {
-  return parsedStringSchema(parseAdminAddress, `expected ${adminAddressExamples}`);
 }
 
 /** Returns a schema that parses a TCP address. */

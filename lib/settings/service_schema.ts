@@ -9,7 +9,6 @@
 import * as z from "zod/mini";
 import { defineField, describeFields } from "./field.ts";
 import {
-  adminAddress,
   boolean,
   crashBudget,
   duration,
@@ -97,13 +96,6 @@ export const serviceFields = {
     group: "Hot restart",
     lifecycle: "dynamic",
     placeholder: "RULE",
-  }),
-  admin_address: defineField(z.optional(adminAddress()), {
-    description: "Address of Envoy's admin interface",
-    group: "Envoy",
-    lifecycle: "hot-restart",
-    placeholder: "ADDRESS",
-    defaultText: "the address in the bootstrap",
   }),
   watch_config: defineField(z.prefault(boolean(), true), {
     description: "Hot restart when the content of the bootstrap (--envoy-config) changes",

@@ -107,7 +107,7 @@ Deno.test("a bootstrap parse error does not quote the offending text", () => {
       const text of [`{"key": "${secret}" ${secret}}`, `{"key": ${secret}`, `key: *${secret}\n`, `a: "${secret}\\q"`]
     ) {
       const read = parseBootstrap(text, name);
-      assertNoSecretFragmentInMessage(read.kind === "malformed" ? read.problem : "", secret);
+      assertNoSecretFragmentInMessage(read.kind === "unparsed" ? read.problem : "", secret);
     }
   }
 });

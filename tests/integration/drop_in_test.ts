@@ -78,6 +78,7 @@ Deno.test("a serving drop-in matches Envoy in access log, output files and signa
         await using process = startWithEnvoyCommandLine({ program, args, baseId });
         await process.untilServing(fixture.listener);
         await until("the request is logged", () => process.stdout().includes("request /direct"));
+        await until("the admin address is written", () => Deno.readTextFileSync(`${files}/admin`) !== "");
         const [written, admin] = ["base-id", "admin"].map((name) => Deno.readTextFileSync(`${files}/${name}`));
         // Envoy exits on a signal without draining, so the drop-in must not wait for its default drain time either.
         process.signal(signal);

@@ -88,9 +88,8 @@ Deno.test("a handoff works with a JSON bootstrap and a unix admin socket", async
   assert.equal(Deno.readTextFileSync(config), Deno.readTextFileSync(fixture.bootstrapPath));
 });
 
-Deno.test("--admin-address overrides the bootstrap, and admin requests ignore HTTP_PROXY", async () => {
+Deno.test("a wildcard admin is reached on loopback, and admin requests ignore HTTP_PROXY", async () => {
   const port = freePort();
-  // Envoy binds 0.0.0.0, so epochd can reach it at an address that differs from the bootstrap's.
   await using fixture = createFixture({
     bootstrap: {
       change: (bootstrap) => bootstrap.admin.address.socket_address = { address: "0.0.0.0", port_value: port },
@@ -99,18 +98,12 @@ Deno.test("--admin-address overrides the bootstrap, and admin requests ignore HT
   const proxy = `http://127.0.0.1:${freePort()}`;
   const epochd = await fixture.start({
     ...SHORT_DRAIN,
-    extraArguments: ["--admin-address", `127.0.0.2:${port}`],
     environment: { HTTP_PROXY: proxy, http_proxy: proxy, HTTPS_PROXY: proxy, NO_PROXY: "" },
   });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
   const status = await epochd.status() as { services: { envoy: { epochs: { admin: string; epoch: number }[] } } };
-  assert.deepEqual(status.services.envoy.epochs[0]?.admin, `127.0.0.2:${port}`);
-});
-
-Deno.test("a bootstrap without an admin address fails the start with an explanation", async () => {
-  await using fixture = createFixture({ bootstrap: { change: (bootstrap) => delete bootstrap.admin } });
-  await assert.rejects(fixture.start(), /admin_address_missing.*expected an admin with a fixed address/s);
+  assert.deepEqual(status.services.envoy.epochs[0]?.admin, `127.0.0.1:${port}`);
 });
 
 Deno.test("Envoy runs from the validated snapshot, which later edits do not change", async () => {

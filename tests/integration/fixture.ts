@@ -131,9 +131,10 @@ export function assertTerminatedBySuccessors(epochd: Epochd, predecessors: reado
   }
 }
 
-/** Returns the Envoy log lines of one epoch. Requires epochd's default Envoy log format. */
+/** Returns the log lines of an epoch's main thread, whose id is the pid. Requires Envoy's default log format. */
 export function findEnvoyLogLines(epochd: Epochd, epoch: number): string[] {
-  return epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`));
+  const pids = findEvents(epochd, "epoch_spawned").filter((event) => event.epoch === epoch).map(({ pid }) => pid);
+  return epochd.log.envoyLines.filter((line) => pids.some((pid) => line.includes(`][${pid}][`)));
 }
 
 /**

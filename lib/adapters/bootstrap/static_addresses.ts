@@ -4,7 +4,14 @@
  * @module
  */
 
-import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+import {
+  asJsonObject,
+  asObjectList,
+  getProtoBool,
+  getProtoField,
+  isProtoEnum,
+  type JsonObject,
+} from "../../base/proto_json.ts";
 
 /** An address that Envoy binds at startup. */
 export interface StaticAddress {
@@ -18,9 +25,7 @@ export interface StaticAddress {
       readonly port: number;
       readonly reusePort: boolean;
       readonly takesIpv4: boolean;
-      /**
-       * Whether the address may be non-local: the listener sets IP_FREEBIND, IP_TRANSPARENT or custom socket options.
-       */
+      /** Whether the address may be non-local: the listener sets IP_FREEBIND or IP_TRANSPARENT. */
       readonly isAnywhere: boolean;
     }
     /** A unix socket. A path that starts with `@` is in the abstract namespace. */
@@ -28,8 +33,8 @@ export interface StaticAddress {
 }
 
 /**
- * Lists the addresses that Envoy binds at startup. Omits ports chosen by the kernel or by a resolver, and listeners
- * that do not bind.
+ * Lists the addresses that Envoy binds at startup. Omits ports chosen by the kernel or by a resolver, listeners that
+ * do not bind, and sockets with `socket_options`, which can lift any obstacle to a bind.
  *
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
@@ -37,9 +42,7 @@ export function findStaticAddresses(trees: readonly JsonObject[]): readonly Stat
   const listeners = trees.flatMap((tree) =>
     asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
   );
-  const admin = trees.map((tree) => asJsonObject(getProtoField(asJsonObject(tree.admin), "address"))).findLast((it) =>
-    it !== undefined
-  );
+  const admin = trees.some((tree) => hasSocketOptions(asJsonObject(tree.admin))) ? undefined : findAdminAddress(trees);
   return [
     ...listeners.flatMap(getListenerAddresses),
     ...(admin === undefined
@@ -48,19 +51,44 @@ export function findStaticAddresses(trees: readonly JsonObject[]): readonly Stat
   ];
 }
 
+/** Returns the effective `admin.address` of a bootstrap file and the `--config-yaml` that Envoy merges over it. */
+export function findAdminAddress(trees: readonly JsonObject[]): JsonObject | undefined {
+  return mergeAddresses(trees.map((tree) => asJsonObject(tree.admin)?.address));
+}
+
+/**
+ * Merges `Address` messages in order, as protobuf's MergeFrom does: another kind of address replaces the earlier one,
+ * and the same kind overrides the fields that it sets. Returns snake_case names, or undefined if none is a message.
+ */
+export function mergeAddresses(addresses: readonly unknown[]): JsonObject | undefined {
+  const listSetFields = (message: unknown) =>
+    Object.entries(asJsonObject(message) ?? {}).filter(([, value]) => value !== null && value !== "" && value !== false)
+      .map(([key, value]) => [key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value] as const);
+  let merged: JsonObject | undefined;
+  for (const address of asObjectList(addresses)) {
+    merged ??= {};
+    for (const [kind, fields] of listSetFields(address)) {
+      merged = { [kind]: Object.fromEntries([...listSetFields(merged[kind]), ...listSetFields(fields)]) };
+    }
+  }
+  return merged;
+}
+
+function hasSocketOptions(tree: JsonObject | undefined): boolean {
+  return asObjectList(getProtoField(tree, "socket_options")).length > 0;
+}
+
 function getListenerAddresses(listener: JsonObject): readonly StaticAddress[] {
-  const bindsNothing = getProtoField(listener, "bind_to_port") === false ||
-    getProtoField(asJsonObject(getProtoField(listener, "deprecated_v1")), "bind_to_port") === false ||
+  const bindsNothing = getProtoBool(listener, "bind_to_port") === false ||
+    getProtoBool(asJsonObject(getProtoField(listener, "deprecated_v1")), "bind_to_port") === false ||
     getProtoField(listener, "api_listener") !== undefined || getProtoField(listener, "internal_listener") !== undefined;
-  if (bindsNothing) return [];
+  if (bindsNothing || hasSocketOptions(listener)) return [];
   const address = asJsonObject(getProtoField(listener, "address"));
-  const more = asObjectList(getProtoField(listener, "additional_addresses")).map((one) =>
-    asJsonObject(getProtoField(one, "address"))
-  );
+  const more = asObjectList(getProtoField(listener, "additional_addresses")).filter((one) => !hasSocketOptions(one))
+    .map((one) => asJsonObject(getProtoField(one, "address")));
   // The older field `reuse_port` has had no effect since Envoy 1.20, so only `enable_reuse_port` counts.
-  const reusePort = getProtoField(listener, "enable_reuse_port") !== false;
-  const isAnywhere = getProtoField(listener, "freebind") === true || getProtoField(listener, "transparent") === true ||
-    asObjectList(getProtoField(listener, "socket_options")).length > 0;
+  const reusePort = getProtoBool(listener, "enable_reuse_port") !== false;
+  const isAnywhere = getProtoBool(listener, "freebind") === true || getProtoBool(listener, "transparent") === true;
   const sockets = [address, ...more].flatMap((one) =>
     one === undefined ? [] : parseSocketAddress(one, { reusePort, isAnywhere })
   );
@@ -84,7 +112,7 @@ function parseSocketAddress(
   if (typeof host !== "string" || isResolvedElsewhere || !(Number.isInteger(port) && port >= 1 && port <= 65535)) {
     return [];
   }
-  const protocol = socket?.protocol === "UDP" || socket?.protocol === 1 ? "udp" : "tcp";
-  const takesIpv4 = getProtoField(socket, "ipv4_compat") === true;
+  const protocol = isProtoEnum(socket?.protocol, "UDP", 1) ? "udp" : "tcp";
+  const takesIpv4 = getProtoBool(socket, "ipv4_compat") === true;
   return [{ kind: "inet", protocol, host, port, reusePort, takesIpv4, isAnywhere }];
 }

@@ -85,16 +85,11 @@ function findInetBindObstacle(socket: InetSocket, executable: string | undefined
   return { kind: "impossible", cause: "this machine does not have the address" };
 }
 
-/**
- * Checks the path of a unix socket. An existing socket counts as in use, because Envoy would unlink it and bind its own
- * (1.38 to 1.40), which cuts off the process that listens there.
- */
+/** Checks the path of a unix socket. An existing file is no obstacle, because Envoy unlinks it (1.38 to 1.40). */
 function findUnixBindObstacle(path: string): BindObstacle | undefined {
   if (path.startsWith("@")) return { kind: "in_use" };
   try {
-    const { isDirectory, isSocket } = Deno.lstatSync(path);
-    if (isDirectory) return { kind: "impossible", cause: "the path is a directory" };
-    return isSocket ? { kind: "in_use" } : undefined;
+    return Deno.lstatSync(path).isDirectory ? { kind: "impossible", cause: "the path is a directory" } : undefined;
   } catch (error) {
     if (!isNotFoundError(error)) return undefined;
   }

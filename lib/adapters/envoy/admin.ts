@@ -13,6 +13,7 @@ import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { InventoryReader } from "../xds/inventory_reader.ts";
+import { BLOCKED_STATUS, ENVOY_STATES, type RestrictedAdminIdentity } from "./restricted_admin.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
 
@@ -34,6 +35,10 @@ export interface EnvoyAdminOptions {
    * all.
    */
   readonly pids?: () => Iterable<number>;
+  /** Identifies an Envoy whose `admin.allow_paths` blocks /server_info. */
+  readonly restricted?: RestrictedAdminIdentity;
+  /** Called once for each path, without its query, that `admin.allow_paths` turns out to block. */
+  readonly onPathBlocked?: (path: string) => void;
 }
 
 /**
@@ -48,8 +53,11 @@ export class EnvoyAdmin implements Admin {
   readonly #pids: () => Iterable<number>;
   readonly #inventoryReaders = new Map<number, InventoryReader>();
   #stall: { readonly atMs: number; readonly found: string | undefined } | undefined;
+  readonly #blockedPaths = new Set<string>();
+  /** The pid and target of each request that was blocked. It is not repeated, because Envoy logs every attempt. */
+  readonly #blockedRequests = new Set<string>();
 
-  constructor(options: EnvoyAdminOptions = {}) {
+  constructor(private readonly options: EnvoyAdminOptions = {}) {
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#busyTimeoutMs = options.busyTimeoutMs ?? 60_000;
     this.#maxBytes = options.maxBytes ?? 8_388_608;
@@ -62,6 +70,10 @@ export class EnvoyAdmin implements Admin {
     if (result.kind === "none") {
       const stalled = this.#describeBlockedStdioWrite(pid);
       return { kind: "silent", why: result.why, detail: result.detail, stalled };
+    }
+    if (result.status === BLOCKED_STATUS && this.options.restricted !== undefined) {
+      const response = await this.options.restricted.query(pid, () => this.request(admin, pid, "GET", "/ready"));
+      return response.kind === "silent" ? { ...response, stalled: this.#describeBlockedStdioWrite(pid) } : response;
     }
     const identity = result.status === 200 ? parseServerInfo(result.body) : undefined;
     if (identity !== undefined) return { kind: "answered", identity };
@@ -154,6 +166,9 @@ export class EnvoyAdmin implements Admin {
     method: "GET" | "POST",
     target: string,
   ): Promise<AdminResult> {
+    if (this.#blockedRequests.has(`${pid} ${target}`)) {
+      return { kind: "reply", status: BLOCKED_STATUS, body: "not in admin.allow_paths" };
+    }
     const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
       const holder = await this.#holder.checkOwner(admin, pid);
       if (holder.kind !== "other") return undefined;
@@ -174,7 +189,20 @@ export class EnvoyAdmin implements Admin {
       shouldKeepWaiting: () => performance.now() < deadlineMs && isBusy(),
       maxBytes: this.#maxBytes,
     });
-    return result.kind === "none" ? result : await checkSocketOwner() ?? result;
+    const verified = result.kind === "none" ? result : await checkSocketOwner() ?? result;
+    if (verified.kind === "reply" && verified.status === BLOCKED_STATUS) this.#recordBlockedRequest(pid, target);
+    return verified;
+  }
+
+  #recordBlockedRequest(pid: number | undefined, target: string): void {
+    // Without a pid, the Envoy is another supervisor's, and may be a different one at the next request.
+    if (pid === undefined) return;
+    if (this.#blockedRequests.size > 64) this.#blockedRequests.clear();
+    // The watchdog needs a real response from /ready, even a refusal.
+    if (target !== "/ready") this.#blockedRequests.add(`${pid} ${target}`);
+    const path = target.split("?")[0]!;
+    if (!this.#blockedPaths.has(path)) this.options.onPathBlocked?.(path);
+    this.#blockedPaths.add(path);
   }
 }
 
@@ -199,14 +227,13 @@ const BLOCKED_OUTPUT_CACHE_MS = 1_000;
  * cut off before parsing.
  */
 const NODE_FIELD_START = ',\n "node": {';
-const STATES = ["LIVE", "DRAINING", "PRE_INITIALIZING", "INITIALIZING"] as const;
 
 /** Parses the epoch, state and versions from a /server_info response. Returns undefined if the body is not one. */
 export function parseServerInfo(body: string): Identity | undefined {
   const node = body.indexOf(NODE_FIELD_START);
   const info = (node < 0 ? undefined : tryParseJsonObject(`${body.slice(0, node)}}`)) ?? tryParseJsonObject(body);
   const options = asObject(info?.command_line_options);
-  const state = STATES.find((known) => known === info?.state);
+  const state = ENVOY_STATES.find((known) => known === info?.state);
   const epoch = options?.restart_epoch;
   const [version, hotRestartVersion] = [info?.version, info?.hot_restart_version];
   if (state === undefined || typeof epoch !== "number" || typeof version !== "string") return undefined;

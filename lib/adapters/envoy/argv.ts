@@ -18,13 +18,13 @@ export interface EpochFlags {
 }
 
 /**
- * Builds Envoy's arguments for one epoch, without the program name.
+ * Builds Envoy's arguments for one epoch, without the program name. None of them can conflict with a bootstrap, as
+ * `--log-format` would with `application_log_config`.
  *
  * @param socketPath The value of `--socket-path`, if the hot restart sockets are files instead of abstract sockets.
  */
 export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
   const args = ["-c", toReadablePath(bootstrapPath), "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
-  if (!hasFlag(flags.userArgs, "--log-format")) args.push("--log-format", buildEpochLogFormat(epoch));
   if (socketPath !== undefined) {
     args.push("--socket-path", socketPath);
     if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
@@ -67,8 +67,6 @@ export function buildValidateArgs(flags: EpochFlags, bootstrapPath: string): str
     ...buildCommonArgs(flags),
     "-l",
     "warning",
-    "--log-format",
-    "%v",
     ...kept,
   ];
 }
@@ -92,9 +90,4 @@ function buildCommonArgs(flags: EpochFlags): string[] {
     ...["--drain-time-s", String(Math.floor(flags.drainTimeMs / 1000))],
     ...["--parent-shutdown-time-s", String(Math.floor(flags.parentShutdownTimeMs / 1000))],
   ];
-}
-
-/** Returns Envoy's default log format with the epoch number added, because all epochs share one stderr. */
-function buildEpochLogFormat(epoch: number): string {
-  return `[%Y-%m-%d %T.%e][epoch ${epoch}][%t][%l][%n] [%g:%#] %v`;
 }

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { findBlockedAdminPaths } from "../bootstrap/admin_paths.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
-import { findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
+import { findAdminAddress, findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
+import { toConnectableAddress } from "./admin_address.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
@@ -18,28 +18,20 @@ import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_j
 export type Bootstrap =
   | {
     readonly kind: "parsed";
-    readonly admin: AdminLookup;
+    readonly admin: BootstrapAdmin;
     readonly namedFiles: readonly string[];
     /** Whether listeners come from LDS. */
     readonly hasDynamicListeners: boolean;
-    /** The admin endpoints that epochd needs but `admin.allow_paths` blocks. */
-    readonly missingAdminPaths: readonly string[];
     /** The addresses that Envoy binds at startup. */
     readonly addresses: readonly StaticAddress[];
   }
-  /** The bootstrap is text or binary protobuf, which Envoy can read but epochd cannot. */
-  | { readonly kind: "opaque"; readonly why: string }
-  | { readonly kind: "malformed"; readonly problem: string };
+  /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
+  | { readonly kind: "unparsed"; readonly problem: string };
 
-/** The admin address of a bootstrap, or the reason why it has none that epochd can use. */
-export type AdminLookup =
-  | { readonly kind: "found"; readonly address: AdminAddress }
-  | {
-    readonly kind: "missing";
-    readonly why: string;
-    /** The admin host, if the only problem is `port_value: 0` (a port chosen by the kernel). */
-    readonly anyPortOf?: string;
-  };
+/** What a bootstrap says about its admin address. `unknown` is an address that only Envoy can interpret or refuse. */
+export type BootstrapAdmin =
+  | { readonly kind: "fixed"; readonly address: AdminAddress }
+  | { readonly kind: "none" | "any_port" | "unknown" };
 
 /**
  * Parses a bootstrap. Like Envoy (1.38 to 1.40), it picks the format by the extension of `path`: .yaml and .yml are
@@ -50,21 +42,16 @@ export type AdminLookup =
 export function parseBootstrap(text: string, path: string, configYaml?: string): Bootstrap {
   const name = path.toLowerCase();
   if (name.endsWith(".pb") || name.endsWith(".pb_text")) {
-    return { kind: "opaque", why: `epochd reads YAML and JSON, not ${name.slice(name.lastIndexOf("."))}` };
+    return { kind: "unparsed", problem: `epochd reads YAML and JSON, not ${name.slice(name.lastIndexOf("."))}` };
   }
   const yaml = name.endsWith(".yaml") || name.endsWith(".yml");
   const file = parseYamlOrJsonObject(text, yaml);
-  if (typeof file === "string") return { kind: "malformed", problem: file };
-  const extra = configYaml === undefined ? {} : parseYamlOrJsonObject(configYaml, true);
-  if (typeof extra === "string") return { kind: "malformed", problem: `--config-yaml: ${extra}` };
-  // Envoy merges --config-yaml over the file, field by field.
-  const [overridden, own] = [findAdminAddress(extra), findAdminAddress(file)];
-  const isOverridden = overridden.kind === "found" ||
-    (own.kind === "missing" && asJsonObject(extra.admin) !== undefined);
+  if (typeof file === "string") return { kind: "unparsed", problem: file };
+  const extra = configYaml ? parseYamlOrJsonObject(configYaml, true) : {};
+  if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
   return {
     kind: "parsed",
-    admin: isOverridden ? overridden : own,
-    missingAdminPaths: findBlockedAdminPaths([file, extra]),
+    admin: classifyAdminAddress(findAdminAddress([file, extra])),
     addresses: findStaticAddresses([file, extra]),
     namedFiles: [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])],
     hasDynamicListeners: [file, extra].some((tree) =>
@@ -81,41 +68,19 @@ function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string
       return `not JSON, which its file extension requires: ${maskValues(getErrorMessage(error), [text])}`;
     }
   }
-  // Parse as leniently as Envoy does: duplicate keys and additional YAML documents are accepted.
   const read = parseBootstrapYaml(text);
   if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
   return asJsonObject(read.value) ?? "not a YAML map";
 }
 
-function findAdminAddress(bootstrap: JsonObject): AdminLookup {
-  const missing = (why: string): AdminLookup => ({ kind: "missing", why });
-  const admin = asJsonObject(bootstrap.admin);
-  if (admin === undefined) return missing("it has no admin");
-  const address = asJsonObject(admin.address);
-  if (address === undefined) return missing("its admin has no address");
-  const pipe = asJsonObject(address.pipe);
-  if (pipe !== undefined) {
-    if (typeof pipe.path !== "string" || pipe.path === "") return missing("its admin's pipe has no path");
-    return pipe.path.startsWith("@")
-      ? missing(`its admin listens on the abstract socket ${pipe.path}, which epochd cannot connect to`)
-      : { kind: "found", address: { kind: "unix", path: pipe.path } };
-  }
-  const socket = asJsonObject(getProtoField(address, "socket_address"));
-  const [host, port] = [socket?.address, Number(getProtoField(socket ?? {}, "port_value") ?? 0)];
-  if (typeof host !== "string" || host === "") {
-    return missing("its admin's address has neither socket_address.address nor pipe.path");
-  }
-  if (!(Number.isInteger(port) && port >= 1 && port <= 65535)) {
-    const why = `its admin's port_value is ${port}, which is not a fixed port`;
-    return port === 0 ? { kind: "missing", why, anyPortOf: host } : missing(why);
-  }
-  return { kind: "found", address: { kind: "tcp", host: wildcardToLoopback(host), port } };
-}
-
-/** Maps a wildcard listen address (0.0.0.0 or ::) to the loopback address. Returns any other host unchanged. */
-function wildcardToLoopback(host: string): string {
-  if (host === "0.0.0.0") return "127.0.0.1";
-  return /^[0:]+$/.test(host) && host.includes(":") ? "::1" : host;
+function classifyAdminAddress(address: JsonObject | undefined): BootstrapAdmin {
+  if (address === undefined) return { kind: "none" };
+  const path = asJsonObject(address.pipe)?.path;
+  if (typeof path === "string") return { kind: "fixed", address: { kind: "unix", path } };
+  const socket = asJsonObject(address.socket_address);
+  const [host, port] = [socket?.address, Number(socket?.port_value)];
+  if (typeof host !== "string" || !(Number.isInteger(port) && port >= 0 && port <= 65535)) return { kind: "unknown" };
+  return port === 0 ? { kind: "any_port" } : { kind: "fixed", address: toConnectableAddress(host, port) };
 }
 
 /** Bootstrap fields whose value is the path of a file that Envoy reads. */

@@ -1,17 +1,17 @@
-import { REQUIRED_ADMIN_PATHS } from "../bootstrap/admin_paths.ts";
-import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
-import { type Refusal, refusal, type RefusalName } from "../../core/model/refusal.ts";
+import type { Plan } from "../../core/model/epoch.ts";
+import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { dirname, join } from "node:path";
 import { inlineFileResources } from "../bootstrap/file_resources.ts";
-import { type Bootstrap, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
+import { type Bootstrap, type BootstrapAdmin, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
 import { buildStatKey, readAndHashFile, sha256 } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
+import { mergeAdminAddressIntoArgs } from "./config_yaml.ts";
 import type { EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
@@ -29,11 +29,10 @@ export interface EnvoyPreflightOptions {
   readonly executable?: () => Promise<Executable>;
   readonly bootstrapPath: string;
   readonly flags: () => EpochFlags;
-  /**
-   * epochd's `--admin-address` setting. If set, epochd connects to it; its port or path must match the bootstrap's
-   * admin address.
-   */
-  readonly adminAddress?: AdminAddress;
+  /** The socket path for the admin that epochd adds to a bootstrap without one (`getAddedAdminPath`). */
+  readonly addedAdminPath: string;
+  /** Called when a bootstrap passes that epochd cannot parse, so that only Envoy has checked it. */
+  readonly onUnparsed?: (bootstrapDigest: string, problem: string) => void;
   readonly binaries: BinaryDigests;
   readonly snapshots: Snapshots;
   readonly checks: EnvoyChecks;
@@ -58,8 +57,13 @@ export interface EnvoyPreflightOptions {
   readonly checkBindable?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
 }
 
-type Parsed = Extract<Bootstrap, { kind: "parsed" }>;
-type StepResult<T> = { readonly kind: "ok"; readonly value: T } | { readonly kind: "no"; readonly refusal: Refusal };
+/** Stands for the content of a bootstrap that epochd cannot parse. */
+const UNKNOWN_CONTENT: Omit<Extract<Bootstrap, { kind: "parsed" }>, "kind"> = {
+  admin: { kind: "unknown" },
+  namedFiles: [],
+  addresses: [],
+  hasDynamicListeners: true,
+};
 
 /**
  * Checks that a new Envoy would start before it is spawned, and produces its plan: the exact binary, bootstrap snapshot
@@ -74,6 +78,8 @@ export class EnvoyPreflight implements Preflight {
 
   /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
+  /** Caches what Envoy said about the admin of the most recent bootstrap that epochd could not parse. */
+  #probed: { readonly of: Bootstrap; readonly admin: BootstrapAdmin } | undefined;
 
   constructor(private readonly options: EnvoyPreflightOptions) {}
 
@@ -108,8 +114,8 @@ export class EnvoyPreflight implements Preflight {
     const refuse = (name: Refusal): PreflightOutcome => ({ kind: "refused", refusal: name, checkedDigests });
     const problem = checkBinaryHeader(envoyPath);
     if (problem !== undefined) return refuse(problem);
-    const read = this.#parseBootstrapAndCheckAdmin(bootstrap);
-    if (read.kind === "no") return refuse(read.refusal);
+    const parsed = this.#parseBootstrap(bootstrap, bootstrapPath);
+    const content = parsed.kind === "parsed" ? parsed : UNKNOWN_CONTENT;
     // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
       const layout = async () => {
@@ -126,17 +132,31 @@ export class EnvoyPreflight implements Preflight {
     // Failing to save a copy of the bootstrap (a full disk) does not make it invalid, so omit the digests that would
     // mark it as bad.
     if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
-    const proof = await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, read.value.namedFiles);
-    const plan: Plan = {
+    // An unparsed bootstrap may refer to any file, so no earlier validation applies to it.
+    const files = parsed.kind === "parsed" ? await fingerprintFileStats(content.namedFiles) : crypto.randomUUID();
+    const proof = parsed.kind === "parsed"
+      ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, content.namedFiles)
+      : undefined;
+    let plan: Plan = {
       proof,
       key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
       ...checkedDigests,
       bootstrapPath: snapshot.path,
       binaryPath: envoyPath,
-      admin: read.value.admin,
-      ...(read.value.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
+      ...this.#planAdmin(content.admin),
+      ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
-    const files = await fingerprintFileStats(read.value.namedFiles);
+    if (parsed.kind === "unparsed") {
+      const admin = this.#probed?.of === parsed ? this.#probed.admin : await this.#probeAdmin(plan, files, signal);
+      if ("name" in admin) {
+        return admin.name === "stopping"
+          ? toRefusedOutcome(admin)
+          : refuse(addSyntaxErrorPosition(admin, bootstrapPath, parsed.problem));
+      }
+      this.#probed = { of: parsed, admin };
+      plan = { ...plan, ...this.#planAdmin(admin) };
+      this.options.onUnparsed?.(bootstrap.digest, parsed.problem);
+    }
     if (request.joining || request.hotRestartVersion !== undefined) {
       const missing = await this.options.checkHandoff?.();
       if (missing !== undefined) return toRefusedOutcome(missing);
@@ -157,7 +177,7 @@ export class EnvoyPreflight implements Preflight {
     const obstacle =
       (request.force === true ? undefined : await this.#validateFileBasedXds(plan, bootstrap.bytes, signal)) ??
         await this.options.checkBindable?.(
-          omitAdminAddressIfHandedOver(read.value.addresses, plan, request),
+          omitAdminAddressIfHandedOver(content.addresses, plan, request),
           envoyPath,
         );
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
@@ -214,9 +234,7 @@ export class EnvoyPreflight implements Preflight {
     namedFiles: readonly string[],
   ): Promise<string | undefined> {
     const { fingerprint, flags } = this.options;
-    if (fingerprint === undefined || namedFiles.length > 0 || this.#parsed?.bootstrap.kind !== "parsed") {
-      return undefined;
-    }
+    if (fingerprint === undefined || namedFiles.length > 0) return undefined;
     const binary = await fingerprint(envoyPath);
     return binary === undefined
       ? undefined
@@ -261,57 +279,43 @@ export class EnvoyPreflight implements Preflight {
     return { kind: "passed", plan, cached: known !== undefined, known };
   }
 
-  #parseBootstrapAndCheckAdmin(
-    bootstrap: { readonly digest: string; readonly bytes: Uint8Array },
-  ): StepResult<Omit<Parsed, "kind" | "admin" | "missingAdminPaths"> & { readonly admin: AdminAddress }> {
-    const { bootstrapPath, adminAddress, flags } = this.options;
-    const refuse = (name: RefusalName, detail: string) => ({ kind: "no", refusal: refusal(name, detail) } as const);
-    const configYaml = findFlagValue(flags().userArgs, "--config-yaml");
-    const of = `${bootstrap.digest} ${configYaml}`;
+  #parseBootstrap({ digest, bytes }: { readonly digest: string; readonly bytes: Uint8Array }, path: string): Bootstrap {
+    const configYaml = findFlagValue(this.options.flags().userArgs, "--config-yaml");
+    const of = `${digest} ${configYaml}`;
     // Parse only when the content has changed: YAML parsing blocks the event loop for about 1 ms per kilobyte.
     if (this.#parsed?.of !== of) {
-      this.#parsed = {
-        of,
-        bootstrap: parseBootstrap(new TextDecoder().decode(bootstrap.bytes), bootstrapPath, configYaml),
-      };
+      this.#parsed = { of, bootstrap: parseBootstrap(new TextDecoder().decode(bytes), path, configYaml) };
     }
-    const parsed = this.#parsed.bootstrap;
-    if (parsed.kind === "malformed") return refuse("bootstrap_invalid", `read ${bootstrapPath}: ${parsed.problem}`);
-    const { namedFiles, addresses, hasDynamicListeners } = parsed.kind === "parsed"
-      ? parsed
-      : { namedFiles: [], addresses: [], hasDynamicListeners: true };
-    const value = { namedFiles, addresses, hasDynamicListeners };
-    const ok = (admin: AdminAddress) => ({ kind: "ok", value: { ...value, admin } } as const);
-    if (parsed.kind === "parsed") {
-      const { admin, missingAdminPaths } = parsed;
-      if (admin.kind === "missing") {
-        const instead = adminAddress === undefined ? "" : `, so nothing would listen on --admin-address`;
-        return refuse(
-          "admin_address_missing",
-          `read the admin address from ${bootstrapPath}: ${admin.why}${instead}; expected an admin with a fixed address`,
-        );
-      }
-      // If epochd polled the wrong address, it would never see the successor become LIVE and would kill it while it
-      // serves traffic.
-      const differs = adminAddress === undefined ? undefined : describeAdminMismatch(admin.address, adminAddress);
-      if (differs !== undefined) return refuse("admin_address_differs", `${bootstrapPath} ${differs}`);
-      if (missingAdminPaths.length > 0) {
-        const needed = REQUIRED_ADMIN_PATHS.map(({ path }) => path).join(", ");
-        return refuse(
-          "admin_paths_missing",
-          `admin.allow_paths of ${bootstrapPath} does not allow ${
-            missingAdminPaths.join(", ")
-          }; expected it to allow ${needed}, with any query`,
-        );
-      }
-      return ok(adminAddress ?? admin.address);
-    }
-    if (adminAddress !== undefined) return ok(adminAddress);
-    return refuse(
-      "admin_address_missing",
-      `read the admin address from ${bootstrapPath}: ${parsed.why}; expected --admin-address`,
-    );
+    return this.#parsed.bootstrap;
   }
+
+  /** Returns the admin fields of a plan. An address that is not known yet is represented by the added admin's. */
+  #planAdmin(admin: BootstrapAdmin): Pick<Plan, "admin" | "adminKind"> {
+    if (admin.kind === "fixed") return { admin: admin.address };
+    const adminKind = ({ none: "added", any_port: "any_port", unknown: undefined } as const)[admin.kind];
+    return { admin: { kind: "unix", path: this.options.addedAdminPath }, adminKind };
+  }
+
+  /**
+   * Lets Envoy decide whether a bootstrap has an admin address. Merging an empty address changes nothing if it has one,
+   * and makes it invalid otherwise (1.38 to 1.40). Returns a refusal if the bootstrap is invalid anyway.
+   */
+  async #probeAdmin(plan: Plan, filesFingerprint: string, signal: AbortSignal): Promise<BootstrapAdmin | Refusal> {
+    const flags = this.options.flags();
+    const validate = async (userArgs: readonly string[]) =>
+      (await this.options.checks.validate(plan, { ...flags, userArgs }, filesFingerprint, signal)).refusal;
+    const probe = await validate(mergeAdminAddressIntoArgs(flags.userArgs, {}));
+    if (probe === undefined) return { kind: "unknown" };
+    return probe.name === "bootstrap_invalid" ? await validate(flags.userArgs) ?? { kind: "none" } : probe;
+  }
+}
+
+/** Adds the file to Envoy's refusal of a bootstrap, and the position of epochd's syntax error if Envoy gives none. */
+function addSyntaxErrorPosition(reason: Refusal, path: string, problem: string): Refusal {
+  if (reason.name !== "bootstrap_invalid") return reason;
+  const hasPosition = (text: string) => /\b(?:line|near|position) \d/.test(text);
+  const own = !hasPosition(reason.detail) && hasPosition(problem) ? `; epochd's own parser reports: ${problem}` : "";
+  return refusal(reason.name, `read ${path}: ${reason.detail}${own}`);
 }
 
 /**
@@ -321,20 +325,6 @@ export class EnvoyPreflight implements Preflight {
 function omitAdminAddressIfHandedOver(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
   const isHandedOver = admin !== undefined && formatAddress(admin) === formatAddress(plan.admin);
   return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
-}
-
-/**
- * Describes how `--admin-address` differs from the bootstrap's admin address, or returns undefined if they match. Hosts
- * are not compared, because a wildcard address is reachable under any local address.
- */
-function describeAdminMismatch(bootstrap: AdminAddress, given: AdminAddress): string | undefined {
-  const isSame = bootstrap.kind === "tcp"
-    ? given.kind === "tcp" && given.port === bootstrap.port
-    : given.kind === "unix" && given.path === bootstrap.path;
-  if (isSame) return undefined;
-  return `has its admin at ${formatAddress(bootstrap)}, but --admin-address is ${
-    formatAddress(given)
-  }; make them match or remove --admin-address`;
 }
 
 function toRefusedOutcome(reason: Refusal): PreflightOutcome {

@@ -63,7 +63,7 @@ export class Snapshots {
    * name.
    */
   async read(name: string): Promise<Extract<FileContent, { kind: "read" }> | undefined> {
-    if (!/^[0-9a-f]{64}(\.[a-z]{1,8})?$/.test(name)) return undefined;
+    if (!/^[0-9a-f]{64}(\.[^./]*)?$/.test(name)) return undefined;
     const read = await readAndHashFile(join(this.#directory, name));
     return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;
   }

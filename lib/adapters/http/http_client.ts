@@ -73,7 +73,7 @@ export class HttpConnection {
   static async open(address: AdminAddress, host?: string): Promise<HttpConnection> {
     const socket = address.kind === "tcp"
       ? await Deno.connect({ hostname: address.host, port: address.port })
-      : await Deno.connect({ transport: "unix", path: address.path });
+      : await Deno.connect({ transport: "unix", path: address.path.replace(/^@/, "\0") });
     return new HttpConnection(socket, host ?? (address.kind === "tcp" ? formatAddress(address) : "localhost"));
   }
 

@@ -42,6 +42,8 @@ export interface SharedPodStateOptions {
   readonly stateDir: string;
   readonly baseId: number;
   readonly admin: Pick<Admin, "queryIdentity">;
+  /** Returns the admin address of the newest Envoy, which owner.json names only once that Envoy is LIVE. */
+  readonly readNewestAdmin?: () => AdminAddress | undefined;
   readonly sockets: (baseId: number) => Promise<readonly HotRestartSocket[]>;
   /**
    * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
@@ -111,9 +113,10 @@ export class SharedPodState implements PodState {
     const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
     // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
-      ...(owner === undefined || !sameBoot ? [] : [owner.admin]),
-      ...(admin === undefined ? [] : [admin]),
-    ];
+      sameBoot ? owner?.admin : undefined,
+      shouldQueryAdmin ? this.options.readNewestAdmin?.() : undefined,
+      admin,
+    ].filter((address) => address !== undefined);
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.
     const launches = await this.options.launches?.findOrphanedAndStartingEnvoys(socketIndexes);

@@ -14,6 +14,7 @@ import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE
 import { raiseOomScore, resetOomScore } from "./oom_score.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
+import type { AdminAddressFiles } from "../envoy/admin_address.ts";
 import type { SocketNames } from "../envoy/socket_names.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
@@ -28,7 +29,9 @@ export interface EnvoyProcessesOptions {
   /** Returns extra environment variables for Envoy. Called at each spawn. */
   readonly environment?: (epoch: number) => Readonly<Record<string, string>>;
   /** Returns the last message that an exited Envoy wrote to stderr. */
-  readonly lastMessage?: (epoch: number, plan: Plan) => Promise<string | undefined>;
+  readonly lastMessage?: (epoch: number, plan: Plan, exit: Exit) => Promise<string | undefined>;
+  /** Makes each Envoy report its admin address. If absent, the address in the plan is used. */
+  readonly adminFiles?: AdminAddressFiles;
   /** Chooses the hot restart socket paths. If absent, Envoy uses its default abstract socket names. */
   readonly sockets?: SocketNames;
   /** Starts the process. By default, Envoy is a direct child of epochd. */
@@ -52,7 +55,10 @@ export class EnvoyProcesses implements Processes {
     this.options.restoreBootstrap?.(plan.bootstrapPath);
     const { sockets, starter = directChildStarter } = this.options;
     const socketPath = sockets?.getSocketPath(epoch);
-    const args = buildEpochArgs(this.options.getFlags(plan), epoch, plan.bootstrapPath, socketPath);
+    const flags = this.options.getFlags(plan);
+    const admin = this.options.adminFiles?.prepareEpoch(epoch, plan, flags.userArgs);
+    const userArgs = admin?.userArgs ?? flags.userArgs;
+    const args = buildEpochArgs({ ...flags, userArgs }, epoch, plan.bootstrapPath, socketPath);
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
     const start = () => starter.start(path, args, env, epoch);
     try {
@@ -63,7 +69,7 @@ export class EnvoyProcesses implements Processes {
       this.#runningPids.add(started.pid);
       void started.exit.then(() => this.#runningPids.delete(started.pid));
       const explainExit = async (exit: Exit) => {
-        const lastMessage = await this.options.lastMessage?.(epoch, plan);
+        const lastMessage = await this.options.lastMessage?.(epoch, plan, exit);
         // Envoy exits with 1 if it cannot bind a hot restart socket and aborts if it cannot reach one. Its own message
         // does not name the process that holds the socket, so prefer epochd's diagnosis.
         const maybeSocketFailure = exit.code === 1 || exit.signal === "SIGABRT";
@@ -72,7 +78,12 @@ export class EnvoyProcesses implements Processes {
       };
       return {
         kind: "spawned",
-        process: new ProcessWithExitReason(started, explainExit, sockets?.getKindIfDiffersFromConfig(socketPath)),
+        process: new ProcessWithExitReason(
+          started,
+          explainExit,
+          sockets?.getKindIfDiffersFromConfig(socketPath),
+          admin?.readAddress,
+        ),
       };
     } catch (error) {
       return { kind: "failed", refusal: execErrorToRefusal(path, error) };
@@ -168,6 +179,7 @@ class ProcessWithExitReason implements ChildProcess {
     private readonly process: ChildProcess,
     explainExit: (exit: Exit) => Promise<string | undefined>,
     kept: SocketKind | undefined,
+    readonly readAdminAddress: ChildProcess["readAdminAddress"],
   ) {
     if (kept !== undefined) this.keptSockets = kept;
     this.exit = process.exit.then(async (exit) => {

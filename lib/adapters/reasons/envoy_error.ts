@@ -8,6 +8,7 @@ import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
+import { stripLogFormat } from "./log_format.ts";
 import { createSecretMasker } from "./mask.ts";
 
 /**
@@ -32,7 +33,7 @@ const MAX_REASON_LENGTH = 600;
  * @param mask Removes secrets from the message.
  */
 export function extractEnvoyError(stderr: string, mask = (message: string) => message): string {
-  const text = stderr.split(/^(?:error initializing configuration '[^']*': |error: )/m).at(-1) ?? "";
+  const text = stripLogFormat(stderr).split(/^(?:error initializing configuration '[^']*': |error: )/m).at(-1) ?? "";
   // For a constraint violation, Envoy prints the whole protobuf message, then `\n: ` and the actual error.
   const message = collapseWhitespace(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
   // Truncate before masking: it searches for every bootstrap value, and Envoy may have printed 64 kB.

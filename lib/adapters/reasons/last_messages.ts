@@ -1,14 +1,12 @@
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { Plan } from "../../core/model/epoch.ts";
+import type { Exit, Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
 import { extractEnvoyError, loadSecretMasker } from "./envoy_error.ts";
+import { stripLogFormat } from "./log_format.ts";
 
-/**
- * Matches the log line that Envoy writes before it aborts. Before a normal error exit it writes a bare message instead;
- * any other log line does not explain the exit.
- */
-const ABORT_LOG_LINE = /^\[.*?\] ((?:panic|assert failure): .*)/s;
+/** Matches the message that Envoy logs before it aborts. Any other log line does not explain the exit. */
+const ABORT_MESSAGE = /^(?:panic|assert failure): .*/s;
 
 /**
  * Reads the files `last-message-0` to `last-message-2` in the state directory, where a library preloaded into Envoy
@@ -31,11 +29,13 @@ export class LastMessages {
    * Reads and removes the error message of an exited epoch, with secrets masked. Returns undefined if it left none, as
    * after SIGKILL or a crash.
    */
-  async consumeExitReason(epoch: number, plan: Plan): Promise<string | undefined> {
+  async consumeExitReason(epoch: number, plan: Plan, { code }: Exit): Promise<string | undefined> {
     const path = this.#getPath(epoch);
     const message = await readText(path).catch(() => "");
     removeIfExists(path);
-    const reason = message.startsWith("[") ? ABORT_LOG_LINE.exec(message)?.[1] : message;
+    // Before it exits with 1, Envoy writes a bare error message, whatever its log format.
+    const isBareError = code === 1 && !message.startsWith("[");
+    const reason = isBareError ? message : ABORT_MESSAGE.exec(stripLogFormat(message))?.[0];
     if (reason === undefined || reason.trim() === "") return undefined;
     return extractEnvoyError(reason, await loadSecretMasker(plan, this.getFlags(plan))) || undefined;
   }

@@ -124,12 +124,12 @@ export class AdminSocketVerifier {
   ): AdminOwnership {
     const own = rows.find(({ inode }) => descriptorsByInode.has(inode));
     const others = rows.filter(({ inode }) => !descriptorsByInode.has(inode));
-    if (own === undefined || (admin.kind === "tcp" && others.length > 0)) {
+    if (own === undefined || (!isSocketFile(admin) && others.length > 0)) {
       const users = others.flatMap((row) => "uid" in row ? [row.uid] : []);
       const uidText = users.length === 0 ? "" : ` with uid ${[...new Set(users)].join(" and ")}`;
       return { kind: "other", detail: `a process${uidText} other than Envoy ${pid} is listening on the admin address` };
     }
-    if (admin.kind === "unix" && !isDirectorySafeFromOtherWriters(dirname(admin.path))) {
+    if (admin.kind === "unix" && isSocketFile(admin) && !isDirectorySafeFromOtherWriters(dirname(admin.path))) {
       // The socket table shows the path at bind time. In a shared directory, the path may since have been replaced by
       // another socket or a symlink.
       const problem = others.length > 0
@@ -161,6 +161,7 @@ export class AdminSocketVerifier {
   #verifyByUid(admin: AdminAddress, rows: readonly (InetRow | UnixRow)[]): AdminOwnership {
     const uids = this.#uids();
     if (admin.kind === "unix") {
+      if (!isSocketFile(admin)) return { kind: "unseen", why: "the kernel does not show who owns an abstract socket" };
       const detail = this.#checkSocketFileOwner(admin.path);
       return detail === undefined ? { kind: "own", by: "user" } : { kind: "other", detail };
     }
@@ -188,8 +189,16 @@ export class AdminSocketVerifier {
   async #findUnixListeners(path: string): Promise<UnixRow[]> {
     const text = await readProcTable(`${this.#procDir}/net/unix`);
     if (text === "") throw new Error(`${this.#procDir}/net/unix does not exist`);
-    return parseListeningUnixRows(text).filter((row) => row.path === path);
+    const rows = parseListeningUnixRows(text);
+    const exact = rows.filter((row) => row.path === path);
+    // The table shows a relative path as it was bound, while `epochd doctor` has resolved it.
+    return exact.length > 0 ? exact : rows.filter((row) => path.endsWith(`/${row.path.replace(/^(\.\.?\/)+/, "")}`));
   }
+}
+
+/** Whether the address is a unix socket in the file system, which someone else might replace. */
+export function isSocketFile(admin: AdminAddress): boolean {
+  return admin.kind === "unix" && !admin.path.startsWith("@");
 }
 
 /** Returns whether no other user can modify or replace the directory. */

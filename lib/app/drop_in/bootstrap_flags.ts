@@ -7,10 +7,7 @@
 
 import { join } from "node:path";
 import { FileLock } from "../../adapters/files/flock.ts";
-import { readText } from "../../base/content.ts";
-import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { FlagValues } from "../../config/fields/flags.ts";
-import { buildConfigYamlWithAdminAddress } from "./admin.ts";
 import type { SupervisedArgs } from "./command_line.ts";
 
 /** Registers a cleanup function that runs when `epochd envoy` exits. */
@@ -35,16 +32,9 @@ export async function buildBootstrapFlags(
   stateDir: string,
   onExit: OnExit,
 ): Promise<FlagValues> {
-  const socket = join(stateDir, "admin.sock");
-  if (path !== undefined) {
-    // Ignore a read error here. Loading the configuration reports it.
-    const text = await readText(resolveFromStartDirectory(path)).catch(() => "");
-    const yaml = buildConfigYamlWithAdminAddress({ file: { path, text }, configYaml }, socket) ?? configYaml;
-    return { "envoy-arg": yaml === undefined ? args : [...args, "--config-yaml", yaml] };
-  }
   if (configYaml === undefined) return { "envoy-arg": args };
-  const text = buildConfigYamlWithAdminAddress({ configYaml }, socket) ?? configYaml;
-  return { "envoy-config": await writeInlineBootstrap(stateDir, text, onExit), "envoy-arg": args };
+  if (path !== undefined) return { "envoy-arg": [...args, "--config-yaml", configYaml] };
+  return { "envoy-config": await writeInlineBootstrap(stateDir, configYaml, onExit), "envoy-arg": args };
 }
 
 /**

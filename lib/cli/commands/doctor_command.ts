@@ -8,7 +8,13 @@ import type { Command } from "commander";
 import { dropPrivilegesTo, findUserControllingSocketPath } from "../../adapters/system/socket_owner.ts";
 import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
-import { parseAdminAddress } from "../../settings/address.ts";
+import { parseListenAddress } from "../../settings/address.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
+import { AdminAddressFiles } from "../../adapters/envoy/admin_address.ts";
+import { RestrictedAdminIdentity } from "../../adapters/envoy/restricted_admin.ts";
+import { SharedMemory } from "../../adapters/envoy/shared_memory.ts";
+import type { AdminAddress } from "../../core/model/epoch.ts";
+import { resolve } from "node:path";
 import { type Sections, validateConfigSections } from "../../config/load.ts";
 import { formatProblem, type Problem } from "../../config/rules/problem.ts";
 import type { RunConfig } from "../../config/run_config.ts";
@@ -130,7 +136,7 @@ async function collectServiceCheckInputs(
   status: SupervisorStatus | undefined,
 ): Promise<CheckedService> {
   const running = status?.services[name];
-  const serving = running === undefined ? undefined : await queryServingEpoch(running);
+  const serving = running === undefined ? undefined : await queryServingEpoch(running, config.services[name]!);
   return {
     service: name,
     config: config.services[name]!,
@@ -141,13 +147,25 @@ async function collectServiceCheckInputs(
   };
 }
 
-async function queryServingEpoch({ epochs }: ServiceStatus): Promise<ServingEnvoy | undefined> {
+async function queryServingEpoch(
+  { epochs }: ServiceStatus,
+  { stateDir, baseId }: ServiceConfig,
+): Promise<ServingEnvoy | undefined> {
   const newest = epochs.find(({ role }) => role === "newest");
-  const admin = newest === undefined ? undefined : parseAdminAddress(newest.admin);
-  if (newest?.pid === undefined || admin === undefined) return undefined;
+  if (newest?.pid === undefined) return undefined;
   const { pid, epoch } = newest;
-  const response = await new EnvoyAdmin().queryIdentity(admin, pid);
+  const admin = await parseAdminAddress(newest.admin, pid);
+  const restricted = new RestrictedAdminIdentity(new AdminAddressFiles(stateDir, baseId), new SharedMemory(baseId));
+  const response = await new EnvoyAdmin({ restricted }).queryIdentity(admin, pid);
   return { pid, epoch, admin, identity: response.kind === "answered" ? response.identity : undefined };
+}
+
+/** Parses the admin address in a status. A relative socket path is resolved from the directory that Envoy runs in. */
+async function parseAdminAddress(text: string, pid: number): Promise<AdminAddress> {
+  const tcp = text.startsWith("unix:") ? undefined : parseListenAddress(text);
+  const path = text.slice("unix:".length);
+  if (tcp !== undefined || /^[/@]/.test(path)) return tcp ?? { kind: "unix", path };
+  return { kind: "unix", path: resolve(await Deno.readLink(`/proc/${pid}/cwd`).catch(() => "."), path) };
 }
 
 const colours: Readonly<Record<Finding["verdict"], Colour>> = {

@@ -18,6 +18,15 @@ export function findFlagValue(userArgs: readonly string[], flag: string): string
   return groupArgsIntoFlags(userArgs).find((item) => item.flag === flag)?.value;
 }
 
+/** Returns Envoy's arguments with `flag` set to `value`, in place of any value that it had. */
+export function replaceFlagValue(userArgs: readonly string[], flag: string, value: string): readonly string[] {
+  return [
+    ...groupArgsIntoFlags(userArgs).filter((item) => item.flag !== flag).flatMap(({ items }) => items),
+    flag,
+    value,
+  ];
+}
+
 /** Returns the problem with the first argument that epochd or Envoy would reject, or undefined if all are valid. */
 export function checkEnvoyArgs(userArgs: readonly string[]): ArgProblem | undefined {
   const seen = new Set<string>();

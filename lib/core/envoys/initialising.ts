@@ -35,10 +35,14 @@ export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, even
       queryChildState(b, child);
       if (event.name === "poll") return { kind: "nothing" };
       return { kind: "going", seen: { ...seen, deadlineAtMs: b.nowMs } };
-    case "identity":
-      return event.attempt === child.attempt
-        ? onAdminResponse(b, seen, event.sentAtMs, event.response)
-        : { kind: "nothing" };
+    case "identity": {
+      if (event.attempt !== child.attempt) return { kind: "nothing" };
+      const { admin, sentAtMs, response } = event;
+      if (admin === undefined) return onAdminResponse(b, seen, sentAtMs, response);
+      const located = { ...seen, child: { ...child, plan: { ...child.plan, admin } } };
+      const progress = onAdminResponse(b, located, sentAtMs, response);
+      return progress.kind === "nothing" ? { kind: "going", seen: located } : progress;
+    }
     default:
       return { kind: "nothing" };
   }

@@ -182,7 +182,7 @@ export function continueWithoutParent(
       formatAddress(child.plan.admin)
     }`;
     demotePredecessorToThirdGeneration(b);
-    reportHandoffFailedAndRevertBinary(b, phase, refusal("admin_address_differs", reason));
+    reportHandoffFailedAndRevertBinary(b, phase, refusal("admin_unreachable", reason));
     b.report(buildEpochExitedFact(b, phase.from, exit, "predecessor"), {
       kind: "admin_lost",
       epoch: child.number,

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** The address at which epochd reaches Envoy's admin endpoint. */
+/** The address at which epochd reaches Envoy's admin endpoint. A path that starts with `@` is an abstract socket. */
 export type AdminAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   | { readonly kind: "unix"; readonly path: string };
@@ -20,7 +20,10 @@ export interface Plan {
    */
   readonly bootstrapPath: string;
   readonly binaryPath: string;
+  /** The admin address that Envoy has reported. Until it has, this is only where preflight expects the admin. */
   readonly admin: AdminAddress;
+  /** `added` if the bootstrap has no admin address, so that epochd adds `admin`. `any_port` if its admin port is 0. */
+  readonly adminKind?: "added" | "any_port";
   /** Set if Envoy gets its listeners by xDS, or if epochd cannot parse the bootstrap and so cannot tell. */
   readonly hasDynamicListeners?: true;
   /**

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Exit, Identity, Plan } from "./epoch.ts";
+import type { AdminAddress, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateRecord, GateResponse } from "./gate.ts";
 import type { Refusal, RefusedBootstrap } from "./refusal.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
@@ -225,6 +225,8 @@ export type EventData =
     readonly attempt: number;
     readonly sentAtMs: number;
     readonly response: IdentityResult;
+    /** The admin address that this Envoy has reported, if it differs from the one in the query. */
+    readonly admin?: AdminAddress;
   }
   /**
    * The result of querying an Envoy's listeners, clusters and xDS subscriptions. `inventory` is undefined if the admin

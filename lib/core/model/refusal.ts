@@ -8,9 +8,7 @@
 export type RefusalName =
   | "address_in_use"
   | "address_unavailable"
-  | "admin_address_differs"
-  | "admin_address_missing"
-  | "admin_paths_missing"
+  | "admin_unreachable"
   | "base_id_held"
   | "binary_hangs"
   | "binary_missing"

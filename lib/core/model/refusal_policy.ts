@@ -37,8 +37,7 @@ const NOT_ATTEMPTED: RefusalPolicy = { ...FAILED, blamesContent: false, stopsRol
 
 const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   // The bootstrap or the binary is wrong wherever it runs.
-  admin_address_differs: INVALID_CONTENT,
-  admin_address_missing: INVALID_CONTENT,
+  admin_unreachable: INVALID_CONTENT,
   binary_not_elf: INVALID_CONTENT,
   binary_not_executable: INVALID_CONTENT,
   binary_wrong_architecture: INVALID_CONTENT,
@@ -46,7 +45,6 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
 
   // The change failed on this node, and would fail again until someone intervenes.
   address_unavailable: FAILED,
-  admin_paths_missing: FAILED,
   base_id_held: FAILED,
   binary_hangs: FAILED,
   binary_missing: FAILED,

@@ -179,6 +179,22 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: ({ epoch, problem }) =>
       `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free disk space, then run epochd restart`,
   },
+  bootstrap_unparsed: {
+    level: "warn",
+    fields: { path: "text", problem: "text" },
+    message: ({ path, problem }) =>
+      `Envoy accepts ${path}, but epochd cannot parse it (${problem}), so it does not check the addresses or watch the files in it`,
+  },
+  admin_path_blocked: {
+    level: "warn",
+    fields: { baseId: "number", path: "text", loss: "text" },
+    message: ({ path, loss }) => `admin.allow_paths blocks ${path}, so ${loss}; add {prefix: ${path}} to allow it`,
+  },
+  admin_address_not_written: {
+    level: "warn",
+    fields: { baseId: "number", problem: "text" },
+    message: ({ problem }) => `${problem}; programs that read --admin-address-path will not find the admin`,
+  },
   orphans_terminated: {
     level: "warn",
     fields: { baseId: "number", pids: "list" },

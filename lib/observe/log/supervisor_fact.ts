@@ -94,6 +94,12 @@ export type SupervisorFact =
   | { readonly kind: "binary_store_repaired"; readonly service: string; readonly what: string }
   | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
   | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
+  /** Envoy accepts a bootstrap that epochd cannot parse. */
+  | { readonly kind: "bootstrap_unparsed"; readonly path: string; readonly problem: string }
+  /** The bootstrap's `admin.allow_paths` blocks a path that epochd uses. */
+  | { readonly kind: "admin_path_blocked"; readonly baseId: number; readonly path: string; readonly loss: string }
+  /** The file that the user named with Envoy's `--admin-address-path` could not be written. */
+  | { readonly kind: "admin_address_not_written"; readonly baseId: number; readonly problem: string }
   /** Envoys that a killed supervisor left running on this base id were terminated. */
   | { readonly kind: "orphans_terminated"; readonly baseId: number; readonly pids: readonly string[] }
   /** Envoy failed to start with the last bootstrap that the fleet gate approved, so another bootstrap is used. */

@@ -20,6 +20,7 @@ import type {
 } from "./ports.ts";
 import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
+import { formatAddress } from "../../base/address.ts";
 import { describeError } from "../../base/errors.ts";
 
 export interface ServicePorts {
@@ -81,11 +82,15 @@ export class EffectRunner {
         return;
       case "query_identity": {
         const { attempt } = effect;
-        return this.#runQueryOrReplaceQueuedOne(`identity ${attempt}`, () => {
+        return this.#runQueryOrReplaceQueuedOne(`identity ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
-          return this.ports.admin.queryIdentity(effect.admin, this.#getEnvoyPid(attempt)).then((response) => {
-            this.submit({ kind: "identity", attempt, sentAtMs, response });
-          });
+          const child = this.#children.get(attempt);
+          const readAdmin = () => child?.readAdminAddress?.() ?? effect.admin;
+          const response = await this.ports.admin.queryIdentity(readAdmin(), child?.pid);
+          // Read it again, because Envoy may have reported its address during the request.
+          const admin = readAdmin();
+          const hasMoved = formatAddress(admin) !== formatAddress(effect.admin);
+          this.submit({ kind: "identity", attempt, sentAtMs, response, ...(hasMoved && { admin }) });
         });
       }
       case "query_inventory": {

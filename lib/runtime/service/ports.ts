@@ -54,6 +54,8 @@ export interface ChildProcess {
    * 0.
    */
   readonly keptSockets?: SocketKind;
+  /** Returns the address that this Envoy's admin has bound, or undefined if it has not reported one yet. */
+  readonly readAdminAddress?: () => AdminAddress | undefined;
   /** Resolves when the process has been reaped. Never rejects. */
   readonly exit: Promise<Exit>;
   /**

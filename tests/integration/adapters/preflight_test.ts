@@ -25,6 +25,7 @@ async function withPreflight(
   const baseId = freeBaseId();
   const bootstrapPath = dir.at("envoy.yaml");
   const preflight = new EnvoyPreflight({
+    addedAdminPath: "/unused/admin.sock",
     envoyPath: envoyPath(version),
     bootstrapPath,
     flags: () => ({ baseId, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: ["-l", "off"] }),

@@ -171,12 +171,6 @@ const CASES: readonly Case[] = [
     stderrPatterns: [/--envoy-arg --disable-hot-restart: expected no such flag: epochd requires hot restart/],
   },
   {
-    input: "an admin address without a port",
-    extraArgs: ["--admin-address", "localhost"],
-    code: 2,
-    stderrPatterns: [/--admin-address localhost: expected an address such as 127\.0\.0\.1:9901/],
-  },
-  {
     input: "an unknown enum value",
     extraArgs: ["--on-crash", "retry"],
     code: 2,
@@ -264,12 +258,6 @@ const CASES: readonly Case[] = [
     prepare: (directory) => directory.write("envoy.yaml", ""),
     code: 3,
     stderrPatterns: [/bootstrap_invalid: .*DIR\/envoy\.yaml/],
-  },
-  {
-    input: "a bootstrap without an admin address",
-    prepare: (directory) => directory.write("envoy.yaml", "static_resources: {}\n"),
-    code: 3,
-    stderrPatterns: [/admin_address_missing: .*DIR\/envoy\.yaml: .*expected an admin with a fixed address/],
   },
 ];
 

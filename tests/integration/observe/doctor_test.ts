@@ -45,7 +45,7 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
-Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a missing admin address", async () => {
+Deno.test("doctor reports a stale INITIALIZING flag and an invalid bootstrap", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ extraArguments: ["--no-watch-config"] });
   using file = Deno.openSync(`/dev/shm/envoy_shared_memory_${epochd.baseId * 10}`, { write: true });
@@ -59,18 +59,6 @@ Deno.test("doctor reports a stale INITIALIZING flag, an invalid bootstrap and a 
   assert.match(getFinding("segment").todo ?? "", /epochd clears the flag/);
   assert.equal(getFinding("preflight").verdict, "fail");
   assert.match(getFinding("preflight").found, /no_such_field/);
-  fixture.editBootstrap({ change: (bootstrap) => delete bootstrap.admin });
-  assert.equal(
-    createFindingLookup((await epochd.command("doctor", "--json")).stdout)("admin").verdict,
-    "ok",
-    "the running Envoy still has an admin",
-  );
-  const checks = JSON.parse((await epochd.command("doctor", "--json")).stdout).services[0].findings as Finding[];
-  assert.ok(
-    checks.some(({ check, verdict, found }) =>
-      check === "admin" && verdict === "fail" && /no admin|admin address/.test(found)
-    ),
-  );
 });
 
 Deno.test("without a supervisor, doctor checks the flags that `epochd run` would get", async () => {

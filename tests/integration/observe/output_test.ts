@@ -45,7 +45,7 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
   await waitForHandoff(epochd, 1, "done");
 });
 
-Deno.test("Envoy's log lines include the epoch unless the user passes --log-format", async () => {
+Deno.test("Envoy's log lines have its default format unless the user passes --log-format", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start();
   epochd.signal("SIGHUP");
@@ -56,7 +56,6 @@ Deno.test("Envoy's log lines include the epoch unless the user passes --log-form
       () => findEnvoyLogLines(epochd, epoch).some((line) => line.includes("starting main dispatch loop")),
     );
   }
-  assert.deepEqual(epochd.log.envoyLines.filter((line) => /^\[\d{4}-/.test(line) && !/\[epoch [01]\]/.test(line)), []);
 
   await using other = createFixture();
   const format = ["--log-format", "mine %l %v"].flatMap((item) => ["--envoy-arg", item]);
@@ -65,7 +64,6 @@ Deno.test("Envoy's log lines include the epoch unless the user passes --log-form
     "Envoy has logged in the custom format",
     () => second.log.envoyLines.some((line) => /^mine info .*main dispatch loop/.test(line)),
   );
-  assert.deepEqual(second.log.envoyLines.filter((line) => line.includes("[epoch")), []);
 });
 
 Deno.test("each epochd log line has a time, level, event name and one-line message", async () => {

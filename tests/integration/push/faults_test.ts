@@ -233,7 +233,7 @@ Deno.test("a push refused in preflight frees its disk space for the next one", a
   });
   const good = Deno.readTextFileSync(fixture.bootstrapPath);
   Deno.writeTextFileSync(fixture.bootstrapPath, "admin: 5\n");
-  for (const _ of [1, 2]) await assertPushRefused(epochd, [envoyPath("1.40.0")], /admin.address.missing/);
+  for (const _ of [1, 2]) await assertPushRefused(epochd, [envoyPath("1.40.0")], /bootstrap.invalid/);
   Deno.writeTextFileSync(fixture.bootstrapPath, good);
   const { code, stderr } = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(code, 0, stderr);

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { translateEnvoyArgs } from "../../../lib/app/drop_in/command_line.ts";
-import { buildConfigYamlWithAdminAddress } from "../../../lib/app/drop_in/admin.ts";
 import { formatProblem } from "../../../lib/config/rules/problem.ts";
 
 function translateToFlags(...args: string[]): Readonly<Record<string, unknown>> {
@@ -65,24 +64,4 @@ Deno.test("drop-in mode rejects unsupported arguments using Envoy's flag names",
   assert.match(expectRejection("--drain-time-s", "1.5"), /^--drain-time-s 1.5: expected whole seconds/);
   assert.match(expectRejection("--socket-path", "@x"), /^--socket-path @x: expected none/);
   assert.match(expectRejection("-l", "info", "--log-level", "info"), /^--log-level: expected it once/);
-});
-
-Deno.test("drop-in mode adds an admin address if the bootstrap has none, and picks a free port for port 0", () => {
-  const file = (text: string) => ({ file: { path: "envoy.yaml", text } });
-  const makeAdminYaml = (port: number) =>
-    `admin: {address: {socket_address: {address: 127.0.0.1, port_value: ${port}}}}`;
-  assert.equal(buildConfigYamlWithAdminAddress(file(makeAdminYaml(9901)), "/admin.sock"), undefined);
-  assert.equal(
-    buildConfigYamlWithAdminAddress({ ...file("{}"), configYaml: makeAdminYaml(9901) }, "/admin.sock"),
-    undefined,
-  );
-  assert.equal(buildConfigYamlWithAdminAddress(file("no: [yaml"), "/admin.sock"), undefined);
-  const added = JSON.parse(
-    buildConfigYamlWithAdminAddress({ ...file("{}"), configYaml: "node: {id: 'no'}" }, "/admin.sock")!,
-  );
-  assert.deepEqual(added, { node: { id: "no" }, admin: { address: { pipe: { path: "/admin.sock", mode: 0o600 } } } });
-  const { socket_address } =
-    JSON.parse(buildConfigYamlWithAdminAddress({ configYaml: makeAdminYaml(0) }, "/admin.sock")!).admin.address;
-  assert.equal(socket_address.address, "127.0.0.1");
-  assert.ok(socket_address.port_value > 0);
 });

@@ -13,7 +13,7 @@ const DAY = "2026-01-02";
 /** Parses a time of day in the local time zone, which Envoy uses in its log. */
 const parseLocalTime = (time: string) => new Date(`${DAY}T${time}`);
 const makeEnvoyLogLine = (epoch: number, time: string, text: string) =>
-  `[${DAY} ${time}][epoch ${epoch}][1][info][main] [server.cc:1] ${text}`;
+  `[${DAY} ${time}][${100 + epoch}][info][main] [server.cc:1] ${text}`;
 const makeEpochdLogLine = (time: string, event: string, more: Record<string, unknown> = {}) =>
   JSON.stringify({ time: parseLocalTime(time).toISOString(), event, ...more });
 
@@ -24,9 +24,10 @@ async function fakeEpochdWithLog(lines: readonly string[]): Promise<Epochd> {
 }
 
 const LINES = [
+  makeEpochdLogLine("09:59:00.000", "epoch_spawned", { epoch: 1, pid: 101 }),
   makeEpochdLogLine("10:00:00.005", "handoff_began", { handoff: 2, from: 1, to: 2 }),
   makeEpochdLogLine("10:00:00.007", "preflight_passed"),
-  makeEpochdLogLine("10:00:00.010", "epoch_spawned", { epoch: 2 }),
+  makeEpochdLogLine("10:00:00.010", "epoch_spawned", { epoch: 2, pid: 102 }),
   makeEnvoyLogLine(2, "10:00:00.030", "initializing epoch 2"),
   makeEnvoyLogLine(2, "10:00:00.055", "starting main dispatch loop"),
   makeEpochdLogLine("10:00:00.060", "epoch_live", { epoch: 2 }),
@@ -59,7 +60,7 @@ Deno.test("handoff phases are undefined if any log line is missing", async () =>
 });
 
 Deno.test("the start of initialisation and of the main loop are read from Envoy's log", () => {
-  const times = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[epoch 2]"))]);
+  const times = envoyStartupTimes(["not a line of its log", ...LINES.filter((line) => line.includes("[102]"))]);
   assert.deepEqual(times, {
     firstAtMs: parseLocalTime("10:00:00.030").getTime(),
     loopAtMs: parseLocalTime("10:00:00.055").getTime(),

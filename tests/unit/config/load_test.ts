@@ -147,7 +147,6 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "min-gap": "soon",
     "crash-budget": "5",
     rollback: "on",
-    "admin-address": "9901",
     "log-level": "loud",
   });
   assert.deepEqual(await loadConfigErrors(wrong), [
@@ -155,7 +154,6 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "--concurrency many: expected a whole number from 1 to 4096",
     "--drain-time 500ms: expected at least 1s (Envoy takes this value in whole seconds)",
     "--parent-shutdown-time 1500ms: expected whole seconds, as Envoy requires",
-    "--admin-address 9901: expected an address such as 127.0.0.1:9901, [::1]:9901 or unix:/run/envoy/admin.sock",
     "--debounce 6s: expected at most 5s (a change is never delayed for longer)",
     "--jitter 10: expected a duration such as 500ms, 10s or 1m30s",
     "--watchdog 0: expected at least 100ms",

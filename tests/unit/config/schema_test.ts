@@ -98,7 +98,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     drain_time: "2s",
     parent_shutdown_time: "4s",
     drain: "until_empty",
-    admin_address: "unix:/run/admin.sock",
     watch_config: false,
     watch_files: true,
     watch_binary: true,
@@ -153,7 +152,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     drainTimeMs: 2_000,
     parentShutdownTimeMs: 4_000,
     drain: "until_empty",
-    adminAddress: { kind: "unix", path: "/run/admin.sock" },
     watchConfig: false,
     watchFiles: true,
     watchBinary: true,
@@ -229,7 +227,7 @@ Deno.test("every field has a description, a lifecycle, a placeholder and a uniqu
 Deno.test("the schema defines the basic flags of epochd run", () => {
   const designed = [
     ...["envoy-path", "envoy-config", "envoy-arg", "base-id", "concurrency", "drain-time", "parent-shutdown-time"],
-    ...["admin-address", "watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "min-gap"],
+    ...["watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "min-gap"],
     ...["live-timeout", "on-crash", "on-lost-admin", "pre-drain-delay", "api-socket", "log-format", "log-level"],
   ];
   const flags = new Set(runFlags.map(({ field }) => field.flag));

@@ -7,7 +7,6 @@ Deno.test("a serialised configuration parses back to the same values for every v
     services: {
       edge: {
         envoy_config: "/etc/envoy.yaml",
-        admin_address: "[::1]:9901",
         drain_time: "90s",
         parent_shutdown_time: "2m",
         min_gap: "0",
@@ -17,7 +16,7 @@ Deno.test("a serialised configuration parses back to the same values for every v
         envoy_args: ["-l", "info"],
         concurrency: 2,
       },
-      other: { envoy_config: "/x", admin_address: "unix:/run/admin.sock", base_id: 3, rollback: "off" },
+      other: { envoy_config: "/x", base_id: 3, rollback: "off" },
     },
     api: { listen: "127.0.0.1:9002", client_roles: ["admin:CN=a, O=b"], persist: false },
     log: { level: "warn" },
@@ -27,7 +26,6 @@ Deno.test("a serialised configuration parses back to the same values for every v
   assert.equal(written.services.edge?.drain_time, "1m30s");
   assert.equal(written.services.edge?.crash_budget, "3 in 1m30s");
   assert.equal(written.services.edge?.verdict_max_error_ratio, "0.5%");
-  assert.equal(written.services.edge?.admin_address, "[::1]:9901");
   assert.deepEqual(written.api.client_roles, ["admin:CN=a, O=b"]);
   assert.equal(written.services.other?.state_dir, "/run/epochd/state-other");
   assert.deepEqual(serializeConfig(configSchema.parse(written)), written);

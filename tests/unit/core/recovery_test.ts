@@ -41,7 +41,7 @@ Deno.test("if the parent exits at parent shutdown time, its unobserved successor
   assert.equal(state.phase.kind === "serving" && state.phase.health.kind, "admin_lost");
   assert.equal(effects.some(({ kind }) => kind === "signal"), false);
   const failed = facts.find((fact) => fact.kind === "handoff_failed");
-  assert.equal(failed?.kind === "handoff_failed" && failed.refusal.name, "admin_address_differs");
+  assert.equal(failed?.kind === "handoff_failed" && failed.refusal.name, "admin_unreachable");
 });
 
 Deno.test("if the parent crashes or exits before parent shutdown time, its child is not assumed to be LIVE", () => {

@@ -63,16 +63,6 @@ const UNBINDABLE_CASES: readonly UnbindableCase[] = [
     detailPattern: new RegExp(`^bind tcp 127\\.0\\.0\\.1:\\d+ for admin: ${HELD_BY_TEST}$`),
   },
   {
-    description: "an admin socket path in use by another process",
-    change: (context, fixture) => {
-      const path = fixture.directory.at("other.sock");
-      context.use(Deno.listen({ transport: "unix", path }));
-      return { adminPath: path };
-    },
-    refusal: "address_in_use",
-    detailPattern: new RegExp(`^bind unix:.*/other\\.sock for admin: ${HELD_BY_TEST}$`),
-  },
-  {
     description: "a listener address that is not local",
     change: () => ({
       extraListenPorts: [freePort()],

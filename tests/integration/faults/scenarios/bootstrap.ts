@@ -29,7 +29,7 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
     description: "a YAML error",
     text: (fixture) => `${fixture.renderBootstrap()}\n  nope: [\n`,
     refusal: "bootstrap_invalid",
-    detailPattern: /not YAML/,
+    detailPattern: /yaml-cpp: error at line/,
   },
   {
     description: "an unknown field",
@@ -90,29 +90,16 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
     detailPattern: /no\.txt/,
   },
   {
-    description: "no admin",
-    text: (fixture) => renderModifiedBootstrap(fixture, (it) => delete it.admin),
-    refusal: "admin_address_missing",
-    detailPattern: /no admin; expected an admin with a fixed address/,
-  },
-  {
-    description: "an admin whose allow_paths excludes /server_info",
-    text: (fixture) =>
-      renderModifiedBootstrap(fixture, (it) => it.admin.allow_paths = [{ prefix: "/stats" }, { exact: "/ready" }]),
-    refusal: "admin_paths_missing",
-    detailPattern: /does not allow \/server_info, .*; expected it to allow/,
-  },
-  {
     description: "a list at the top level",
     text: () => "- a\n- b\n",
     refusal: "bootstrap_invalid",
-    detailPattern: /not a YAML map/,
+    detailPattern: /Unable to parse JSON as proto/,
   },
   {
     description: "binary content",
     text: () => "\u0000\u0001\u0002\u0003",
     refusal: "bootstrap_invalid",
-    detailPattern: /not YAML|not a YAML map/,
+    detailPattern: /yaml/i,
   },
 ];
 
@@ -141,28 +128,6 @@ const refusals: readonly Scenario[] = INVALID_BOOTSTRAPS.map(({ description, tex
 }));
 
 export const scenarios: readonly Scenario[] = [...refusals, {
-  name: "the first start exits with 3 if the bootstrap has no admin or blocks the admin paths that epochd needs",
-  async run(context) {
-    const without = context.startEpochd({
-      bootstrap: { change: (it) => delete it.admin },
-      extraArguments: ["--admin-address", "127.0.0.1:9901"],
-    });
-    const restricted = context.startEpochd({
-      bootstrap: { change: (it) => it.admin.allow_paths = [{ exact: "/ready" }] },
-    });
-    for (
-      const [fixture, reason] of [[without, /^admin_address_missing: /], [
-        restricted,
-        /^admin_paths_missing: /,
-      ]] as const
-    ) {
-      assert.equal((await fixture.epochd.exit).code, 3);
-      assert.match(String((await fixture.waitForEvent("ended", undefined, 0)).reason), reason);
-      assert.equal(fixture.countEvents("epoch_spawned"), 0);
-    }
-    return "refused before Envoy was started";
-  },
-}, {
   name: "a repeated invalid bootstrap is validated once and refused from the cache after that",
   async run(context) {
     const counted = createInvocationCountingEnvoyWrapper(context, envoyPath());

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { findEnvoyLogLines } from "../../fixture.ts";
 import { adminRequest } from "../../../support/envoy/admin.ts";
 import { fetchOnce, HttpConnection } from "../../../support/traffic/http_client.ts";
 import { msBetween } from "../../../support/log_lines.ts";
@@ -42,7 +43,7 @@ function listSignalsAndExits(fixture: ScenarioFixture, since: number): string[] 
  * Returns true if Envoy logged SIGTERM or SIGINT before its successor's Terminate request, on which it signals itself.
  */
 function wasTerminatedByExternalSignal(fixture: ScenarioFixture, epoch: number): boolean {
-  const log = fixture.epochd.log.envoyLines.filter((line) => line.includes(`[epoch ${epoch}]`)).join("\n");
+  const log = findEnvoyLogLines(fixture.epochd, epoch).join("\n");
   const beforeTheRequest = log.split("shutting down due to child request")[0] ?? "";
   return /caught (ENVOY_)?SIG(TERM|INT)/.test(beforeTheRequest);
 }

@@ -25,7 +25,6 @@ Deno.test("Envoy's arguments for epoch 0 have each flag and its value as separat
   deepStrictEqual(buildEpochArgs(flags, 0, "/state/a.yaml"), [
     ...["-c", "/state/a.yaml", "--restart-epoch", "0", "--base-id", "7", "--concurrency", "2"],
     ...["--drain-time-s", "30", "--parent-shutdown-time-s", "45"],
-    ...["--log-format", "[%Y-%m-%d %T.%e][epoch 0][%t][%l][%n] [%g:%#] %v"],
   ]);
 });
 
@@ -42,17 +41,11 @@ Deno.test("epochs after 0 get --skip-hot-restart-on-no-parent", () => {
   strictEqual(getFlagValue(buildEpochArgs(flags, 12, "a.yaml"), "--restart-epoch"), "12");
 });
 
-Deno.test("the user's Envoy arguments come last, and their --log-format replaces the default", () => {
+Deno.test("the user's Envoy arguments come last", () => {
   const userArgs = ["--log-format", "%v", "-l", "debug"];
   const args = buildEpochArgs({ ...flags, userArgs }, 3, "a.yaml");
   deepStrictEqual(args.slice(-4), userArgs);
   strictEqual(args.filter((item) => item === "--log-format").length, 1);
-});
-
-Deno.test("an argument that only resembles --log-format keeps the default log format", () => {
-  for (const userArgs of [["--log-format-escaped"], ["--service-node", "--log-format"]]) {
-    match(getFlagValue(buildEpochArgs({ ...flags, userArgs }, 1, "a.yaml"), "--log-format") ?? "", /\[epoch 1\]/);
-  }
 });
 
 Deno.test("RESTART_EPOCH is set as Envoy's hot-restarter.py sets it", () => {
@@ -170,7 +163,7 @@ Deno.test("repeated Envoy flags, missing values and stray arguments are rejected
   strictEqual(checkEnvoyArgs(["stray"])?.value, "stray");
 });
 
-Deno.test("every Envoy flag that epochd passes is reserved, except --log-format", () => {
+Deno.test("every Envoy flag that epochd passes is reserved", () => {
   const own = buildEpochArgs(flags, 1, "a.yaml").filter((item) => item.startsWith("-"));
-  for (const flag of own) strictEqual(ENVOY_FLAGS[flag]?.reserved !== undefined, flag !== "--log-format", flag);
+  for (const flag of own) strictEqual(ENVOY_FLAGS[flag]?.reserved !== undefined, true, flag);
 });

@@ -1,14 +1,14 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { type AdminLookup, type Bootstrap, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
+import { type Bootstrap, type BootstrapAdmin, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
 
-function getParsedAdmin(bootstrap: Bootstrap): AdminLookup {
+function getParsedAdmin(bootstrap: Bootstrap): BootstrapAdmin {
   if (bootstrap.kind !== "parsed") throw new Error(JSON.stringify(bootstrap));
   return bootstrap.admin;
 }
 
 function parseAdminAddress(text: string, path?: string, configYaml?: string) {
   const admin = getParsedAdmin(parseBootstrap(text, path ?? "envoy.yaml", configYaml));
-  return admin.kind === "found" ? admin.address : admin.why;
+  return admin.kind === "fixed" ? admin.address : admin.kind;
 }
 
 const makeAdminYaml = (address: string, port: string) =>
@@ -37,14 +37,22 @@ Deno.test("a wildcard admin address is mapped to loopback", () => {
   deepStrictEqual(parseAdminAddress(makeAdminYaml("::1", "1")), { kind: "tcp", host: "::1", port: 1 });
 });
 
-Deno.test("a bootstrap without a usable admin address gives the reason", () => {
-  strictEqual(parseAdminAddress("static_resources: {}"), "it has no admin");
-  strictEqual(parseAdminAddress("admin: {}"), "its admin has no address");
-  match(String(parseAdminAddress(makeAdminYaml("127.0.0.1", "0"))), /port_value is 0/);
-  match(String(parseAdminAddress("admin: {address: {socket_address: {address: 127.0.0.1}}}")), /port_value is 0/);
-  match(String(parseAdminAddress(makeAdminYaml("127.0.0.1", "99999"))), /port_value is 99999/);
-  match(String(parseAdminAddress('admin: {address: {pipe: {path: "@abstract"}}}')), /abstract socket @abstract/);
-  match(String(parseAdminAddress("admin: {address: {envoy_internal_address: {}}}")), /neither/);
+Deno.test("a bootstrap without a fixed admin address is classified", () => {
+  strictEqual(parseAdminAddress("static_resources: {}"), "none");
+  strictEqual(parseAdminAddress("admin: {address: null}"), "none");
+  strictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "0")), "any_port");
+  strictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "99999")), "unknown");
+  strictEqual(parseAdminAddress("admin: {address: {envoy_internal_address: {}}}"), "unknown");
+});
+
+Deno.test("--config-yaml is merged into the admin address field by field", () => {
+  const merge = (address: string) =>
+    parseAdminAddress(makeAdminYaml("127.0.0.1", "1"), "a.yaml", `admin: {address: ${address}}`);
+  deepStrictEqual(merge("{socketAddress: {portValue: 2}}"), { kind: "tcp", host: "127.0.0.1", port: 2 });
+  deepStrictEqual(merge("{socket_address: {address: 127.0.0.2}}"), { kind: "tcp", host: "127.0.0.2", port: 1 });
+  deepStrictEqual(merge("{}"), { kind: "tcp", host: "127.0.0.1", port: 1 });
+  deepStrictEqual(merge("{pipe: {path: a}}"), { kind: "unix", path: "a" });
+  strictEqual(merge("{socket_address: {address: '', port_value: 0}}"), "any_port");
 });
 
 Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () => {
@@ -63,19 +71,19 @@ Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () 
 Deno.test("the bootstrap format is chosen by file extension, as it is in Envoy", () => {
   const yaml = makeAdminYaml("127.0.0.1", "1");
   for (const path of ["a.yaml", "a.yml", "a.YAML"]) strictEqual(parseBootstrap(yaml, path).kind, "parsed", path);
-  for (const path of ["a.json", "a.conf", "a"]) strictEqual(parseBootstrap(yaml, path).kind, "malformed", path);
-  strictEqual(parseBootstrap("admin {}", "a.pb_text").kind, "opaque");
-  strictEqual(parseBootstrap("", "a.pb").kind, "opaque");
+  for (const path of ["a.json", "a.conf", "a"]) strictEqual(parseBootstrap(yaml, path).kind, "unparsed", path);
+  strictEqual(parseBootstrap("admin {}", "a.pb_text").kind, "unparsed");
+  strictEqual(parseBootstrap("", "a.pb").kind, "unparsed");
 });
 
-Deno.test("a malformed bootstrap is reported in one line", () => {
+Deno.test("an unparsed bootstrap is reported in one line", () => {
   for (const text of ["admin: {address\n", "a: b: c", "\tadmin: 1", "just text", "- 1"]) {
     const result = parseBootstrap(text, "a.yaml");
-    strictEqual(result.kind, "malformed", text);
-    if (result.kind === "malformed") match(result.problem, /^not (YAML|a YAML map).*$/);
+    strictEqual(result.kind, "unparsed", text);
+    if (result.kind === "unparsed") match(result.problem, /^not (YAML|a YAML map).*$/);
   }
   const json = parseBootstrap("{", "a.json");
-  if (json.kind !== "malformed") throw new Error("taken");
+  if (json.kind !== "unparsed") throw new Error("taken");
   match(json.problem, /not JSON/);
   match(JSON.stringify(parseBootstrap("{}", "a.json", "a: b: c")), /--config-yaml: not YAML/);
 });
@@ -126,7 +134,7 @@ Deno.test("alias bombs, cycles and deep nesting in a bootstrap neither hang nor 
   deepStrictEqual(parsed.namedFiles, ["/etc/a"]);
   strictEqual(
     parseBootstrap(`dynamic_resources: &a {b: [*a]}\n${makeAdminYaml("127.0.0.1", "1")}`, "a.yaml").kind,
-    "malformed",
+    "unparsed",
   );
-  strictEqual(parseBootstrap("[".repeat(200_000), "a.yaml").kind, "malformed");
+  strictEqual(parseBootstrap("[".repeat(200_000), "a.yaml").kind, "unparsed");
 });

@@ -34,6 +34,7 @@ class Fixture {
       envoyPath: dir.at("envoy"),
       bootstrapPath: dir.at("envoy.yaml"),
       flags: () => this.flags,
+      addedAdminPath: "/state/admin.sock",
       binaries: this.binaries,
       snapshots: new Snapshots(dir.at("state")),
       checks: new EnvoyChecks({ versionTimeoutMs: 60_000 }),
@@ -194,10 +195,8 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
     };
     fixture.writeBootstrap("");
     strictEqual(await name(), "bootstrap_invalid");
-    fixture.writeBootstrap("admin: {address");
+    fixture.writeBootstrap("admin: {bad");
     strictEqual(await name(), "bootstrap_invalid (with digests)");
-    fixture.writeBootstrap("admin: {}");
-    strictEqual(await name(), "admin_address_missing (with digests)");
     Deno.removeSync(dir.at("envoy.yaml"));
     strictEqual(await name(), "bootstrap_missing");
     Deno.mkdirSync(dir.at("envoy.yaml"));
@@ -213,52 +212,22 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
     strictEqual(await name(), "binary_missing");
   }));
 
-Deno.test("--admin-address overrides the bootstrap's address, but the bootstrap still needs an admin with a fixed port", () =>
+Deno.test("a bootstrap without an admin address gets one without an extra run of Envoy", () =>
   withFixture(async (fixture) => {
-    const admin = { kind: "tcp", host: "10.0.0.5", port: 9901 };
-    deepStrictEqual(expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan.admin, admin);
-    for (const text of ["static_resources: {}\n", BOOTSTRAP.replace("9901", "0")]) {
+    for (const text of ["static_resources: {}\n", "admin: {}", `!ignore ${BOOTSTRAP}`]) {
       fixture.writeBootstrap(text);
-      const { name, detail } = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal;
-      strictEqual(name, "admin_address_missing");
-      match(detail, /, so nothing would listen on --admin-address; expected an admin with a fixed address$/);
+      const { admin, adminKind } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan;
+      deepStrictEqual([admin, adminKind], [{ kind: "unix", path: "/state/admin.sock" }, "added"], text);
     }
-  }, { adminAddress: { kind: "tcp", host: "10.0.0.5", port: 9901 } }));
-
-Deno.test("the preflight lists the admin paths that epochd needs and allow_paths blocks", () =>
-  withFixture(async (fixture) => {
-    const setAllowPaths = (paths: string) =>
-      fixture.writeBootstrap(BOOTSTRAP.replace(/\}\n$/, `, allow_paths: ${paths}}\n`));
-    setAllowPaths("[{exact: /ready}, {prefix: /stats}, {safe_regex: {regex: '/drain.*'}}, {exact: /config_dump}]");
-    const { name, detail } = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal;
-    strictEqual(name, "admin_paths_missing");
-    match(
-      detail,
-      /does not allow \/server_info, \/config_dump, \/healthcheck\/fail; expected it to allow \/server_info, /,
-    );
-    setAllowPaths("[{prefix: /}]");
-    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
-    setAllowPaths("[{contains: INFO, ignoreCase: true}, {suffix: x}, {safeRegex: {regex: '/(stats|drain|health).*'}}]");
-    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
-    setAllowPaths("[]");
-    expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+    deepStrictEqual(fixture.runs, []);
   }));
 
-Deno.test("the preflight refuses a bootstrap whose admin address conflicts with --admin-address", () =>
+Deno.test("Envoy's refusal of an unparsed bootstrap gets epochd's position if it has none", () =>
   withFixture(async (fixture) => {
-    for (const depth of [FIRST_START, FULL_PREFLIGHT]) {
-      const { name, detail } = expectRefused(await fixture.preflight.run(depth, neverAborted)).refusal;
-      strictEqual(name, "admin_address_differs");
-      match(detail, /has its admin at 127\.0\.0\.1:9901, but --admin-address is .*\/run\/admin\.sock; make them match/);
-    }
-  }, { adminAddress: { kind: "unix", path: "/run/admin.sock" } }));
-
-Deno.test("the preflight explains that the bootstrap needs an admin address", () =>
-  withFixture(async (fixture) => {
-    fixture.writeBootstrap("static_resources: {}\n");
+    fixture.writeBootstrap("a: 1\nb: [bad");
     match(
       expectRefused(await fixture.preflight.run(FIRST_START, neverAborted)).refusal.detail,
-      /envoy\.yaml: it has no admin; expected an admin with a fixed address$/,
+      /envoy\.yaml: it is .*; epochd's own parser reports: not YAML: .* at line \d/,
     );
   }));
 

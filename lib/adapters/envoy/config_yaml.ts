@@ -1,0 +1,39 @@
+/**
+ * Changes the admin address through `--config-yaml`, which Envoy merges over a bootstrap file of any format.
+ *
+ * @module
+ */
+
+import { asJsonObject, type JsonObject } from "../../base/proto_json.ts";
+import { findFlagValue, replaceFlagValue } from "../../config/rules/envoy_args.ts";
+import { mergeAddresses } from "../bootstrap/static_addresses.ts";
+import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
+
+/** Matches the comments, directives, `---` and indentation before the first key or brace of a YAML document. */
+const YAML_PREAMBLE = /^(?:\s+|[#%].*|---(?=\s))*/;
+
+/**
+ * Returns Envoy's arguments with `address` merged into `admin.address`. Envoy accepts `--config-yaml` only once, so a
+ * value from the user is extended, and everything else in it keeps its meaning.
+ */
+export function mergeAdminAddressIntoArgs(args: readonly string[], address: JsonObject): readonly string[] {
+  return replaceFlagValue(args, "--config-yaml", mergeIntoYaml(findFlagValue(args, "--config-yaml") || "{}", address));
+}
+
+function mergeIntoYaml(text: string, address: JsonObject): string {
+  const read = parseBootstrapYaml(text);
+  if (read.kind === "read") {
+    const tree = asJsonObject(read.value);
+    // Envoy refuses anything but a map, and should report that itself.
+    if (tree === undefined) return text;
+    const admin = asJsonObject(tree.admin);
+    // Envoy converts YAML into this same JSON, which is also valid YAML.
+    return JSON.stringify({ ...tree, admin: { ...admin, address: mergeAddresses([admin?.address, address]) } });
+  }
+  // Insert a first key into text that only Envoy can parse. If the text has an `admin` of its own, that one wins.
+  const entry = `admin: ${JSON.stringify({ address })}`;
+  const preamble = YAML_PREAMBLE.exec(text)![0];
+  const rest = text.slice(preamble.length);
+  if (rest.startsWith("{")) return `${preamble}{${entry}, ${rest.slice(1)}`;
+  return `${preamble}${entry}\n${preamble.slice(preamble.lastIndexOf("\n") + 1)}${rest}`;
+}
