@@ -9,6 +9,7 @@ import type { Json } from "../support/envoy/listeners.ts";
 import { type Epochd, epochdCommand, runEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
+import { startXdsServer } from "../support/xds/server.ts";
 import { until } from "../support/until.ts";
 import { assertNoFailures, createFixture, findEvents, waitForHandoff, withWrapper } from "./fixture.ts";
 
@@ -152,4 +153,21 @@ Deno.test("an Envoy whose admin blocks every path is not LIVE while it waits for
   const epochd = await fixture.start();
   assert.equal(findEvents(epochd, "epoch_progress")[0]?.state, "INITIALIZING");
   assert.ok(Number(findEvents(epochd, "epoch_live")[0]!.tookMs) >= 3_000);
+});
+
+Deno.test("an Envoy whose admin blocks /stats becomes ready once it has a listener from its control plane", async () => {
+  const port = freePort();
+  await using _server = await startXdsServer(port, {
+    listenPorts: [freePort()],
+    upstreamPort: freePort(),
+    generation: "a",
+  });
+  await using fixture = createFixture({
+    bootstrap: { xds: { kind: "ads", port }, change: (it) => it.admin.allow_paths = [{ exact: "/ready" }] },
+  });
+  const epochd = await fixture.start(SHORT_DRAIN);
+  await epochd.waitForEvent("ready_changed", ({ ready }) => ready === true);
+  epochd.signal("SIGHUP");
+  await waitForHandoff(epochd, 1, "done");
+  await until("the new epoch is ready", () => findEvents(epochd, "ready_changed").at(-1)?.ready === true);
 });

@@ -9,6 +9,7 @@ import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import {
   listenerProblem,
   onListeningSockets,
+  queryListeningSockets,
   recordHealthCheckFailureFromServerInfo,
   recordResourcesAndCheckIfXdsRejectionsCleared,
 } from "../envoys/listener_health.ts";
@@ -170,6 +171,9 @@ function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory
     const isResolved = recordResourcesAndCheckIfXdsRejectionsCleared(b, epoch, seen);
     if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
     if (compare !== undefined) reportMissingResources(b, epoch.number, compare, seen);
+  } else if (listenerProblem(b.state, epoch) === "listeners_unasked") {
+    // `admin.allow_paths` may block this query forever, so let the kernel tell whether there is a listener.
+    queryListeningSockets(b, epoch);
   }
   scheduleLoadedResourcesPoll(b, epoch, listenerProblem(b.state, epoch) === "listeners_awaited");
   if (compare !== undefined) b.setPhase({ ...phase, compare: undefined });
