@@ -83,6 +83,6 @@ for (const [name, format] of Object.entries(LOG_FORMATS)) {
       },
     });
     const { detail } = await until("the edit is refused", () => findEvents(epochd, "handoff_failed")[0]);
-    assert.match(String(detail), /^route: unknown cluster 'upstream'$/);
+    assert.match(String(detail), /^route: unknown cluster 'upstream' \(see line \d+, \S+\)$/);
   });
 }

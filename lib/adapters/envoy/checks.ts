@@ -9,10 +9,11 @@ import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { type RunOptions, runProgramWithTimeout, type RunResult } from "../processes/run_with_timeout.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
-import { collapseWhitespace, extractEnvoyError, loadSecretMasker } from "../reasons/envoy_error.ts";
+import { collapseWhitespace, explainBootstrapError } from "../reasons/envoy_error.ts";
 import { execErrorToRefusal } from "../processes/child_process.ts";
 
 const SIGKILL_EXIT_CODE = 137;
+const CRASH_PREFIX = "Envoy crashed";
 
 /**
  * The limit on concurrent Envoy check processes across all services. Without it, a change to a thousand services would
@@ -66,18 +67,20 @@ export class EnvoyChecks {
    * Runs `envoy --mode validate` with the flags of a real start, and returns a refusal if it fails.
    *
    * @param filesFingerprint A fingerprint of the files that the bootstrap refers to. It is part of the cache key.
+   * @param explain Turns Envoy's stderr into the refusal's detail, if the bootstrap was generated from other files.
    */
   async validate(
     plan: Plan,
     flags: EpochFlags,
     filesFingerprint: string,
     signal: AbortSignal,
+    explain?: (stderr: string) => string,
   ): Promise<{ readonly refusal: Refusal | undefined; readonly cached: boolean }> {
     const key = [plan.binaryDigest, plan.bootstrapDigest, serializeEnvoyFlags(flags), filesFingerprint].join("\n");
     const { value, cached } = await this.#validations.getOrCompute(
       key,
       signal,
-      (abortSignal) => this.#runValidateCommand(plan, flags, abortSignal),
+      (abortSignal) => this.#runValidateCommand(plan, flags, abortSignal, explain),
     );
     return { refusal: value, cached };
   }
@@ -122,6 +125,7 @@ export class EnvoyChecks {
     plan: Plan,
     flags: EpochFlags,
     signal: AbortSignal,
+    explain: ((stderr: string) => string) | undefined,
   ): Promise<CacheableResult<Refusal | undefined>> {
     const timeoutMs = this.options.validateTimeoutMs ?? 30_000;
     const args = buildValidateArgs(flags, plan.bootstrapPath);
@@ -142,13 +146,13 @@ export class EnvoyChecks {
           const how = "killed by SIGKILL, possibly because memory ran out (see `epochd doctor`)";
           return { value: refusal("spawn_failed", `run ${plan.binaryPath} --mode validate: ${how}`), final: false };
         }
-        const output = extractEnvoyError(result.stderr, await loadSecretMasker(plan, flags));
+        const output = explain?.(result.stderr) ?? await explainBootstrapError(result.stderr, plan, flags);
         // A crash may not be reproducible, so this result is not cached.
         if (result.code > 128) {
           return {
             value: refusal(
               "bootstrap_invalid",
-              `Envoy crashed with exit code ${result.code} during validation: ${output}`,
+              `${CRASH_PREFIX} with exit code ${result.code} during validation: ${output}`,
             ),
             final: false,
           };
@@ -163,6 +167,11 @@ export class EnvoyChecks {
       }
     }
   }
+}
+
+/** Whether `EnvoyChecks.validate` refused because Envoy crashed, and not because it rejected the bootstrap. */
+export function isValidationCrash({ detail }: Refusal): boolean {
+  return detail.startsWith(CRASH_PREFIX);
 }
 
 /**

@@ -14,11 +14,11 @@ export type RunResult =
   | { readonly kind: "aborted" }
   | { readonly kind: "failed"; readonly error: unknown };
 
-/** Only this many bytes at the end of stdout and of stderr are kept. */
+/** Only this many bytes at each end of stdout and of stderr are kept. */
 const KEPT_BYTES = 65_536;
 
 /**
- * Runs a short-lived program and captures the end of its output. On timeout or abort, the program is killed with
+ * Runs a short-lived program and captures the start and the end of its output. On timeout or abort, the program is killed with
  * SIGKILL. It is always reaped before the promise resolves.
  */
 export async function runProgramWithTimeout(
@@ -60,7 +60,7 @@ export async function runProgramWithTimeout(
     timer = setTimeout(checkTimeout, Math.ceil(leftMs));
   };
   let timer = setTimeout(checkTimeout, timeoutMs);
-  const [stdout, stderr] = [new OutputTail(child.stdout), new OutputTail(child.stderr)];
+  const [stdout, stderr] = [new OutputEnds(child.stdout), new OutputEnds(child.stderr)];
   try {
     const { code, signal: endedBy } = await child.status;
     // The program exited by itself before the kill. epochd only noticed late, so this is not a timeout.
@@ -76,7 +76,8 @@ export async function runProgramWithTimeout(
   }
 }
 
-class OutputTail {
+/** Keeps both ends of a stream: Envoy prints some errors before a dump of the whole bootstrap, and some after it. */
+class OutputEnds {
   #kept = new Uint8Array(0);
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
   readonly #done: Promise<void>;
@@ -111,7 +112,8 @@ class OutputTail {
         const combined = new Uint8Array(this.#kept.length + value.length);
         combined.set(this.#kept);
         combined.set(value, this.#kept.length);
-        this.#kept = combined.subarray(Math.max(0, combined.length - KEPT_BYTES));
+        if (combined.length > 2 * KEPT_BYTES) combined.copyWithin(KEPT_BYTES, combined.length - KEPT_BYTES);
+        this.#kept = combined.subarray(0, 2 * KEPT_BYTES);
       }
     } catch {
       // The read was cancelled or the pipe broke. Keep the output received so far.

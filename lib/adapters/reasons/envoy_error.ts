@@ -1,5 +1,6 @@
 /**
- * Condenses the error that Envoy prints before it exits into one line that does not reveal the bootstrap's content.
+ * Condenses the error that Envoy prints before it exits into one line that says where the error is and does not reveal
+ * the bootstrap's values. The formats are those of Envoy 1.38 to 1.40.
  *
  * @module
  */
@@ -8,67 +9,140 @@ import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
+import { type Clue, type ConfigDocument, describeLocation, parseDocument } from "./error_location.ts";
 import { stripLogFormat } from "./log_format.ts";
 import { createSecretMasker } from "./mask.ts";
 
 /**
- * Returns a function that masks the bootstrap's values in a message. If the saved copy of the bootstrap cannot be read,
- * the secrets are unknown, so the function returns an empty string.
+ * Explains why Envoy rejected a plan's bootstrap. If the saved copy of the bootstrap cannot be read, the secrets are
+ * unknown, so the result is an empty string.
  */
-export async function loadSecretMasker(plan: Plan, flags: EpochFlags): Promise<(message: string) => string> {
+export async function explainBootstrapError(stderr: string, plan: Plan, flags: EpochFlags): Promise<string> {
+  const text = await readText(plan.bootstrapPath).catch(() => undefined);
+  if (text === undefined) return "";
   const configYaml = findFlagValue(flags.userArgs, "--config-yaml");
-  try {
-    return createSecretMasker([await readText(plan.bootstrapPath), ...(configYaml === undefined ? [] : [configYaml])]);
-  } catch {
-    return () => "";
-  }
+  const isYaml = /\.ya?ml$/i.test(plan.bootstrapPath);
+  const documents = [
+    { ...parseDocument(text), isJson: !isYaml },
+    ...(configYaml === undefined ? [] : [{ ...parseDocument(configYaml), label: "--config-yaml" }]),
+  ];
+  return extractEnvoyError(stderr, createSecretMasker(documents.map(({ text }) => text)), documents);
 }
 
 const MAX_REASON_LENGTH = 600;
 
 /**
- * Extracts the error from the stderr of an Envoy that has exited (1.38 to 1.40), as one line truncated to 600
- * characters.
+ * Extracts the error from the stderr of an Envoy that has exited, as one line: up to 600 characters of reason, then the
+ * line and the field path if they can be determined.
  *
  * @param mask Removes secrets from the message.
+ * @param documents The configuration in which to locate the error.
  */
-export function extractEnvoyError(stderr: string, mask = (message: string) => message): string {
+export function extractEnvoyError(
+  stderr: string,
+  mask = (message: string) => message,
+  documents: readonly ConfigDocument[] = [],
+): string {
   const text = stripLogFormat(stderr).split(/^(?:error initializing configuration '[^']*': |error: )/m).at(-1) ?? "";
-  // For a constraint violation, Envoy prints the whole protobuf message, then `\n: ` and the actual error.
-  const message = collapseWhitespace(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
+  const { fixed, free, clue } = parseSyntaxError(text) ?? parseFieldError(text) ?? parseConstraintError(text) ??
+    parseOtherError(text);
   // Truncate before masking: it searches for every bootstrap value, and Envoy may have printed 64 kB.
-  const short = mask(collapseValidationChain(stripBootstrapDump(message)).slice(0, 2 * MAX_REASON_LENGTH));
-  return short.length > MAX_REASON_LENGTH ? `${short.slice(0, MAX_REASON_LENGTH)}...` : short;
+  const reason = fixed + (free === "" ? "" : mask(free.slice(0, 2 * MAX_REASON_LENGTH)));
+  const short = reason.length > MAX_REASON_LENGTH ? `${reason.slice(0, MAX_REASON_LENGTH)}...` : reason;
+  const location = clue && describeLocation(clue, documents);
+  return location ? `${short} (${location})` : short;
+}
+
+/** An error of Envoy, split by whether it can hold a value from the configuration. */
+interface ParsedError {
+  /** The start of the reason. It consists of Envoy's words and field names, so it is not masked. */
+  readonly fixed: string;
+  /** The rest of the reason, which must be masked. */
+  readonly free: string;
+  readonly clue?: Clue;
+}
+
+function parseSyntaxError(text: string): ParsedError | undefined {
+  // Envoy appends the whole file to this error.
+  if (text.startsWith("Unable to convert YAML as JSON")) {
+    return { fixed: "Unable to convert YAML as JSON: the document is empty or not a map", free: "" };
+  }
+  // yaml-cpp quotes the input only after a colon.
+  const found = /^(yaml-cpp: error at line \d+, column \d+: [^:]*)(.*)$/.exec(collapseWhitespace(text));
+  return found === null ? undefined : { fixed: found[1]!, free: found[2]! };
+}
+
+/** Protobuf's reasons that quote only a field name, a type name or a single character. */
+const REASON_WITHOUT_VALUE = new RegExp(
+  "^(?:no such field: '[A-Za-z_@.-]*(?:\\d\\d?[A-Za-z_.-]*)?'|unexpected character: '.'; expected '.'|expected '.'|" +
+    "unexpected EOF|'\\w+' has already been set [a-z ()]*|duration must [a-z ']*|in legacy mode, missing @type [A-Za-z ]*)$",
+);
+
+/** Parses an error from protobuf's JSON parser, which Envoy also uses for YAML: an unknown field or a wrong value. */
+function parseFieldError(text: string): ParsedError | undefined {
+  // The first form is followed by the whole configuration.
+  const wrapped =
+    /^Unable to parse JSON as proto \((?:INVALID_ARGUMENT: ?)?(.*?)(?:(?<!offset\s+\d+)\): |$)/s.exec(text) ??
+      /^Protobuf message \(type \S+ reason INVALID_ARGUMENT: ?(.*)\) has unknown fields/s.exec(text);
+  if (wrapped === null) return undefined;
+  const status = collapseWhitespace(wrapped[1]!);
+  const [, type, path = "", expected, line, reason = status] =
+    /^invalid JSON(?: in ([\w.]+)(?: @ (\S+): (?:message )?([\w. ]+))?)?,? near (\d+):\d+ \(offset \d+\): (.*)$/
+      .exec(status) ?? [];
+  const [fixed, free] = REASON_WITHOUT_VALUE.test(reason) ? [reason, ""] : ["", reason];
+  if (type === undefined) return { fixed, free, clue: { kind: "message", message: reason } };
+  const unknownField = /^no such field: '([\w@.-]*)'$/.exec(reason)?.[1];
+  const steps = [...splitPath(path), ...(unknownField === undefined ? [] : [unknownField])];
+  // "unexpected character" is about the JSON that Envoy generated, so it means little without the field's type.
+  const prefix = expected !== undefined && reason.startsWith("unexpected character") ? `not a valid ${expected}: ` : "";
+  return { fixed: prefix + fixed, free, clue: { kind: "field", type, steps, jsonLine: Number(line) } };
 }
 
 /**
- * Cuts the bootstrap, which may contain secrets, off an error like `Unable to parse JSON as proto (REASON):
- * {bootstrap}`.
+ * Parses a constraint violation. Envoy prints the whole protobuf message, then `\n: ` and a chain such as
+ * `(AValidationError.B[0]: embedded message failed validation | caused by CValidationError.D: too large)`.
  */
-function stripBootstrapDump(text: string): string {
-  if (!text.includes("{")) return text;
-  return text.replace(/\{.*$/s, "").replace(/(?<![\s:])[\s:]+$/, "") ||
+function parseConstraintError(text: string): ParsedError | undefined {
+  const found = /(?:^|\n: )Proto constraint validation failed \((.*)\)/.exec(text);
+  if (found === null) return undefined;
+  let [type, steps, reason]: [string | undefined, string[], string] = [undefined, [], ""];
+  for (const cause of found[1]!.split(" | caused by ")) {
+    const link = /^(\w+)ValidationError\.(\w+(?:\[[^\]]*\])?): (.*)$/.exec(cause);
+    reason = link?.[3] ?? cause;
+    if (link === null) break;
+    type ??= link[1];
+    steps = [...steps, ...splitPath(link[2]!.replace(/^\w+/, (name) => toSnakeCase(name)))];
+  }
+  // These reasons come from the field's rule in Envoy's API, not from its value.
+  const isFixed = /^(?:value |field: "\w+", reason: is required$)/.test(reason);
+  return {
+    fixed: `Proto constraint validation failed: ${isFixed ? reason : ""}`,
+    free: isFixed ? "" : reason,
+    clue: type === undefined ? undefined : { kind: "field", type, steps, dump: text.slice(0, found.index) },
+  };
+}
+
+function parseOtherError(text: string): ParsedError {
+  const line = collapseWhitespace(text.slice(text.lastIndexOf("\n: ") + 1).replace(/^: /, ""));
+  const message = stripConfigDump(line.replace(/goo\.gle\/debug\w+ ?/, ""));
+  return { fixed: "", free: message, clue: { kind: "message", message: line.slice(0, 2 * MAX_REASON_LENGTH) } };
+}
+
+/** Cuts off a protobuf message or a JSON object that Envoy appended to an error, since it may contain secrets. */
+function stripConfigDump(text: string): string {
+  const at = text.search(/(?<!')\{|\{(?!')/);
+  if (at < 0) return text;
+  return text.slice(0, at).replace(/(?<![\s:])[\s:]+$/, "") ||
     "Envoy's error message is omitted because it contains the bootstrap";
 }
 
-/**
- * Collapses Envoy's chain of nested validation errors into a field path. For example, `(AError.B: embedded message
- * failed validation | caused by CError.D[0]: ... | caused by EError.F: too large)` becomes `(B.D[0].F: too large)`.
- */
-function collapseValidationChain(text: string): string {
-  const causes = text.split(" | caused by ");
-  const path: string[] = [];
-  for (const [i, cause] of causes.slice(0, -1).entries()) {
-    const field = /(?:^|\()\w+ValidationError\.([\w[\]]+): embedded message failed validation$/.exec(cause);
-    if (field?.[1] === undefined || (i > 0 && field.index > 0)) return text;
-    path.push(field[1]);
-  }
-  if (path.length === 0) return text;
-  const last = /^\w+ValidationError\.([\w[\]]+): (.*)$/.exec(causes.at(-1) ?? "");
-  const start = text.slice(0, text.indexOf("(") + 1);
-  return last === null
-    ? `${start}${path.join(".")}: ${causes.at(-1)}`
-    : `${start}${[...path, last[1]].join(".")}: ${last[2]}`;
+/** Splits `a[0].<any>.b` into `a`, `[0]` and `b`. */
+function splitPath(path: string): string[] {
+  return (path.match(/\[[^\]]*\]|[^.[]+/g) ?? []).filter((step) => step !== "<any>");
+}
+
+function toSnakeCase(name: string): string {
+  return name.replace(/(?<=[a-z\d])(?=[A-Z])/g, "_").toLowerCase();
 }
 
 /** Collapses all whitespace, including line breaks, into single spaces. */

@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { readText } from "../../base/content.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import type { EpochFlags } from "../envoy/argv.ts";
-import { extractEnvoyError, loadSecretMasker } from "./envoy_error.ts";
+import { explainBootstrapError } from "./envoy_error.ts";
 import { stripLogFormat } from "./log_format.ts";
 
 /** Matches the message that Envoy logs before it aborts. Any other log line does not explain the exit. */
@@ -37,7 +37,7 @@ export class LastMessages {
     const isBareError = code === 1 && !message.startsWith("[");
     const reason = isBareError ? message : ABORT_MESSAGE.exec(stripLogFormat(message))?.[0];
     if (reason === undefined || reason.trim() === "") return undefined;
-    return extractEnvoyError(reason, await loadSecretMasker(plan, this.getFlags(plan))) || undefined;
+    return await explainBootstrapError(reason, plan, this.getFlags(plan)) || undefined;
   }
 
   #getPath(epoch: number): string {

@@ -8,6 +8,7 @@
 
 import { decodeBase64 } from "../../base/base64.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { isEnvoyWord } from "./envoy_words.ts";
 
 /**
  * A run of this many characters that also occurs in a bootstrap value is masked, if it starts and ends at word
@@ -35,23 +36,38 @@ export const UNMASKED_FIELDS: ReadonlySet<string> = new Set([
   "type_url",
 ]);
 
+/** Matches the name of a protobuf type or of an extension. */
+const TYPE_NAME = /\b(?:type\.googleapis\.com\/)?(?:envoy|google\.protobuf|udpa|xds)\.[\w.]+/g;
+
 /**
  * Returns a function that masks the values of the given configurations in a message.
  *
- * @param texts The bootstrap and `--config-yaml`. A text that is not YAML or JSON is treated as one secret value.
+ * @param texts The bootstrap and `--config-yaml`. In a text that cannot be parsed, everything may be a secret.
  */
 export function createSecretMasker(texts: readonly string[]): (message: string) => string {
   return (message) => {
-    const read = texts.map((text) => {
+    const strings = texts.flatMap((text) => {
       const yaml = parseBootstrapYaml(text);
-      return yaml.kind === "read" && typeof yaml.value === "object" ? [...collectSecretValues(yaml.value)] : [text];
+      const isTree = yaml.kind === "read" && typeof yaml.value === "object" && yaml.value !== null;
+      return isTree ? [...collectStrings(yaml.value)] : guessValues(text).map((text) => ({ text, isSecret: true }));
     });
-    return maskValues(message, read.flat());
+    const select = (isSecret: boolean) => strings.filter((one) => one.isSecret === isSecret).map(({ text }) => text);
+    return maskValues(message, select(true), select(false));
   };
 }
 
-/** Replaces each of `values`, and any recognizable fragment of one, with `***` in a message. */
-export function maskValues(message: string, values: readonly string[]): string {
+/** Returns the whole text, and each part that looks like a value, so that short and encoded values are masked too. */
+function guessValues(text: string): string[] {
+  const values = text.matchAll(/"([^"\n]*)"|'([^'\n]*)'|: +([^\s"'[\]{},]+)/g);
+  return [text, ...values.map(([, double, single, plain]) => double ?? single ?? plain ?? "")];
+}
+
+/**
+ * Replaces each of `values`, and any recognizable fragment of one, with `***` in a message. A match is kept if it is
+ * Envoy's own wording, or if it lies within a type name or one of `publicNames`.
+ */
+export function maskValues(message: string, values: readonly string[], publicNames: readonly string[] = []): string {
+  const publicRanges = findPublicRanges(message, publicNames);
   const hidden = new Uint8Array(message.length);
   const offsetsByFragment = Map.groupBy(
     Array.from({ length: Math.max(0, message.length - MIN_MATCH_LENGTH + 1) }, (_, at) => at),
@@ -70,7 +86,11 @@ export function maskValues(message: string, values: readonly string[]): string {
         found.fill(1, at, at + value.length);
       }
     }
-    for (const [from, to] of findNonZeroRanges(found)) if (shouldMaskRange(message, from, to)) hidden.fill(1, from, to);
+    for (const [from, to] of findNonZeroRanges(found)) {
+      if (!shouldMaskRange(message, from, to) || isEnvoyWording(message, from, to, value)) continue;
+      const [first, last] = trimPunctuation(message, from, to);
+      if (!publicRanges.some(([start, end]) => start <= first && last <= end)) hidden.fill(1, from, to);
+    }
   }
   let [shown, end] = ["", 0];
   for (const [from, to] of findNonZeroRanges(hidden)) {
@@ -80,7 +100,37 @@ export function maskValues(message: string, values: readonly string[]): string {
   return shown + message.slice(end);
 }
 
-function* findNonZeroRanges(marks: Uint8Array): Generator<readonly [from: number, to: number]> {
+type Range = readonly [from: number, to: number];
+
+function findPublicRanges(message: string, names: readonly string[]): Range[] {
+  const present = [...new Set(names)].filter((name) => name !== "" && message.includes(name));
+  const patterns = [TYPE_NAME, ...present.map((name) => new RegExp(`(?<!\\w)${RegExp.escape(name)}(?!\\w)`, "g"))];
+  return patterns.flatMap((pattern) =>
+    [...message.matchAll(pattern)].map(({ index, 0: text }): Range => [index, index + text.length])
+  );
+}
+
+/** Removes one space, quote or separator from each end of a range. */
+function trimPunctuation(message: string, from: number, to: number): Range {
+  const width = (at: number) => /[ '":.,]/.test(message[at] ?? "") ? 1 : 0;
+  return [from + width(from), to - width(to - 1)];
+}
+
+/**
+ * Whether a range that matches `value` is part of Envoy's sentence: it touches only Envoy's words, and is not where
+ * Envoy prints a value, which is in quotes or alone after a colon.
+ */
+function isEnvoyWording(message: string, from: number, to: number, value: string): boolean {
+  const matched = message.slice(from, to);
+  if (!/^[A-Za-z_ .,:]+$/.test(matched) || (matched === value && value.includes(" "))) return false;
+  const before = message.slice(0, from).replace(/(?<!\w)\w+$/, (word) => /^\w/.test(matched) ? "" : word);
+  const after = message.slice(to).replace(/^\w+/, (word) => /\w$/.test(matched) ? "" : word);
+  if (/['"`]$/.test(before) || (before.endsWith(": ") && /^(?:$|[.,)](?!\w))/.test(after))) return false;
+  const words = message.slice(before.length, message.length - after.length).match(/\w+/g);
+  return words !== null && words.every(isEnvoyWord);
+}
+
+function* findNonZeroRanges(marks: Uint8Array): Generator<Range> {
   for (let from = marks.indexOf(1); from >= 0;) {
     const end = marks.indexOf(0, from);
     const to = end < 0 ? marks.length : end;
@@ -108,17 +158,23 @@ function listEncodedVariants(value: string): string[] {
   return decoded === undefined ? all : [...all, new TextDecoder().decode(decoded)];
 }
 
-function* collectSecretValues(tree: unknown, field = "", seen = new Set<unknown>()): Generator<string> {
-  if (typeof tree === "string") {
-    if (!isSafeToShow(field, tree)) yield tree;
-  } else if (typeof tree === "number") {
+/** Yields the keys and the values of a parsed configuration. */
+function* collectStrings(
+  tree: unknown,
+  field = "",
+  seen = new Set<unknown>(),
+): Generator<{ readonly text: string; readonly isSecret: boolean }> {
+  if (typeof tree === "string") yield { text: tree, isSecret: !isSafeToShow(field, tree) };
+  else if (typeof tree === "number") {
     // Treat a number with seven or more digits as a secret, since it may be a token or a PIN. Smaller ones, such as
     // ports, are not masked.
-    if (Math.abs(tree) > 999_999) yield String(tree);
+    if (Math.abs(tree) > 999_999) yield { text: String(tree), isSecret: true };
   } else if (typeof tree === "object" && tree !== null && !seen.has(tree)) {
     seen.add(tree);
-    if (Array.isArray(tree)) { for (const item of tree) yield* collectSecretValues(item, field, seen); }
-    else for (const [key, value] of Object.entries(tree)) yield* collectSecretValues(value, key, seen);
+    for (const [key, value] of Object.entries(tree)) {
+      if (!Array.isArray(tree) && /^[A-Za-z_]+$/.test(key)) yield { text: key, isSecret: false };
+      yield* collectStrings(value, Array.isArray(tree) ? field : key, seen);
+    }
   }
 }
 

@@ -27,7 +27,8 @@ enum { O_WRONLY = 01, O_CREAT = 0100, O_EXCL = 0200, O_CLOEXEC = 02000000 };
 #define RTLD_NEXT ((void *)-1)
 
 static const char *path;
-static char message[2048];
+/* Of a longer message both ends are kept: Envoy prints some errors before a dump of the bootstrap, and some after it. */
+static char message[8192];
 static size length;
 
 __attribute__((constructor)) static void take_path(void) { path = variable("EPOCHD_LAST_MESSAGE"); }
@@ -49,7 +50,8 @@ __attribute__((visibility("default"))) size fwrite(const void *data, size width,
   /* Ignore one-byte writes, because Envoy writes the trailing newline separately. */
   if (to == stderr && path != 0 && width * count > 1) {
     length = width * count < sizeof message ? width * count : sizeof message;
-    for (size i = 0; i < length; i++) message[i] = ((const char *)data)[i];
+    size omitted = width * count - length;
+    for (size i = 0; i < length; i++) message[i] = ((const char *)data)[i < length / 2 ? i : i + omitted];
   }
   size written = fwrite_unlocked(data, width, count, to);
   funlockfile(to);

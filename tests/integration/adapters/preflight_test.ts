@@ -66,7 +66,7 @@ for (const version of ENVOY_VERSIONS) {
         describeRefusal(
           await run((it) => (it["static_resources"].listeners[0].address.socket_address.port_value = 99_999)),
         ),
-        /^bootstrap_invalid: Proto .* failed \(StaticResources\.Listeners\[0\]\.Address\.SocketAddress\.PortValue: /,
+        /^bootstrap_invalid: Proto .*65535 \(line \d+, static_resources\.listeners\[0\]\.address\.socket_address\.port_value\)$/,
       );
       const addMissingCertificate = (it: Record<string, unknown>) => {
         const certificate = {
@@ -82,14 +82,17 @@ for (const version of ENVOY_VERSIONS) {
           },
         };
       };
-      match(describeRefusal(await run(addMissingCertificate)), /^bootstrap_invalid: .*\/nowhere\/key\.pem$/);
+      match(
+        describeRefusal(await run(addMissingCertificate)),
+        /^bootstrap_invalid: .*\/nowhere\/key\.pem \(see line \d+, \S+\.private_key\.filename\)$/,
+      );
       match(
         describeRefusal(
           await run((
             it,
           ) => (it["dynamic_resources"] = { cds_config: { path_config_source: { path: "/nowhere/cds" } } })),
         ),
-        /^bootstrap_invalid: .*'\/nowhere\/cds' does not exist$/,
+        /^bootstrap_invalid: .*'\/nowhere\/cds' does not exist \(see line \d+, \S+\)$/,
       );
     }));
 }

@@ -93,7 +93,7 @@ const INVALID_BOOTSTRAPS: readonly InvalidBootstrapCase[] = [
     description: "a list at the top level",
     text: () => "- a\n- b\n",
     refusal: "bootstrap_invalid",
-    detailPattern: /Unable to parse JSON as proto/,
+    detailPattern: /unexpected character: '\['/,
   },
   {
     description: "binary content",

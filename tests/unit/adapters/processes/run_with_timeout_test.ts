@@ -19,10 +19,10 @@ Deno.test("a command's exit code, stdout and stderr are returned", async () => {
   deepStrictEqual(await runShell("kill -9 $$"), { kind: "ended", code: 137, stdout: "", stderr: "" });
 });
 
-Deno.test("only the end of long output is kept, and the command never blocks on its pipe", async () => {
+Deno.test("only both ends of long output are kept, and the command never blocks on its pipe", async () => {
   const ran = await runShell("head -c 3000000 /dev/zero | tr '\\0' x >&2; printf END >&2");
   if (ran.kind !== "ended") throw new Error(ran.kind);
-  strictEqual(ran.stderr.length, 65_536);
+  strictEqual(ran.stderr.length, 131_072);
   strictEqual(ran.stderr.endsWith("xEND"), true);
 });
 

@@ -13,17 +13,17 @@ Deno.test("Envoy's error output is reduced to the one line that gives the cause"
   strictEqual(extractEnvoyError("just words"), "just words");
   strictEqual(extractEnvoyError(""), "");
   const dump = 'goo.gle/debugonly\nstatic_resources {\n  name: "main"\n}\n: Proto constraint validation failed ';
-  const deep = "AValidationError.StaticResources: embedded message failed validation | " +
+  const deep = "BootstrapValidationError.StaticResources: embedded message failed validation | " +
     "caused by BValidationError.Listeners[0]: embedded message failed validation | ";
-  const failed = "Proto constraint validation failed (StaticResources.Listeners[0]";
+  const failed = "Proto constraint validation failed:";
   const innermost = "caused by CValidationError.PortValue: value must be less than or equal to 65535";
   strictEqual(
     extractEnvoyError(`${start}${dump}(${deep}${innermost})\n`),
-    `${failed}.PortValue: value must be less than or equal to 65535)`,
+    `${failed} value must be less than or equal to 65535 (static_resources.listeners[0].port_value)`,
   );
   strictEqual(
     extractEnvoyError(`${start}${dump}(${deep}caused by field: "path_specifier", reason: is required)\n`),
-    `${failed}: field: "path_specifier", reason: is required)`,
+    `${failed} field: "path_specifier", reason: is required (static_resources.listeners[0])`,
   );
   const strange = "one (thing | caused by another | caused by a third)";
   strictEqual(extractEnvoyError(start + strange), strange);
@@ -36,7 +36,7 @@ Deno.test("the reason extracted from Envoy's error never includes bootstrap cont
     'type "nope")): {"static_resources":{"secrets":[{"generic_secret":{"secret":{"inline_string":"hunter2"}}}]}}\n';
   strictEqual(
     extractEnvoyError(stderr),
-    'Unable to parse JSON as proto (INVALID_ARGUMENT: could not find type "nope"))',
+    'could not find type "nope")',
   );
   strictEqual(extractEnvoyError('error: {"inline_string":"hunter2"}').includes("hunter2"), false);
 });

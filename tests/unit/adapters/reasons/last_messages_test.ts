@@ -28,6 +28,6 @@ Deno.test("Envoy's last stderr message is used as its exit reason only if it is 
   strictEqual(await extractReason("info envoy exiting\n", 134), undefined);
   strictEqual(await extractReason("\n"), undefined);
   strictEqual(await messages.consumeExitReason(4, plan, { code: 1 }), undefined);
-  match((await extractReason("no node hunter2hunter2"))!, /^no node \*\*\*$/);
+  match((await extractReason("no node hunter2hunter2"))!, /^no node \*\*\* \(see line 1, node\.id\)$/);
   deepStrictEqual([...Deno.readDirSync(dir.path)].map(({ name }) => name), ["b.yaml"]);
 });
