@@ -85,3 +85,16 @@ export function sha256(content: Uint8Array | string): string {
 export function buildStatKey(info: Deno.FileInfo): string {
   return [info.dev, info.ino, info.mode, info.size, info.mtime?.getTime(), info.ctime?.getTime()].join("-");
 }
+
+/** Returns a string that changes whenever one of the files is modified, created or removed. */
+export async function fingerprintFileStats(paths: readonly string[]): Promise<string> {
+  const stats = await Promise.all(paths.map(async (path) => {
+    try {
+      const info = await Deno.stat(path);
+      return info.isFile ? `${path} ${buildStatKey(info)}` : `${path} other`;
+    } catch {
+      return `${path} absent`;
+    }
+  }));
+  return stats.join("\n");
+}

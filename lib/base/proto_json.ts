@@ -36,3 +36,16 @@ export function getProtoBool(tree: JsonObject | undefined, name: string): boolea
 export function isProtoEnum(field: unknown, name: string, number: number): boolean {
   return [name, String(number)].includes(String(field).toUpperCase());
 }
+
+/**
+ * Reads a `Duration` field in milliseconds. Envoy accepts `"1.5s"`, and also `{seconds: 1, nanos: 500000000}` with
+ * either part quoted or omitted. Returns undefined if the field is not set or is no duration.
+ */
+export function getProtoDurationMs(tree: JsonObject | undefined, name: string): number | undefined {
+  const field = getProtoField(tree, name);
+  const parts = asJsonObject(field);
+  const ms = parts === undefined
+    ? Number(/^(-?\d+(?:\.\d+)?)s$/.exec(String(field))?.[1]) * 1_000
+    : Number(parts.seconds ?? 0) * 1_000 + Number(parts.nanos ?? 0) / 1_000_000;
+  return Number.isFinite(ms) ? ms : undefined;
+}

@@ -48,8 +48,11 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       hotRestartVersion: servingVersion,
     }, new AbortController().signal);
     if (outcome.kind === "passed") {
+      const { plan, filesUnchecked: why } = outcome;
+      const resources = why === undefined ? [] : [unknown(`file-based xDS was not fully checked: ${why}`)];
       return [
-        ...buildPassedFindings(outcome.plan.bootstrapDigest, outcome.plan.binaryPath, servingVersion),
+        ...buildPassedFindings(plan.bootstrapDigest, plan.binaryPath, servingVersion),
+        ...resources.map((result) => ({ check: "resources", ...result })),
         ...(unparsed === undefined ? [] : [{
           check: "addresses",
           ...unknown(`Envoy accepts the bootstrap, but epochd cannot parse it (${unparsed}) and skips its own checks`),

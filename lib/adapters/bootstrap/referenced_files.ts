@@ -8,6 +8,7 @@ import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { getConfigSourcePath } from "./resource_files.ts";
 
 /**
  * When Envoy reloads a file by itself, as measured with 1.38.3 and 1.40.0. It never notices an edit in place.
@@ -20,7 +21,7 @@ export type ReloadTrigger = "never" | "moved_over" | "moved_near";
 export interface ReferencedFile {
   readonly path: string;
   readonly readAgain: ReloadTrigger;
-  /** Whether the file holds xDS resources (LDS, CDS or SDS), which may refer to further files. */
+  /** Whether the file holds xDS resources (such as LDS, CDS or SDS), which may refer to further files. */
   readonly hasResources: boolean;
 }
 
@@ -74,10 +75,9 @@ function* collectReferencedFiles(value: unknown, isSdsSecret: boolean, seen: Set
   for (const [key, inner] of Object.entries(value)) {
     const name = key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
     if (NON_INPUT_FIELDS.has(name)) continue;
-    if (name === "path_config_source") {
-      const source = asJsonObject(inner);
-      const path = getProtoField(source, "path");
-      if (typeof path !== "string" || path === "") continue;
+    const path = getConfigSourcePath(key, inner);
+    if (path !== undefined) {
+      const source = asJsonObject(getProtoField(asJsonObject(inner), "path_config_source"));
       const hasWatchedDirectory = getProtoField(source, "watched_directory") !== undefined;
       yield { path, readAgain: hasWatchedDirectory ? "moved_near" : "moved_over", hasResources: true };
     } else if (typeof inner === "string" && INPUT_FILE_FIELDS.includes(name)) {

@@ -3,11 +3,9 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/binary_store.ts";
-import { dirname, join } from "node:path";
-import { inlineFileResources } from "../bootstrap/file_resources.ts";
-import { type Bootstrap, type BootstrapAdmin, collectInputFiles, parseBootstrap } from "./bootstrap.ts";
-import { buildStatKey, readAndHashFile, sha256 } from "../../base/content.ts";
-import { describeError } from "../../base/errors.ts";
+import { checkResourceFiles } from "./resource_check.ts";
+import { type Bootstrap, type BootstrapAdmin, parseBootstrap } from "./bootstrap.ts";
+import { fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
@@ -174,49 +172,18 @@ export class EnvoyPreflight implements Preflight {
       ? this.#recordSuccessfulValidation(plan, files, "live_before")
       : await this.#checkHotRestartVersionAndValidate(plan, files, request, signal);
     if (outcome.kind === "refused") return outcome;
-    const obstacle =
-      (request.force === true ? undefined : await this.#validateFileBasedXds(plan, bootstrap.bytes, signal)) ??
-        await this.options.checkBindable?.(
-          omitAdminAddressIfHandedOver(content.addresses, plan, request),
-          envoyPath,
-        );
+    const resources = request.force === true
+      ? undefined
+      : await checkResourceFiles(this.options.checks, plan, this.options.flags(), bootstrap.bytes, signal);
+    const obstacle = resources?.kind === "refused" ? resources.refusal : await this.options.checkBindable?.(
+      omitAdminAddressIfHandedOver(content.addresses, plan, request),
+      envoyPath,
+    );
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
-    if (obstacle === undefined) return outcome;
+    if (obstacle === undefined) {
+      return resources?.kind === "unknown" ? { ...outcome, filesUnchecked: resources.why } : outcome;
+    }
     return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
-  }
-
-  /**
-   * Validates file-based xDS resources. A running Envoy keeps the old resource when its file becomes invalid, but a new
-   * Envoy would start without it. `--mode validate` ignores such files (1.38 to 1.40), so they are inlined into a
-   * temporary bootstrap, which is validated instead.
-   */
-  async #validateFileBasedXds(
-    plan: Plan,
-    bytes: Uint8Array,
-    signal: AbortSignal,
-  ): Promise<Refusal | undefined> {
-    const inlined = inlineFileResources(new TextDecoder().decode(bytes));
-    if (inlined.kind === "none") return undefined;
-    if (inlined.kind === "unreadable") {
-      return refusal("resource_invalid", `read ${inlined.path}: ${inlined.problem}`);
-    }
-    const text = JSON.stringify(inlined.bootstrap);
-    const files = await fingerprintFileStats([...new Set(collectInputFiles(inlined.bootstrap))]);
-    const bootstrapPath = join(dirname(plan.bootstrapPath), `resources-${crypto.randomUUID()}.tmp`);
-    try {
-      try {
-        // Envoy parses a file with an unknown extension, such as .tmp, as JSON.
-        await Deno.writeTextFile(bootstrapPath, text, { mode: 0o600 });
-      } catch (error) {
-        return refusal("snapshot_failed", `write ${bootstrapPath}: ${describeError(error)}`);
-      }
-      const inlinedPlan = { ...plan, bootstrapPath, bootstrapDigest: sha256(text) };
-      const { refusal: found } = await this.options.checks.validate(inlinedPlan, this.options.flags(), files, signal);
-      if (found?.name !== "bootstrap_invalid") return undefined;
-      return refusal("resource_invalid", `validate ${inlined.files.join(", ")}: ${found.detail}`);
-    } finally {
-      await Deno.remove(bootstrapPath).catch(() => {});
-    }
   }
 
   /** Removes all bootstrap snapshots except those with the given digests. Errors are ignored. */
@@ -329,17 +296,4 @@ function omitAdminAddressIfHandedOver(addresses: readonly StaticAddress[], plan:
 
 function toRefusedOutcome(reason: Refusal): PreflightOutcome {
   return { kind: "refused", refusal: reason };
-}
-
-/** Returns a string that changes whenever one of the files is modified, created or removed. */
-async function fingerprintFileStats(paths: readonly string[]): Promise<string> {
-  const stats = await Promise.all(paths.map(async (path) => {
-    try {
-      const info = await Deno.stat(path);
-      return info.isFile ? `${path} ${buildStatKey(info)}` : `${path} other`;
-    } catch {
-      return `${path} absent`;
-    }
-  }));
-  return stats.join("\n");
 }

@@ -128,7 +128,7 @@ export class Snapshots {
     try {
       for await (const { name } of Deno.readDir(this.#directory)) {
         const path = join(this.#directory, name);
-        const isTemporary = name.endsWith(".tmp");
+        const isTemporary = /\.tmp(?:\.\w+)?$/.test(name);
         if (!isTemporary && keep.has(name.slice(0, 64))) continue;
         if ((isTemporary || this.#isShared) && await isRecentlyModified(path)) continue;
         await Deno.remove(path).catch(() => {});

@@ -119,6 +119,7 @@ function handlePreflightResult(
     kind: "preflight_passed",
     cached: event.cached,
     known: event.known,
+    filesUnchecked: event.filesUnchecked,
     tookMs: b.nowMs - step.beganAtMs,
     bootstrapDigest,
     binaryDigest,

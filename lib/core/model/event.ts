@@ -203,6 +203,8 @@ export type EventData =
     readonly plan: Plan;
     readonly cached: boolean;
     readonly known?: ValidationShortcut;
+    /** Why file-based xDS resources were not checked completely. */
+    readonly filesUnchecked?: string;
   }
   | {
     readonly kind: "preflight_refused";

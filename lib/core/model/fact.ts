@@ -72,6 +72,8 @@ export type Fact =
     readonly cached: boolean;
     /** Why validation was skipped, if `cached` is true. */
     readonly known?: ValidationShortcut;
+    /** Why file-based xDS resources were not checked completely. */
+    readonly filesUnchecked?: string;
     readonly tookMs: number;
     readonly bootstrapDigest: string;
     readonly binaryDigest: string;

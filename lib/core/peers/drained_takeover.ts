@@ -49,13 +49,13 @@ export function onColdRestartTakeoverPreflightResult(
     b.set({ refusals: b.state.refusals + 1 });
     return failTakeoverAndReturnToStandby(b, takeover, event.refusal);
   }
-  const { plan, cached } = event;
+  const { plan, cached, filesUnchecked } = event;
   const { bootstrapDigest, binaryDigest } = plan;
   const { handoff: { id, requests }, from } = takeover;
   const { preDrainDelayMs, drainTimeMs } = b.settings;
   const timeoutMs = preDrainDelayMs + drainTimeMs;
   b.report(
-    { kind: "preflight_passed", cached, tookMs, bootstrapDigest, binaryDigest },
+    { kind: "preflight_passed", cached, filesUnchecked, tookMs, bootstrapDigest, binaryDigest },
     { kind: "drained_restart", handoff: id, epoch: from, connections: undefined, timeoutMs, requests },
   );
   b.setPhase({

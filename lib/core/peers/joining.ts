@@ -114,10 +114,10 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     return failJoin(b, phase, 3, `${why.name}: ${why.detail}`, why);
   }
   if (step.kind === "preflight" && event.kind === "preflight_passed") {
-    const { plan, cached, known } = event;
+    const { plan, cached, known, filesUnchecked } = event;
     const { bootstrapDigest, binaryDigest } = plan;
     const tookMs = b.nowMs - step.beganAtMs;
-    b.report({ kind: "preflight_passed", cached, known, tookMs, bootstrapDigest, binaryDigest });
+    b.report({ kind: "preflight_passed", cached, known, filesUnchecked, tookMs, bootstrapDigest, binaryDigest });
     const now: Joining = { ...phase, sinceMs: b.nowMs };
     const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
     b.setPhase({ ...now, step: next });

@@ -172,11 +172,20 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   preflight_passed: {
     level: "info",
-    fields: { cached: "boolean", known: "text", tookMs: "ms", bootstrapDigest: "digest", binaryDigest: "digest" },
+    fields: {
+      cached: "boolean",
+      known: "text",
+      filesUnchecked: "text",
+      tookMs: "ms",
+      bootstrapDigest: "digest",
+      binaryDigest: "digest",
+    },
     message: (fact) =>
       `preflight passed in ${formatDuration(fact.tookMs)}${
         fact.known === undefined ? "" : ` (${knownText[fact.known]})`
-      }: bootstrap ${shortDigest(fact.bootstrapDigest)}, binary ${shortDigest(fact.binaryDigest)}`,
+      }: bootstrap ${shortDigest(fact.bootstrapDigest)}, binary ${shortDigest(fact.binaryDigest)}${
+        fact.filesUnchecked === undefined ? "" : `; file-based xDS was not fully checked: ${fact.filesUnchecked}`
+      }`,
   },
   preflight_refused: {
     level: "warn",

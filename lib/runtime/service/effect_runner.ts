@@ -333,6 +333,7 @@ export class EffectRunner {
             plan: outcome.plan,
             cached: outcome.cached,
             known: outcome.known,
+            filesUnchecked: outcome.filesUnchecked,
           });
         }
         const { refusal, checkedDigests } = outcome;

@@ -130,7 +130,14 @@ export interface PreflightRequest {
 }
 
 export type PreflightOutcome =
-  | { readonly kind: "passed"; readonly plan: Plan; readonly cached: boolean; readonly known?: ValidationShortcut }
+  | {
+    readonly kind: "passed";
+    readonly plan: Plan;
+    readonly cached: boolean;
+    readonly known?: ValidationShortcut;
+    /** Why file-based xDS resources were not checked completely. */
+    readonly filesUnchecked?: string;
+  }
   | {
     readonly kind: "refused";
     readonly refusal: Refusal;
