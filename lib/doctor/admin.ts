@@ -63,8 +63,11 @@ function describeSocketOwner(holder: AdminSocketOwner, { pid }: ServingEnvoy): s
 
 /** Checks whether the serving epoch rejected its latest xDS update, which a new epoch would reject too. */
 export function checkRejectedXdsUpdates({ supervisor }: CheckedService): CheckResult {
-  const loaded = supervisor?.loaded;
-  if (loaded === undefined) return unknown("no supervisor is running, so rejected xDS updates cannot be checked");
+  if (supervisor === undefined) return unknown("rejected xDS updates can be checked only on a running service");
+  const { loaded } = supervisor;
+  if (loaded === undefined) {
+    return unknown("the supervisor has not read an epoch's xDS state yet; see `epochd status`");
+  }
   if (loaded.rejected.length === 0) return ok("the serving epoch has no outstanding rejected xDS update");
   return fail(
     `the serving epoch rejected the last update of ${

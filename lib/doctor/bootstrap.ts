@@ -12,7 +12,14 @@ import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
 import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
-import { asJsonObject, asObjectList, getProtoField, isProtoEnum, type JsonObject } from "../base/proto_json.ts";
+import {
+  asJsonObject,
+  asObjectList,
+  getProtoDurationMs,
+  getProtoField,
+  isProtoEnum,
+  type JsonObject,
+} from "../base/proto_json.ts";
 
 /**
  * Checks the bootstrap for UDP listeners without QUIC, and for an `initial_fetch_timeout` that lets a successor become
@@ -188,18 +195,11 @@ function* collectXdsConfigSources(value: unknown, name: string): Generator<Confi
   if (tree === undefined) return;
   const usesControlPlane = ["ads", "api_config_source", "self"].some((kind) => getProtoField(tree, kind) !== undefined);
   if (usesControlPlane) {
-    const given = getProtoField(tree, "initial_fetch_timeout");
-    const parsed = typeof given === "string" ? parseProtoDurationMs(given) : undefined;
+    const parsed = getProtoDurationMs(tree, "initial_fetch_timeout");
     yield { name, timeoutMs: parsed ?? DEFAULT_FETCH_TIMEOUT_MS, isDefault: parsed === undefined };
     return;
   }
   for (const [key, inner] of Object.entries(tree)) yield* collectXdsConfigSources(inner, key);
-}
-
-/** Parses a protobuf JSON duration such as `15s` or `0.5s` into milliseconds. */
-function parseProtoDurationMs(text: string): number | undefined {
-  const seconds = /^(\d+(?:\.\d+)?)s$/.exec(text)?.[1];
-  return seconds === undefined ? undefined : Number(seconds) * 1000;
 }
 
 function joinSourceNames(sources: readonly ConfigSource[]): string {

@@ -9,6 +9,7 @@ import { checkBaseId, checkHotRestartSocketKind, checkNetworkNamespace } from ".
 import { checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
+import { checkListenerPortsAreFixed } from "./listener_ports.ts";
 import { checkMemoryFitsTwoEnvoys } from "./memory.ts";
 import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
@@ -38,6 +39,7 @@ const checks: Readonly<Record<string, Check>> = {
   memory: checkMemoryFitsTwoEnvoys,
   descriptors: checkOpenFileLimits,
   watch: checkFileWatches,
+  listener_ports: checkListenerPortsAreFixed,
   named_files: checkReferencedFilesAreReloaded,
   state_dir: checkStateDir,
   ready_marker: checkReadyMarker,

@@ -78,11 +78,16 @@ function hasSocketOptions(tree: JsonObject | undefined): boolean {
   return asObjectList(getProtoField(tree, "socket_options")).length > 0;
 }
 
-function getListenerAddresses(listener: JsonObject): readonly StaticAddress[] {
+/** Whether Envoy opens a listen socket for a listener. */
+export function bindsToPort(listener: JsonObject): boolean {
   const bindsNothing = getProtoBool(listener, "bind_to_port") === false ||
     getProtoBool(asJsonObject(getProtoField(listener, "deprecated_v1")), "bind_to_port") === false ||
     getProtoField(listener, "api_listener") !== undefined || getProtoField(listener, "internal_listener") !== undefined;
-  if (bindsNothing || hasSocketOptions(listener)) return [];
+  return !bindsNothing;
+}
+
+function getListenerAddresses(listener: JsonObject): readonly StaticAddress[] {
+  if (!bindsToPort(listener) || hasSocketOptions(listener)) return [];
   const address = asJsonObject(getProtoField(listener, "address"));
   const more = asObjectList(getProtoField(listener, "additional_addresses")).filter((one) => !hasSocketOptions(one))
     .map((one) => asJsonObject(getProtoField(one, "address")));

@@ -183,7 +183,7 @@ function formatFindings(
 ): string {
   const paint = createPainter(terminal.colour);
   const of = status === undefined
-    ? "no supervisor, checking flags and file"
+    ? "checking the given flags and file, not a running supervisor"
     : `supervisor ${status.version}, pid ${status.pid}`;
   const line = ({ check, verdict, found, todo }: Finding) => {
     const mark = paint(colours[verdict], (verdict === "unknown" ? "?" : verdict).padEnd(4));

@@ -5,7 +5,8 @@
  */
 import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
-import { runEpochd } from "../../support/epochd.ts";
+import { adminRequest } from "../../support/envoy/admin.ts";
+import { runEpochd, startEpochd } from "../../support/epochd.ts";
 import { createFixture } from "../fixture.ts";
 
 interface Finding {
@@ -102,4 +103,37 @@ Deno.test("without a supervisor, doctor checks the flags that `epochd run` would
   const unanswered = await runEpochd(["doctor", "--api-socket", fixture.directory.at("none.sock")]);
   assert.equal(unanswered.code, 1);
   assert.match(unanswered.stderr, /no supervisor.*\n.*flags of `epochd run`/);
+});
+
+Deno.test("doctor warns of a listener on port 0, whose port does change at a handoff", async () => {
+  await using fixture = createFixture({ bootstrap: { listenPort: 0 } });
+  const epochd = await fixture.start();
+  const finding = createFindingLookup((await epochd.command("doctor", "--json")).stdout)("listener_ports");
+  assert.equal(finding.verdict, "warn");
+  assert.match(finding.found, /^port 0 in listener \w+: the port changes at each handoff/);
+  const readListeners = async () => (await adminRequest(fixture.admin, "/listeners")).body;
+  const before = await readListeners();
+  assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
+  assert.notEqual(await readListeners(), before);
+});
+
+Deno.test("doctor does not deny a supervisor whose first epoch is initializing", async () => {
+  await using fixture = createFixture({
+    bootstrap: {
+      change: (it) => {
+        const api_config_source = { api_type: "GRPC", grpc_services: [{ envoy_grpc: { cluster_name: "upstream" } }] };
+        it.dynamic_resources = { lds_config: { api_config_source, initial_fetch_timeout: { seconds: 0 } } };
+        it.stats_config = { stats_matcher: { reject_all: true } };
+      },
+    },
+  });
+  const { bootstrapPath, directory } = fixture;
+  await using epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory });
+  await epochd.waitForEvent("api_listening");
+  await epochd.waitForEvent("epoch_spawned");
+  const { stdout, stderr } = await epochd.command("doctor", "--json");
+  assert.doesNotMatch(stdout + stderr, /no supervisor/);
+  const getFinding = createFindingLookup(stdout);
+  assert.equal(getFinding("updates").verdict, "unknown");
+  assert.match(getFinding("control_plane").found, /only after the control plane has sent/);
 });

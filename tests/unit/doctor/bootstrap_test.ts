@@ -107,3 +107,17 @@ Deno.test("doctor includes --config-yaml and reports unknown for an unreadable b
   );
   assert.deepEqual(findings.map(({ verdict }) => verdict), ["unknown", "unknown"]);
 });
+
+Deno.test("doctor reads every form of a duration that Envoy accepts", async () => {
+  const check = async (initial_fetch_timeout: unknown) =>
+    (await checkBootstrapAndGetFindingLookup({
+      dynamic_resources: { lds_config: { ads: {}, initial_fetch_timeout } },
+    }))(
+      "control_plane",
+    );
+  for (const zero of ["0s", "-0s", "0.000s", {}, { seconds: 0 }, { seconds: "0", nanos: 0 }]) {
+    assert.match((await check(zero)).found, /only after the control plane has sent/, JSON.stringify(zero));
+  }
+  assert.equal((await check({ seconds: "2", nanos: 500_000_000 })).found, (await check("2.5s")).found);
+  assert.match((await check(null)).found, /15s \(default\)/);
+});

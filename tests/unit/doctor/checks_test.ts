@@ -46,7 +46,9 @@ Deno.test("doctor checks that /dev/shm is a writable tmpfs directory", async () 
 
 Deno.test("doctor fails if the serving epoch has rejected an xDS update", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkRejectedXdsUpdates(host.service()), "unknown", /no supervisor is running/);
+  assertFinding(checkRejectedXdsUpdates(host.service()), "unknown", /only on a running service/);
+  const starting = host.running({ supervisor: { pid: EPOCHD_PID, epochs: [] } });
+  assertFinding(checkRejectedXdsUpdates(starting), "unknown", /^the supervisor has not read/);
   const serviceWithRejected = (rejected: string[]) =>
     host.running({ supervisor: { pid: EPOCHD_PID, epochs: [], loaded: { listeners: 1, clusters: 1, rejected } } });
   assertFinding(checkRejectedXdsUpdates(serviceWithRejected([])), "ok", /has no outstanding rejected xDS update/);
