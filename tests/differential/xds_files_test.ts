@@ -228,9 +228,14 @@ compareWithEnvoy("xDS files", [
   {
     name: "a listener that has been invalid from the start, next to a valid one",
     envoy: "serves",
-    needsForceBecause: "Envoy has rejected a resource",
     files: { "lds.yaml": listeners(main(), listener("invalid", address("$OTHER_PORT", "not-an-address"))) },
     bootstrap: `${BASE}\n${LDS}`,
+  },
+  {
+    name: "an empty file as a placeholder",
+    envoy: "serves",
+    files: { "lds.yaml": "" },
+    bootstrap: `${BASE}\n${LISTENERS}\n${LDS}`,
   },
   { name: "a file that does not exist", envoy: { rejects: /lds\.yaml/ }, bootstrap: `${BASE}\n${LDS}` },
   {

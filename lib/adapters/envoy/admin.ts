@@ -86,7 +86,11 @@ export class EnvoyAdmin implements Admin {
   queryLoadedResources(admin: AdminAddress, pid?: number, query?: InventoryQuery): Promise<Inventory | undefined> {
     const reader = (pid === undefined ? undefined : this.#inventoryReaders.get(pid)) ?? new InventoryReader({
       fetchBody: (urlPath) => this.#fetchAdminBody(admin, pid, urlPath),
-      fetchGauges: (filter) => this.#fetchStats(admin, pid, buildGaugesUrl(filter)),
+      fetchGauges: async (filter) => {
+        const result = await this.request(admin, pid, "GET", buildGaugesUrl(filter));
+        if (result.kind === "none") return undefined;
+        return result.status === BLOCKED_STATUS ? "blocked" : parseStats(result.body);
+      },
       fetchUsedCounters: (filter) => this.#fetchStats(admin, pid, `${buildStatsUrl(filter)}&type=Counters&usedonly`),
     });
     const running = new Set(this.#pids());

@@ -3,7 +3,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/binary_store.ts";
-import { checkResourceFiles } from "./resource_check.ts";
+import { checkResourceFiles, type ResourceCheckResult } from "./resource_check.ts";
 import { type Bootstrap, type BootstrapAdmin, parseBootstrap } from "./bootstrap.ts";
 import { fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
@@ -78,6 +78,8 @@ export class EnvoyPreflight implements Preflight {
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
   /** Caches what Envoy said about the admin of the most recent bootstrap that epochd could not parse. */
   #probed: { readonly of: Bootstrap; readonly admin: BootstrapAdmin } | undefined;
+  /** Identifies the error in an xDS file with which the first epoch started, if there was one. */
+  #initialResourceError: string | undefined;
 
   constructor(private readonly options: EnvoyPreflightOptions) {}
 
@@ -166,15 +168,18 @@ export class EnvoyPreflight implements Preflight {
         return this.#recordSuccessfulValidation(plan, files, "runs_elsewhere");
       }
     }
-    if (request.depth === "first") return this.#recordSuccessfulValidation(plan, files);
+    const checkResources = () =>
+      checkResourceFiles(this.options.checks, plan, this.options.flags(), bootstrap.bytes, signal);
+    if (request.depth === "first") {
+      this.#initialResourceError = await identifyResourceError(await checkResources());
+      return this.#recordSuccessfulValidation(plan, files);
+    }
     const isProven = request.provenKeys.includes(plan.key) && (this.#fileStatsAtLastPass.get(plan.key) ?? "") === files;
     const outcome = isProven
       ? this.#recordSuccessfulValidation(plan, files, "live_before")
       : await this.#checkHotRestartVersionAndValidate(plan, files, request, signal);
     if (outcome.kind === "refused") return outcome;
-    const resources = request.force === true
-      ? undefined
-      : await checkResourceFiles(this.options.checks, plan, this.options.flags(), bootstrap.bytes, signal);
+    const resources = request.force === true ? undefined : await this.#excuseInitialError(await checkResources());
     const obstacle = resources?.kind === "refused" ? resources.refusal : await this.options.checkBindable?.(
       omitAdminAddressIfHandedOver(content.addresses, plan, request),
       envoyPath,
@@ -184,6 +189,13 @@ export class EnvoyPreflight implements Preflight {
       return resources?.kind === "unknown" ? { ...outcome, filesUnchecked: resources.why } : outcome;
     }
     return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
+  }
+
+  /** No epoch has loaded a resource that was invalid from the start, so a successor loses nothing by rejecting it. */
+  async #excuseInitialError(result: ResourceCheckResult): Promise<ResourceCheckResult> {
+    if (result.kind !== "refused" || this.#initialResourceError === undefined) return result;
+    if (await identifyResourceError(result) !== this.#initialResourceError) return result;
+    return { kind: "unknown", why: `invalid since the first epoch started: ${result.refusal.detail}` };
   }
 
   /** Removes all bootstrap snapshots except those with the given digests. Errors are ignored. */
@@ -275,6 +287,12 @@ export class EnvoyPreflight implements Preflight {
     if (probe === undefined) return { kind: "unknown" };
     return probe.name === "bootstrap_invalid" ? await validate(flags.userArgs) ?? { kind: "none" } : probe;
   }
+}
+
+/** Returns a string that stays equal while the same version of an xDS file has the same error. */
+async function identifyResourceError(result: ResourceCheckResult): Promise<string | undefined> {
+  if (result.kind !== "refused" || result.path === undefined) return undefined;
+  return `${await fingerprintFileStats([result.path])}\n${result.refusal.detail}`;
 }
 
 /** Adds the file to Envoy's refusal of a bootstrap, and the position of epochd's syntax error if Envoy gives none. */

@@ -32,7 +32,8 @@ export type ResourceCheckResult =
   | { readonly kind: "passed" }
   /** Nothing invalid was found, but not everything could be checked. */
   | { readonly kind: "unknown"; readonly why: string }
-  | { readonly kind: "refused"; readonly refusal: Refusal };
+  /** `path` is the invalid file, if a file is at fault. */
+  | { readonly kind: "refused"; readonly refusal: Refusal; readonly path?: string };
 
 /**
  * Checks that a new Envoy would accept the xDS files of a bootstrap and of `--config-yaml`.
@@ -204,5 +205,5 @@ function unknown(why: string): ResourceCheckResult {
 }
 
 function refuse(action: "read" | "validate", path: string, problem: string): ResourceCheckResult {
-  return { kind: "refused", refusal: refusal("resource_invalid", `${action} ${path}: ${problem}`) };
+  return { kind: "refused", refusal: refusal("resource_invalid", `${action} ${path}: ${problem}`), path };
 }

@@ -29,7 +29,7 @@ export interface XdsSettings {
   readonly cds?: ConfigSource;
   /** For each gRPC stream, the clusters that it may use. Empty for Google's gRPC client, which uses no cluster. */
   readonly grpcStreams: readonly (readonly string[])[];
-  readonly hasStatsMatcher: boolean;
+  readonly mayHideStats: boolean;
 }
 
 /** Parses the entries of the response to `XDS_SETTINGS_URL`. */
@@ -46,7 +46,7 @@ export function parseXdsSettings(dump: readonly JsonObject[]): XdsSettings {
     grpcStreams: grpcServices.map((services) =>
       services.map((one) => getMessage(one, "envoy_grpc")?.cluster_name).filter((name) => typeof name === "string")
     ),
-    hasStatsMatcher: getMessage(bootstrap, "stats_config", "stats_matcher") !== undefined,
+    mayHideStats: getMessage(bootstrap, "stats_config", "stats_matcher") !== undefined,
   };
 }
 

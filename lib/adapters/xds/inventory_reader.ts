@@ -41,7 +41,8 @@ type Stats = ReadonlyMap<string, number>;
 /** Requests to one Envoy's admin interface. Each resolves to undefined if it fails. */
 export interface AdminQueries {
   fetchBody(urlPath: string): Promise<string | undefined>;
-  fetchGauges(filter: string): Promise<Stats | undefined>;
+  /** Resolves to `blocked` if `admin.allow_paths` does not allow /stats. */
+  fetchGauges(filter: string): Promise<Stats | "blocked" | undefined>;
   /** Omits counters that were never incremented, which cuts the query to a third of the time with 1,000 listeners. */
   fetchUsedCounters(filter: string): Promise<Stats | undefined>;
 }
@@ -62,14 +63,17 @@ export class InventoryReader {
   async read({ ageMs, isThorough }: InventoryQuery = {}): Promise<Inventory | undefined> {
     const startedAtMs = Date.now() - (ageMs ?? 0);
     const dump = this.#settings === undefined ? await this.#fetchDump(XDS_SETTINGS_URL) : undefined;
-    const settings = this.#settings ??= dump && parseXdsSettings(dump);
-    const gauges = await this.admin.fetchGauges(buildGaugeFilter(settings));
-    if (gauges === undefined) return undefined;
+    this.#settings ??= dump && parseXdsSettings(dump);
+    const response = await this.admin.fetchGauges(buildGaugeFilter(this.#settings));
+    if (response === undefined) return undefined;
+    const isBlocked = response === "blocked";
+    const gauges: Stats = isBlocked ? new Map() : response;
+    const settings = this.#settings && { ...this.#settings, mayHideStats: this.#settings.mayHideStats || isBlocked };
     const listeners = gauges.get("listener_manager.total_listeners_active") ??
       (settings && countListeners(await this.admin.fetchBody("/listeners?format=json")));
     const counters = hasSubscriptions(gauges) ? await this.admin.fetchUsedCounters(UPDATE_COUNTERS_FILTER) : new Map();
     if (listeners === undefined || counters === undefined) return undefined;
-    const needsFullDump = ageMs !== undefined || (isThorough === true && settings?.hasStatsMatcher === true);
+    const needsFullDump = ageMs !== undefined || (isThorough === true && settings?.mayHideStats === true);
     const full = needsFullDump ? await this.#readFullDump() : undefined;
     const known = addHiddenSubscriptions(parseSubscriptions(gauges, counters), settings, full);
     const subscriptions: Subscription[] = [];
@@ -125,7 +129,8 @@ export class InventoryReader {
     if (states === undefined) return subscription;
     // An update that shows in the dump before it shows in the counters would be taken for a revert at the next poll.
     const gauge = `${name}.update_time`;
-    const latestMs = (await this.admin.fetchGauges(`^${gauge}$`))?.get(gauge);
+    const latest = await this.admin.fetchGauges(`^${gauge}$`);
+    const latestMs = latest === "blocked" ? undefined : latest?.get(gauge);
     if (subscription.isDelta && latestMs !== (acceptedAtMs ?? 0)) return undefined;
     this.#resourceStates.set(name, { key, states });
     return { ...subscription, ...states };
@@ -182,7 +187,7 @@ function addHiddenSubscriptions(
   settings: XdsSettings | undefined,
   full: ReturnType<typeof parseFullDump>,
 ): readonly Subscription[] {
-  if (settings?.hasStatsMatcher !== true) return visible;
+  if (settings?.mayHideStats !== true) return visible;
   const configured = [
     ...(settings.lds ? [buildHiddenSubscription("LDS", "")] : []),
     ...(settings.cds && full ? [buildHiddenSubscription("CDS", "", full.clustersUpdatedAtMs)] : []),

@@ -57,4 +57,19 @@ export const scenarios: readonly Scenario[] = [
       return "killed before LIVE; the next epoch had all routes";
     },
   }]),
+  {
+    name: "a handoff waits for the control plane if admin.allow_paths blocks /stats",
+    async run(context) {
+      const allow_paths = ["/server_info", "/config_dump", "/listeners", "/clusters"].map((prefix) => ({ prefix }));
+      const { fixture, xds } = await startServingWithXds(context, {
+        bootstrap: { change: (it) => it.admin.allow_paths = allow_paths },
+      });
+      await xds.stop();
+      fixture.epochd.signal("SIGHUP");
+      await fixture.waitForEvent("control_plane_awaited", undefined, 0);
+      await xds.start();
+      await fixture.waitForEvent("handoff_done", undefined, 0);
+      return "waited, then handed off";
+    },
+  },
 ];
