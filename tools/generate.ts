@@ -11,6 +11,7 @@ import { generateConfigurationDoc } from "./generate/configuration.ts";
 import { generateCrd } from "./generate/crd.ts";
 import { generateDashboard } from "./generate/dashboard.ts";
 import { generateFiguresTable } from "./generate/figures.ts";
+import { generateHiddenStatsTable } from "./generate/hidden_stats.ts";
 import { generateMetricsDoc } from "./generate/metrics.ts";
 import { generateValuesSchema } from "./generate/values_schema.ts";
 import config from "../deno.json" with { type: "json" };
@@ -28,6 +29,10 @@ const generated: readonly GeneratedFile[] = [
   {
     path: "README.md",
     generate: (current) => replaceBetweenMarkers(current, "figures", generateFiguresTable()),
+  },
+  {
+    path: "docs/observability.md",
+    generate: (current) => replaceBetweenMarkers(current, "protections", generateHiddenStatsTable()),
   },
   { path: "lib/base/version.ts", generate: updateVersionModule },
   { path: "charts/epochd/Chart.yaml", generate: updateChartVersion },

@@ -174,7 +174,12 @@ async function runOrSkipTestFile(file: TestFile, { files, filter }: TestSelectio
     : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : writeOutput });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
   const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
-  return { path: file.path, suite: file.suite.name, ...(maySkip ? run : failSkippedTests(run)) };
+  return {
+    path: file.path,
+    suite: file.suite.name,
+    environment: file.suite.rerunWith,
+    ...(maySkip ? run : failSkippedTests(run)),
+  };
 }
 
 function print(line: string): void {

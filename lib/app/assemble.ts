@@ -21,6 +21,7 @@ import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { IdlePredecessorDetector } from "../adapters/metrics/idle_predecessor.ts";
 import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
+import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
 import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.ts";
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
@@ -70,7 +71,8 @@ export interface ServiceAdapters {
    * Counts the connections of the serving Envoy and of its draining predecessor. `hasParent` is true until the serving
    * Envoy has sent the hot restart terminate request to its parent.
    */
-  countConnections(epoch: Epoch, hasParent: boolean): Promise<ConnectionCount | undefined>;
+  countConnections(epoch: Epoch, hasParent: boolean, predecessor?: Epoch): Promise<ConnectionCount | undefined>;
+  readonly stats: EnvoyStats;
   readonly staleCount: StaleConnectionCounter;
   readonly envoyMetrics: EnvoyMetrics;
   /** Called at the start of a handoff with the serving epoch, which drains if the handoff succeeds. */
@@ -256,6 +258,7 @@ export function createServiceAdapters(
       emit({ kind: "admin_path_blocked", baseId: config.baseId, path, loss: describeBlockedPathLoss(path) }),
     pids: () => processes.living,
   });
+  const stats = new EnvoyStats(admin, () => config);
   const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
   const { gateBootstrap } = config;
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
@@ -297,11 +300,12 @@ export function createServiceAdapters(
     ports: {
       processes,
       admin,
+      stats,
       preflight,
       segment,
       standIns,
       inspectPredecessor: (predecessor, successor, hasClosedListeners) =>
-        readPredecessorConnections(admin, predecessor, successor, hasClosedListeners, idle, staleCount),
+        readPredecessorConnections(stats, predecessor, successor, hasClosedListeners, idle, staleCount),
       marker,
       gate,
       refused,
@@ -314,18 +318,22 @@ export function createServiceAdapters(
     binaryStore: slots,
     isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
-    countConnections: async ({ number, plan, pid }, hasParent) => {
+    countConnections: async ({ number, plan, pid }, hasParent, predecessor) => {
       const stale = hasParent
         ? await staleCount.countExitedGrandparentConnections((parent) => parent.number === number - 1)
         : 0;
-      return await queryActiveAndDrainingConnections(admin, plan.admin, pid, stale);
+      const draining = predecessor && { admin: predecessor.plan.admin, pid: predecessor.pid };
+      return await queryActiveAndDrainingConnections(stats, { admin: plan.admin, pid }, draining, stale);
     },
+    stats,
     staleCount,
     envoyMetrics,
     onHandoffStart: (epoch) => {
       // Record the old Envoy's connection counts, to end its drain early if it stays idle. If this fails, the new
       // Envoy's next stats flush provides the count.
-      if (config.drain === "until_empty") idle.recordConnectionBaseline(epoch).catch(() => {});
+      if (config.drain !== "until_empty") return;
+      stats.hasCompleteConnectionStats({ admin: epoch.plan.admin, pid: epoch.pid })
+        .then((isComplete) => isComplete ? idle.recordConnectionBaseline(epoch) : undefined).catch(() => {});
     },
     closeBinaries: () => binaries.hashPendingBinaries(),
     shownDigest: (digest) => binaries.getSha256IfHashed(digest),

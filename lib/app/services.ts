@@ -2,10 +2,12 @@ import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrap
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { type SlotSelection, watchSlotFile } from "../adapters/peers/slot_file.ts";
+import { createHiddenStatsLogger } from "../adapters/stats/hidden_stats_log.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
+import type { Epoch } from "../core/model/epoch.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
@@ -30,6 +32,9 @@ interface ServiceEntry {
 }
 
 const HASH_AFTER_MS = 1_000;
+/** Delay before the check for hidden statistics is repeated, if Envoy did not respond, and the limit of repeats. */
+const HIDDEN_STATS_RETRY_MS = 2_000;
+const HIDDEN_STATS_RETRIES = 5;
 const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch is serving" };
 
 /** The supervisor's services with their adapters and file watches. Adds, reconfigures and removes them at run time. */
@@ -125,13 +130,22 @@ export class Services implements RunningServices {
   }
 
   /**
-   * Updates the metrics adapters as the service's epochs change. Also hashes a new binary shortly after LIVE, so that
-   * hashing does not delay the start.
+   * Updates the metrics adapters and checks for hidden statistics as the service's epochs change. Also hashes a new
+   * binary shortly after LIVE, so that hashing does not delay the start.
    */
   #subscribeToEpochChanges(name: string, service: Service, adapters: ServiceAdapters): void {
     const { closeBinaries, shownDigest, envoyMetrics, staleCount, onHandoffStart } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
+    const logHiddenStats = createHiddenStatsLogger(name, (fact) => log.supervisor(fact));
+    const checkHiddenStats = async ({ attempt, number, plan, pid }: Epoch, retries: number): Promise<void> => {
+      if (service.newest?.attempt !== attempt) return;
+      const visibility = await adapters.stats.queryVisibility({ admin: plan.admin, pid });
+      if (visibility !== undefined) return logHiddenStats(number, visibility);
+      const epoch = service.newest;
+      if (retries === 0 || epoch?.attempt !== attempt) return;
+      supervisor.options.clock.after(HIDDEN_STATS_RETRY_MS, () => void checkHiddenStats(epoch, retries - 1));
+    };
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
       if (subject !== name) return;
       if (fact.kind === "ended") {
@@ -146,6 +160,7 @@ export class Services implements RunningServices {
         envoyMetrics.onEpochLive(service.newest);
         this.#entries.get(name)?.scrapes.onEpochLive();
         staleCount.openAdminConnection(service.newest);
+        void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
         const digest = service.newest?.plan.binaryDigest;
@@ -213,14 +228,15 @@ export class Services implements RunningServices {
     const entry = this.#entries.get(name);
     const newest = entry?.service.newest;
     if (entry === undefined || newest === undefined) return undefined;
-    return (await entry.adapters.ports.admin.queryConnections(newest.plan.admin, newest.pid))?.active;
+    return (await entry.adapters.stats.queryConnections(newest.plan.admin, newest.pid))?.active;
   }
 
   /** Returns the connection counts of the serving and the draining epoch, or undefined if they are unavailable. */
   async connectionCount(name: string): Promise<ConnectionCount | undefined> {
     const entry = this.#entries.get(name);
-    const newest = entry?.service.newest;
-    return newest === undefined ? undefined : await entry?.adapters.countConnections(newest, entry.service.hasParent);
+    if (entry === undefined) return undefined;
+    const { newest, hasParent, predecessor } = entry.service;
+    return newest && await entry.adapters.countConnections(newest, hasParent, predecessor);
   }
 
   async scrapeEnvoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {

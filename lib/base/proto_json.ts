@@ -49,3 +49,12 @@ export function getProtoDurationMs(tree: JsonObject | undefined, name: string): 
     : Number(parts.seconds ?? 0) * 1_000 + Number(parts.nanos ?? 0) / 1_000_000;
   return Number.isFinite(ms) ? ms : undefined;
 }
+
+/** Returns the values of every field with this name, at any depth. The tree may contain cycles (YAML aliases). */
+export function collectProtoFields(tree: unknown, name: string, seen = new Set<unknown>()): unknown[] {
+  if (typeof tree !== "object" || tree === null || seen.has(tree)) return [];
+  seen.add(tree);
+  const own = getProtoField(asJsonObject(tree), name);
+  const nested = Object.values(tree).flatMap((value) => collectProtoFields(value, name, seen));
+  return own === undefined ? nested : [own, ...nested];
+}

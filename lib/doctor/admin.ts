@@ -12,6 +12,8 @@ import {
 } from "../adapters/sockets/admin_socket_verifier.ts";
 import { formatAddress } from "../base/address.ts";
 import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
+import { DETECT_REJECTED_UPDATES } from "../adapters/stats/protections.ts";
+import { findDisabledProtections } from "./hidden_stats.ts";
 
 /**
  * Checks that the serving epoch responds on its admin address, and that no other user can take over its admin socket.
@@ -62,13 +64,17 @@ function describeSocketOwner(holder: AdminSocketOwner, { pid }: ServingEnvoy): s
 }
 
 /** Checks whether the serving epoch rejected its latest xDS update, which a new epoch would reject too. */
-export function checkRejectedXdsUpdates({ supervisor }: CheckedService): CheckResult {
+export function checkRejectedXdsUpdates({ supervisor, config }: CheckedService): CheckResult {
   if (supervisor === undefined) return unknown("rejected xDS updates can be checked only on a running service");
   const { loaded } = supervisor;
   if (loaded === undefined) {
     return unknown("the supervisor has not read an epoch's xDS state yet; see `epochd status`");
   }
-  if (loaded.rejected.length === 0) return ok("the serving epoch has no outstanding rejected xDS update");
+  if (loaded.rejected.length === 0) {
+    return findDisabledProtections(config)?.protections.includes(DETECT_REJECTED_UPDATES)
+      ? unknown("no listener is rejected, but a stats matcher hides whether other xDS updates are")
+      : ok("the serving epoch has no outstanding rejected xDS update");
+  }
   return fail(
     `the serving epoch rejected the last update of ${
       loaded.rejected.join(", ")

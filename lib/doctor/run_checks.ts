@@ -10,6 +10,7 @@ import { checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
 import { checkListenerPortsAreFixed } from "./listener_ports.ts";
+import { checkHiddenStats } from "./hidden_stats.ts";
 import { checkMemoryFitsTwoEnvoys } from "./memory.ts";
 import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
@@ -31,6 +32,7 @@ const checks: Readonly<Record<string, Check>> = {
   network_namespace: checkNetworkNamespace,
   admin: checkAdmin,
   updates: checkRejectedXdsUpdates,
+  statistics: checkHiddenStats,
   supervisor_death: checkEnvoyOutlivesSupervisorIfConfigured,
   stand_in: () => checkStandInHelperInstalled(),
   timing: checkDrainAndShutdownTimeouts,

@@ -133,15 +133,18 @@ export class Telemetry implements TelemetrySource {
   }
 
   /**
-   * Returns the predecessor's connection count by service. Queries Envoy only if some service has a draining
-   * predecessor.
+   * Returns the predecessor's connection count by service, and omits a service whose count is unknown. Queries Envoy
+   * only if some service has a draining predecessor.
    */
   async #countDrainingConnections(): Promise<Readonly<Record<string, number>>> {
     const { services } = this.options.control.status();
     const names = Object.keys(services);
     const drains = (name: string) => this.#peerHandoffs.has(name) || services[name]!.epochs.some(isPredecessor);
     const counts = names.some(drains) ? await this.connections() : {};
-    return Object.fromEntries(names.map((name) => [name, drains(name) ? counts[name]?.draining ?? 0 : 0]));
+    return Object.fromEntries(names.flatMap((name) => {
+      const count = drains(name) ? counts[name]?.draining : 0;
+      return count === undefined ? [] : [[name, count]];
+    }));
   }
 
   async #exportTrace(otel: OtelSettings, entry: HandoffRecord): Promise<void> {
@@ -156,10 +159,10 @@ export class Telemetry implements TelemetrySource {
     const found = await Promise.all(services.map(async ([name, { epochs }]) => {
       const connectionCount = await this.options.connectionCount(name).catch(() => undefined);
       if (connectionCount === undefined) return [];
-      const { active, draining = 0 } = connectionCount;
+      const { active, draining } = connectionCount;
       // Envoy still reports a connection count for a parent that has exited. Ignore that stale value.
       const drains = this.#peerHandoffs.has(name) || epochs.some(isPredecessor);
-      return [[name, { active, ...(drains ? { draining } : {}) }] as const];
+      return [[name, { active, ...(drains && draining !== undefined ? { draining } : {}) }] as const];
     }));
     return Object.fromEntries(found.flat());
   }

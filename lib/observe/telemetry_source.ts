@@ -15,9 +15,12 @@ export interface ApiRequest {
 
 /** Downstream connections of one service, excluding connections to the admin interface. */
 export interface ConnectionCount {
-  /** Total over all running epochs. */
+  /** Total over all running epochs. It may lack those of a predecessor whose count is unknown. */
   readonly active: number;
-  /** How many of `active` belong to the predecessor, as of Envoy's last stats flush. Absent if no epoch is draining. */
+  /**
+   * How many of `active` belong to the predecessor, as of Envoy's last stats flush. Absent if no epoch is draining or
+   * the number is unknown.
+   */
   readonly draining?: number;
 }
 

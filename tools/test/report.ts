@@ -14,6 +14,8 @@ export interface Totals {
 export interface FileOutcome extends Run {
   readonly path: string;
   readonly suite: string;
+  /** The environment variables that the suite sets. */
+  readonly environment?: Readonly<Record<string, string>>;
 }
 
 const SLOWEST_FILES = 15;
@@ -50,8 +52,9 @@ export function printSummary(
 
   const failed = listFailures(outcomes);
   for (const step of failedSteps) print(`\nFAILED ${step}`);
-  for (const { path, name, error } of failed) {
-    print(`\nFAILED ${path}: ${name ?? WHOLE_FILE_FAILURE}\n  alone: ${formatRerunCommand(path, name)}`);
+  for (const { path, environment = {}, name, error } of failed) {
+    const variables = Object.entries(environment).map(([key, value]) => `${key}=${value} `).join("");
+    print(`\nFAILED ${path}: ${name ?? WHOLE_FILE_FAILURE}\n  alone: ${variables}${formatRerunCommand(path, name)}`);
     if (error !== undefined) print(error.trim().slice(0, ERROR_LENGTH).replaceAll(/^/gm, "  | "));
   }
   return {
@@ -66,6 +69,7 @@ const WHOLE_FILE_FAILURE = "the file failed to load, threw outside a test, or ti
 interface FailedTest {
   /** Path of the test file. */
   readonly path: string;
+  readonly environment: FileOutcome["environment"];
   /** Name of the test. Undefined if the whole file failed. */
   readonly name?: string;
   readonly error?: string;
@@ -73,9 +77,9 @@ interface FailedTest {
 
 function listFailures(outcomes: readonly FileOutcome[]): readonly FailedTest[] {
   return [
-    ...outcomes.filter(({ isBroken }) => isBroken).map(({ path }) => ({ path })),
-    ...outcomes.flatMap(({ path, cases }) =>
-      cases.filter(({ outcome }) => outcome === "failed").map(({ name, error }) => ({ path, name, error }))
+    ...outcomes.filter(({ isBroken }) => isBroken).map(({ path, environment }) => ({ path, environment })),
+    ...outcomes.flatMap(({ path, environment, cases }) =>
+      cases.filter(({ outcome }) => outcome === "failed").map(({ name, error }) => ({ path, environment, name, error }))
     ),
   ];
 }

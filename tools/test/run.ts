@@ -41,6 +41,7 @@ export async function runDenoTest({ path, suite }: TestFile, { filter, output }:
         path,
       ],
       cwd: projectDir,
+      env: suite.rerunWith,
       stdin: "null",
       stdout: output === undefined ? "inherit" : "piped",
       stderr: output === undefined ? "inherit" : "piped",

@@ -19,6 +19,11 @@ export interface Suite {
   /** The runner finishes these suites before it starts any test with an Envoy, which they would starve of CPU. */
   readonly isCpuBound?: true;
   readonly needs?: Requirements;
+  /**
+   * Makes this a second run of files from other suites, with these environment variables. Only its name or its group
+   * selects it.
+   */
+  readonly rerunWith?: Readonly<Record<string, string>>;
 }
 
 const CLUSTER: Requirements = { root: true, go: true, kubernetes: true, packages: CLUSTER_PACKAGES };
@@ -55,6 +60,23 @@ export const SUITES: readonly Suite[] = [
       "integration/pods/{hang,kill,settings,sockets,start,stop,until_empty}_test.ts",
       "integration/push/{faults,kill}_test.ts",
       "integration/triggers/{clock,files,init,jitter,marker,output_streams,stopping,supervisor_killed,watch_limit}_test.ts",
+    ],
+    needs: { root: true, packages: ["gcc", "openssl"] },
+  },
+  {
+    // The fault tests again, with `reject_all` in every bootstrap. Left out are the files whose faults do not involve
+    // Envoy, and those that test a protection that needs statistics: fleet/taken_back_test.ts (a bad verdict) and
+    // faults/xds_rejections_test.ts (rejected updates other than listeners).
+    name: "faults_no_stats",
+    group: "system",
+    rerunWith: { EPOCHD_TEST_STATS: "off" },
+    paths: [
+      "compiled/upgrade_killed_test.ts",
+      "integration/faults/!(xds_rejections)_test.ts",
+      "integration/orphans/{kill,steps}_test.ts",
+      "integration/pods/{hang,kill,start,stop,until_empty}_test.ts",
+      "integration/push/faults_test.ts",
+      "integration/triggers/{draining,stopping,supervisor_killed}_test.ts",
     ],
     needs: { root: true, packages: ["gcc", "openssl"] },
   },
@@ -102,7 +124,10 @@ export function listTestFiles(): readonly TestFile[] {
     (suite.paths ?? [`${suite.name}/**/*_test.ts`]).flatMap((glob) => {
       const paths = globSync(`tests/${glob}`).sort();
       if (paths.length === 0) throw new Error(`suite ${suite.name}: no file matches tests/${glob}`);
-      return paths.filter((path) => unassigned.delete(path)).map((path) => ({ path, suite }));
+      return paths.filter((path) => suite.rerunWith !== undefined || unassigned.delete(path)).map((path) => ({
+        path,
+        suite,
+      }));
     })
   );
   if (unassigned.size > 0) throw new Error(`add a suite to tools/test/suites.ts for ${[...unassigned].join(", ")}`);
@@ -112,7 +137,7 @@ export function listTestFiles(): readonly TestFile[] {
 /** Whether a command-line target (a group, a suite, a folder or a file) includes the file. */
 export function isSelectedBy({ path, suite }: TestFile, target: string): boolean {
   if (target === suite.name || target === suite.group) return true;
-  if (!existsSync(target)) return false;
+  if (suite.rerunWith !== undefined || !existsSync(target)) return false;
   const given = relative(".", target);
   return path === given || path.startsWith(`${given}/`);
 }

@@ -104,11 +104,7 @@ export class EnvoyAdmin implements Admin {
     return result.kind === "reply" && result.status === 200 ? result.body : undefined;
   }
 
-  async queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
-    const stats = await this.#fetchStats(admin, pid, CONNECTION_STATS_URL);
-    return stats === undefined ? undefined : sumConnections(stats);
-  }
-
+  /** Sums the traffic counters that exist. `EnvoyStats` adds which of them are hidden. */
   async queryTraffic(
     admin: AdminAddress,
     pid?: number,
@@ -273,15 +269,16 @@ function toStatMap(rows: readonly unknown[]): ReadonlyMap<string, number> {
 }
 
 /**
- * Sums the active and total downstream connections of all listeners. Skips the admin listener, and the per-worker
- * stats, which would count each connection twice.
+ * Sums the active and total downstream connections of the listeners that have statistics. Skips the admin listener,
+ * and the per-worker stats, which would count each connection twice.
  */
 export function sumConnections(stats: ReadonlyMap<string, number>): Connections {
   let [active, total] = [0, 0];
   for (const [name, value] of stats) {
-    if (name.startsWith("listener.admin.") || /\.(worker_\d+|main_thread)\.downstream_cx_(active|total)$/.test(name)) {
-      continue;
-    }
+    // A listener may have a `stat_prefix` such as "worker_0", so the name alone does not identify a per-worker stat.
+    const aggregateName = name.replace(/\.worker_\d+(\.downstream_cx_\w+)$/, "$1");
+    const isPerWorker = aggregateName !== name && stats.has(aggregateName);
+    if (isPerWorker || /^listener\.admin\.(main_thread\.)?downstream_cx_/.test(name)) continue;
     if (name.endsWith(".downstream_cx_active")) active += value;
     else if (name.endsWith(".downstream_cx_total")) total += value;
   }

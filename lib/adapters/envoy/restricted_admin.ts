@@ -21,7 +21,7 @@ const LOSS_BY_PATH: Readonly<Record<string, string>> = {
   "/ready": "epochd does not notice a POST /healthcheck/fail",
   "/drain_listeners": "clients are not asked to close their connections before a stop",
   "/healthcheck/fail": "health checks keep passing during pre_drain_delay",
-  "/stats": "a handoff does not check the control plane, and statistics are unknown",
+  "/stats": "all statistics count as hidden",
   "/config_dump": "the checks of xDS resources have no result",
 };
 

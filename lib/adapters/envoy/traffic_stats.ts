@@ -6,27 +6,8 @@
 
 import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
 import type { FailureCount, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
+import { ERROR_RATE_STATS, type StatOwner, TLS_FAILURE_COUNTERS } from "../stats/protections.ts";
 
-const HTTP = ["downstream_rq_completed", "downstream_rq_5xx", "no_route"];
-const CLUSTER = [
-  "upstream_rq_completed",
-  "upstream_rq_5xx",
-  "upstream_cx_total",
-  "upstream_cx_connect_fail",
-  "upstream_cx_none_healthy",
-];
-/**
- * The listener counters for failed TLS handshakes. `connection_error` does not include the others (Envoy 1.38 to 1.40).
- */
-const TLS_FAILED = [
-  "ssl.connection_error",
-  "ssl.fail_verify_no_cert",
-  "ssl.fail_verify_error",
-  "ssl.fail_verify_san",
-  "ssl.fail_verify_cert_hash",
-  "no_filter_chain_match",
-  "server_ssl_socket_factory.downstream_context_secrets_not_ready",
-];
 const LISTENERS = "listener_manager.listener_create_failure";
 /**
  * Envoy updates its uptime gauge only at a stats flush, so a new value shows that the stats have been flushed again.
@@ -40,11 +21,14 @@ const FLUSH = "server.uptime";
 const REQUEST_TIMES = "http\\..*\\.downstream_rq_time";
 
 const COUNTED = [
-  `http\\..*\\.(${HTTP.join("|")})`,
-  `cluster\\..*\\.(${CLUSTER.join("|")})`,
-  `listener\\..*\\.(${["ssl.handshake", ...TLS_FAILED].join("|").replaceAll(".", "\\.")})`,
-  `(${[LISTENERS, FLUSH].join("|").replaceAll(".", "\\.")})`,
+  ...(["http", "cluster", "listener"] as const).map((owner) => `${owner}\\..*\\.(${joinStatNames(owner)})`),
+  joinStatNames("global"),
+  FLUSH.replaceAll(".", "\\."),
 ];
+
+function joinStatNames(owner: StatOwner): string {
+  return ERROR_RATE_STATS.flatMap((stat) => stat.owner === owner ? stat.name.replaceAll(".", "\\.") : []).join("|");
+}
 
 /**
  * Builds one admin URL for all traffic stats, so that no stats flush can fall between two requests. With 1,000
@@ -59,7 +43,7 @@ export function buildTrafficStatsUrl({ withFlush, slowRequestMs }: TrafficQuery)
 
 /**
  * Sums Envoy's stats into totals and failures for requests, TLS handshakes and upstream connections. A missing stat
- * counts as 0.
+ * counts as 0, whether it was never incremented or is hidden; `EnvoyStats` reports which are hidden.
  */
 export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCounters {
   const flush = stats.get(FLUSH);
@@ -72,7 +56,7 @@ export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCou
         name.startsWith(`${scope}.`) && names.some((one) => name.endsWith(`.${one}`)) ? total + value : total,
       0,
     );
-  const failed = sum("listener", ...TLS_FAILED);
+  const failed = sum("listener", ...TLS_FAILURE_COUNTERS);
   const unhealthy = sum("cluster", "upstream_cx_none_healthy");
   return {
     ...(flush === undefined ? {} : { flush }),

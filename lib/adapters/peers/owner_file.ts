@@ -12,6 +12,7 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner } from "../../core/model/peer_observation.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { describeError } from "../../base/errors.ts";
+import { MEASUREMENTS } from "../../core/model/traffic.ts";
 
 // The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
 // memory.
@@ -32,6 +33,7 @@ const traffic = z.lazy(() => {
     upstreamConnections: share,
     slowRequests: z.optional(z.extend(share, { thresholdMs: z.number() })),
     failedListeners: z.number(),
+    hidden: z.optional(z.array(z.enum(MEASUREMENTS))),
   });
 });
 

@@ -120,15 +120,31 @@ function findHeldListeners(fdDir: string, sockets: ReadonlyMap<string, keyof Lis
   return seen;
 }
 
+/** The downstream connections of an Envoy process, as the kernel shows them. */
+export interface AcceptedSockets {
+  /** Accepted TCP and unix sockets in any state. Admin connections are excluded, because a scraper keeps one open. */
+  readonly count: number;
+  /** Whether the process has an unconnected UDP socket, which may be a QUIC listener. */
+  readonly hasUdpSocket: boolean;
+  /**
+   * Whether a connection to one of the process's listeners went into TIME_WAIT in the last half second. A remote client
+   * that closes first leaves no such trace.
+   */
+  readonly hasJustClosedOne: boolean;
+}
+
 /**
- * Counts the downstream connections that an Envoy still holds, in any TCP state. Admin connections are excluded,
- * because a metrics scraper keeps one open. Returns undefined if /proc cannot be read.
+ * Reads the downstream connections that an Envoy holds. Returns undefined if /proc cannot be read.
+ *
+ * @param listenerPorts The ports of its listeners, if known. They identify the connections of a closed listener whose
+ *   port is in the ephemeral range.
  */
-export async function countAcceptedConnections(
+export async function readAcceptedSockets(
   pid: number,
   admin: AdminAddress,
+  listenerPorts: readonly number[] = [],
   procDir = "/proc",
-): Promise<number | undefined> {
+): Promise<AcceptedSockets | undefined> {
   try {
     const own = listSocketInodes(`${procDir}/${pid}/fd`);
     const read = (name: string) => readProcTable(`${procDir}/${pid}/net/${name}`);
@@ -137,7 +153,8 @@ export async function countAcceptedConnections(
     if (tcp === "" || unix === "") return undefined;
     const isEphemeralPort = await loadEphemeralPortPredicate(`${procDir}/sys/net/ipv4/ip_local_port_range`);
     const rows = [...parseTcpRows(tcp), ...parseTcpRows(tcp6)];
-    const listening = new Set(rows.flatMap(({ state, port }) => state === LISTEN ? [port] : []));
+    const listeners = rows.filter(({ state }) => state === LISTEN);
+    const listening = new Set([...listenerPorts, ...listeners.map(({ port }) => port)]);
     const isAdminPort = (port: number) => admin.kind === "tcp" && port === admin.port;
     const accepted = rows.filter(({ state, port, inode }) =>
       own.has(inode) && state !== LISTEN && !isAdminPort(port) && (listening.has(port) || !isEphemeralPort(port))
@@ -145,7 +162,14 @@ export async function countAcceptedConnections(
     const streams = parseAcceptedUnixRows(unix).filter(({ inode, path }) => {
       return own.has(inode) && !(admin.kind === "unix" && path === admin.path);
     });
-    return accepted.length + streams.length;
+    const ownPorts = new Set(listeners.flatMap(({ inode, port }) => own.has(inode) && !isAdminPort(port) ? port : []));
+    const udp = [await read("udp"), await read("udp6")].flatMap(parseUnconnectedUdpRows);
+    return {
+      // The kernel can repeat a row if the table changes while it is being read.
+      count: new Set([...accepted, ...streams].map(({ inode }) => inode)).size,
+      hasUdpSocket: udp.some(({ inode }) => own.has(inode)),
+      hasJustClosedOne: [tcp, tcp6].some((table) => hasRecentTimeWait(table, ownPorts)),
+    };
   } catch {
     return undefined;
   }
@@ -163,6 +187,18 @@ const LISTEN = "0A";
  * nearly all of the rows.
  */
 const TIME_WAIT_ROW = /^ *\d+: \S+ \S+ 06 /;
+
+/** Captures the local port, the remote port and the remaining time of a TIME_WAIT row. */
+const TIME_WAIT_FIELDS = /^ *\d+: \w+:(\w+) \w+:(\w+) 06 \S+ 03:(\w+) /gm;
+/** TIME_WAIT lasts 60 s, and /proc shows the rest in 1/100 s. A socket with more than this left closed 500 ms ago. */
+const RECENT_TIME_WAIT_TICKS = 5_950;
+
+function hasRecentTimeWait(table: string, ports: ReadonlySet<number>): boolean {
+  return table.matchAll(TIME_WAIT_FIELDS).some((match) => {
+    const [local = 0, remote = 0, ticks = 0] = match.slice(1).map((hex) => Number.parseInt(hex, 16));
+    return ticks > RECENT_TIME_WAIT_TICKS && (ports.has(local) || ports.has(remote));
+  });
+}
 
 function listSocketInodes(fdDir: string): ReadonlySet<string> {
   const inodes = [...Deno.readDirSync(fdDir)].flatMap(({ name }) =>

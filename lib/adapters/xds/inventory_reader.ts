@@ -56,6 +56,8 @@ export class InventoryReader {
   #declared: { readonly untilMs: number; readonly value: ReturnType<typeof parseFullDump> } | undefined;
   /** The last result of `#readResourceStates` for each subscription, with the counters that it belongs to. */
   readonly #resourceStates = new Map<string, { readonly key: string; readonly states: Partial<Subscription> }>();
+  /** Remembers that LDS has responded, which /config_dump no longer shows once all listeners have been removed. */
+  #listenersLoadedAtMs: number | undefined;
 
   constructor(private readonly admin: AdminQueries) {}
 
@@ -117,8 +119,10 @@ export class InventoryReader {
     const { name, type, updates, acceptedAtMs } = subscription;
     if (type !== "LDS" && !(type === "CDS" && subscription.isDelta)) return subscription;
     if (updates === undefined) {
-      const states = type === "LDS" ? await this.#readResourceStates(subscription) : {};
-      return states && { ...subscription, ...states };
+      if (type !== "LDS") return subscription;
+      const states = await this.#readResourceStates(subscription);
+      this.#listenersLoadedAtMs = states?.acceptedAtMs ?? this.#listenersLoadedAtMs;
+      return states && { ...subscription, ...states, acceptedAtMs: acceptedAtMs ?? this.#listenersLoadedAtMs };
     }
     if (updates.rejected === 0) return subscription;
     // Read the dump once per update, because it is slow with many resources.

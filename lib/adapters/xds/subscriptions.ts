@@ -69,7 +69,8 @@ export function parseSubscriptions(
       type,
       resource: pattern.exec(name)?.[1] ?? "",
       acceptedAtMs: updatedAtMs || undefined,
-      updates: { accepted, rejected, aborted },
+      // An accepted update that was not counted means that a stats matcher hides the counters.
+      updates: updatedAtMs > 0 && accepted === 0 ? undefined : { accepted, rejected, aborted },
     };
   });
 }

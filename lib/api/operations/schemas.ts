@@ -81,7 +81,7 @@ const service = z.looseObject(
     drain: z.looseObject({
       epoch: count,
       heldBy: z.enum(["connections", "listener", "unseen", "nothing"]),
-      connections: count,
+      connections: count.optional().describe("absent if unknown"),
       problem: z.string().optional().describe(
         "why no stand-in could be started, which prevents terminating the predecessor early",
       ),

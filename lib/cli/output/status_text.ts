@@ -87,7 +87,9 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
 
 function formatDrainStatus({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
   const why = {
-    connections: `drains until it is empty, ${formatCount(connections, "connection")} left`,
+    connections: `drains until it is empty, ${
+      connections === undefined ? "some connections" : formatCount(connections, "connection")
+    } left`,
     listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
     unseen: "drains for the full time: its connections cannot be counted",
     nothing: "is empty and is being terminated",

@@ -66,7 +66,7 @@ export function queryRemainingDuringHandover(
     return terminateOwnEpochAfterPeerTookOver(
       b,
       phase,
-      emptying ?? { heldBy: "unseen", connections: 0 },
+      emptying ?? { heldBy: "unseen" },
       "drain_finished",
     );
   }
@@ -136,7 +136,8 @@ function terminateOwnEpochAfterPeerTookOver(
  *
  * The kernel sees sockets that Envoy does not count yet (a client that has sent nothing). Envoy counts connections that
  * look like upstream sockets to the kernel (transparent listeners). Envoy's count must come from a stats flush after
- * the last listener closed, which also transfers the final counters, unless the predecessor was idle throughout.
+ * the last listener closed, which also transfers the final counters, unless the predecessor was idle throughout. If
+ * Envoy's count is hidden, the kernel's decides alone.
  */
 function assessPredecessorConnections(
   nowMs: number,
@@ -144,13 +145,14 @@ function assessPredecessorConnections(
   held: RemainingConnections | undefined,
 ): Emptying {
   const problem = before?.problem;
-  if (held === undefined) return { heldBy: "unseen", connections: 0, problem };
-  const connections = Math.max(held.sockets, held.connections);
+  if (held === undefined) return { heldBy: "unseen", problem };
+  const connections = Math.max(held.sockets, held.connections ?? 0);
   if (held.listens) return { heldBy: "listener", connections, problem };
-  const closedAtFlush = before?.closedAtFlush ?? held.flush;
+  const closedAtFlush = before?.closedAtFlush ?? held.flush ?? 0;
   if (connections > 0) return { heldBy: "connections", connections, closedAtFlush, problem };
   const quietSinceMs = before?.quietSinceMs ?? nowMs;
-  const isEmpty = (held.isIdle || held.flush > closedAtFlush) && nowMs - quietSinceMs >= EMPTY_FOR_MS;
+  const isCountFinal = held.isIdle || held.flush === undefined || held.flush > closedAtFlush;
+  const isEmpty = isCountFinal && nowMs - quietSinceMs >= EMPTY_FOR_MS;
   return { heldBy: isEmpty ? "nothing" : "connections", connections, closedAtFlush, quietSinceMs, problem };
 }
 
@@ -191,7 +193,7 @@ export function beginForcedEndOfDrain(b: StepBuilder): void {
     explainWhyDrainCannotBeForcedToEnd(b.state, b.settings) !== undefined
   ) return;
   if (predecessor !== undefined) {
-    const emptying = predecessor.emptying ?? { heldBy: "unseen", connections: 0 };
+    const emptying = predecessor.emptying ?? { heldBy: "unseen" };
     b.setEnvoys({ predecessor: { ...predecessor, emptying: { ...emptying, isFinishRequested: true } } });
   } else if (peerEpoch !== undefined) b.setEnvoys({ peerEpoch: { ...peerEpoch, isFinishRequested: true } });
   if (now?.early !== "preparing" && peerEpochWithStandIn(b.state) !== number) {

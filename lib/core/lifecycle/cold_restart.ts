@@ -27,7 +27,7 @@ export function queryConnectionCountBeforeColdRestart(
   b.addEffects({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
 }
 
-/** Starts draining the serving epoch as in a shutdown. `connections` is undefined if the admin did not respond. */
+/** Starts draining the serving epoch as in a shutdown. `connections` is undefined if they are unknown. */
 export function beginColdRestartDrain(
   b: StepBuilder,
   phase: Replacing,

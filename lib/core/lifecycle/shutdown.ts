@@ -369,13 +369,14 @@ export function resumeShutdown(
 
 /**
  * Ends the drain early after several polls with no active and no new connections. Clients that reconnect for every
- * request show up only in the total.
+ * request show up only in the total, or as sockets that have just been closed.
  */
 function endDrainEarlyIfIdle(b: StepBuilder, phase: Stopping, connections: Connections | undefined): void {
   const { step } = phase;
   if (step.kind !== "draining") return;
-  const isSteady = step.last === undefined || step.last.total === connections?.total;
-  // A failed poll does not count as idle. The drain timeout limits the wait.
+  const isSteady = (step.last === undefined || step.last.total === connections?.total) &&
+    !connections?.hasJustClosedOne;
+  // An unknown count does not count as idle. The drain timeout limits the wait.
   const quietPolls = connections?.active === 0 && isSteady ? step.quietPolls + 1 : 0;
   if (quietPolls >= QUIET_POLLS) return finishShutdownDrain(b, phase, "quiet", connections);
   b.setTimer("connections", CONNECTIONS_POLL_MS);

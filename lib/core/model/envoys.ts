@@ -57,7 +57,8 @@ export interface Emptying {
    * as it does for QUIC and UDP.
    */
   readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
-  readonly connections: number;
+  /** Absent if unknown. */
+  readonly connections?: number;
   /** The successor's stats flush count when the predecessor's listeners were first seen closed. */
   readonly closedAtFlush?: number;
   /** When the predecessor was first seen without connections. */

@@ -100,8 +100,10 @@ export interface Inventory {
 /** Downstream connection counts over all listeners except the admin listener. */
 export interface Connections {
   readonly active: number;
-  /** Connections accepted since the start. */
+  /** Connections accepted since the start, by the listeners that have statistics. */
   readonly total: number;
+  /** Set if `total` is incomplete and the kernel shows that a connection has just been closed. */
+  readonly hasJustClosedOne?: true;
 }
 
 /** The listeners and connections that a draining Envoy still has. */
@@ -110,10 +112,10 @@ export interface RemainingConnections {
   readonly listens: boolean;
   /** The number of accepted sockets that are still open, according to the kernel. */
   readonly sockets: number;
-  /** The number of active connections that the draining Envoy reported at its successor's last stats flush. */
-  readonly connections: number;
-  /** A counter that increases with each stats flush of the successor. */
-  readonly flush: number;
+  /** The active connections that the draining Envoy reported at its successor's last stats flush. Absent if hidden. */
+  readonly connections?: number;
+  /** A counter that increases with each stats flush of the successor. Absent if `connections` is. */
+  readonly flush?: number;
   /** Set if the draining Envoy has had no clients since before its successor started. */
   readonly isIdle?: true;
 }

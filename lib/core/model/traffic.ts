@@ -19,6 +19,12 @@ export const SIGNALS = ["requests", "upstreamRequests", "handshakes", "upstreamC
 /** The name of an error rate that a verdict compares. */
 export type Signal = typeof SIGNALS[number];
 
+/** Everything that a verdict compares. */
+export const MEASUREMENTS = [...SIGNALS, "slowRequests", "failedListeners"] as const;
+
+/** The name of something that a verdict compares. */
+export type Measurement = typeof MEASUREMENTS[number];
+
 /** Completed requests, of which `bad` took `thresholdMs` or longer. */
 export interface SlowRequests extends FailureCount {
   readonly thresholdMs: number;
@@ -30,6 +36,8 @@ export interface Traffic extends Readonly<Record<Signal, FailureCount>> {
   readonly slowRequests?: SlowRequests;
   /** The number of listeners that failed to be created since the start. */
   readonly failedListeners: number;
+  /** The measurements that are incomplete, because Envoy hides some of their statistics. Absent if there are none. */
+  readonly hidden?: readonly Measurement[];
 }
 
 /** The traffic of a new epoch during the window after LIVE in which its error rates are checked. */

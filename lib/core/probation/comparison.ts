@@ -9,6 +9,7 @@ import { NOTHING } from "./counting.ts";
 import {
   type FailureCount,
   type JudgedTraffic,
+  type Measurement,
   type Signal,
   SIGNALS,
   type Traffic,
@@ -28,33 +29,52 @@ const SIGNAL_DESCRIPTIONS: Readonly<Record<Signal, string>> = {
   upstreamConnections: "connections to upstreams failed",
 };
 
+const MEASUREMENT_NAMES: Readonly<Record<Measurement, string>> = {
+  requests: "requests",
+  upstreamRequests: "upstream requests",
+  handshakes: "TLS handshakes",
+  upstreamConnections: "upstream connections",
+  slowRequests: "request durations",
+  failedListeners: "failed listeners",
+};
+
 /** The result of comparing one error rate with the predecessor's. `unsure` means worse, but not significantly. */
 type Finding = { readonly kind: "bad" | "unsure" | "good" | "few"; readonly why: string };
 
 /**
  * Compares error ratios, so that the load may change freely. The worst of the ratios decides. Without the predecessor's
- * traffic as a baseline, the verdict is never bad.
+ * traffic as a baseline, the verdict is never bad. If some statistics are hidden, it is never good.
  */
 export function judgeErrorRatesAgainstBaseline(
   before: Traffic | undefined,
   after: JudgedTraffic,
   settings: VerdictSettings,
 ): Verdict {
+  // Counts are not comparable if only one of the two epochs hides some of their statistics.
+  const baseline = (name: Measurement) => isHidden(before, name) === isHidden(after, name) ? before : undefined;
   const findings = [
-    ...checkFailedListeners(before, after),
+    ...checkFailedListeners(baseline("failedListeners"), after),
     ...SIGNALS.map((signal) =>
-      compareErrorRate(SIGNAL_DESCRIPTIONS[signal], before?.[signal] ?? NOTHING, after[signal], settings)
+      compareErrorRate(SIGNAL_DESCRIPTIONS[signal], baseline(signal)?.[signal] ?? NOTHING, after[signal], settings)
     ),
-    ...checkSlowRequests(before?.slowRequests, after, settings),
+    ...checkSlowRequests(baseline("slowRequests")?.slowRequests, after, settings),
   ];
   const speaks = (kind: Finding["kind"]) => findings.find((one) => one.kind === kind);
   const bad = speaks("bad");
   if (bad !== undefined) return { outcome: "bad", why: bad.why };
+  if (after.hidden !== undefined) {
+    const names = after.hidden.map((name) => MEASUREMENT_NAMES[name]).join(", ");
+    return { outcome: "none", why: `not measured: Envoy's statistics are hidden or unavailable for ${names}` };
+  }
   const unsure = speaks("unsure");
   if (unsure !== undefined) return { outcome: "none", why: unsure.why };
   const good = speaks("good");
   if (good !== undefined) return { outcome: "good", why: good.why };
   return { outcome: "none", why: `${after.requests.all} requests, expected at least ${settings.minRequests}` };
+}
+
+function isHidden(traffic: Traffic | undefined, name: Measurement): boolean {
+  return traffic?.hidden?.includes(name) ?? false;
 }
 
 /** Checks for listeners that failed to be created. This counts only if the predecessor had no such failure. */

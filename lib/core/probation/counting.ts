@@ -6,6 +6,7 @@
 
 import {
   type FailureCount,
+  MEASUREMENTS,
   type Sample,
   type Signal,
   SIGNALS,
@@ -19,6 +20,7 @@ export const NOTHING: FailureCount = { all: 0, bad: 0 };
 /**
  * Sums what an Envoy counted itself from the first sample to the last. At each stats flush Envoy adds its draining
  * parent's counters to its own (1.38.3 to 1.40.0), so intervals that span a flush are skipped while it has a parent.
+ * Without any sample, every measurement counts as hidden.
  */
 export function sumTrafficBetweenSamples(samples: readonly Sample[]): Traffic {
   const totals = Object.fromEntries(SIGNALS.map((signal) => [signal, { ...NOTHING }])) as Record<
@@ -36,7 +38,8 @@ export function sumTrafficBetweenSamples(samples: readonly Sample[]): Traffic {
     }
   }
   const slowRequests = countSlowRequests(samples);
-  return { ...totals, ...(slowRequests && { slowRequests }), failedListeners: samples.at(-1)?.failedListeners ?? 0 };
+  const { failedListeners = 0, hidden } = samples.at(-1) ?? { hidden: MEASUREMENTS };
+  return { ...totals, ...(slowRequests && { slowRequests }), failedListeners, ...(hidden && { hidden }) };
 }
 
 type Writable<T> = { -readonly [K in keyof T]: T[K] };

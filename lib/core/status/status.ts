@@ -92,7 +92,8 @@ export interface ServiceStatus {
   readonly drain?: {
     readonly epoch: number;
     readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
-    readonly connections: number;
+    /** Absent if unknown. */
+    readonly connections?: number;
     /**
      * The error from starting the stand-in process, which must respond in the predecessor's place before the
      * predecessor can be terminated early.

@@ -120,6 +120,12 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { service: "text", name: "text", sha256: "text" },
     message: (fact) => `${fact.service}: the Envoy binary logged so far as ${fact.name} has sha256 ${fact.sha256}`,
   },
+  stats_hidden: {
+    level: "warn",
+    fields: { service: "text", epoch: "number", protections: "list", fix: "text" },
+    message: ({ service, epoch, protections, fix }) =>
+      `${service}: epoch ${epoch} hides statistics, so epochd cannot ${protections.join(", or ")}. To fix this: ${fix}`,
+  },
   referenced_files_watched: {
     level: "info",
     fields: { service: "text", files: "list" },

@@ -73,6 +73,14 @@ export type SupervisorFact =
   | { readonly kind: "executable_hashed"; readonly service: string; readonly name: string; readonly sha256: string }
   /** Lists the files that are watched because the bootstrap references them (`watch_files`). */
   | { readonly kind: "referenced_files_watched"; readonly service: string; readonly files: readonly string[] }
+  /** An epoch hides statistics that `protections` need. `fix` says how to change the bootstrap. */
+  | {
+    readonly kind: "stats_hidden";
+    readonly service: string;
+    readonly epoch: number;
+    readonly protections: readonly string[];
+    readonly fix: string;
+  }
   | { readonly kind: "start_refused"; readonly problem: string }
   | { readonly kind: "base_id_chosen"; readonly baseId: number; readonly why: "auto" | "zero_taken" }
   | { readonly kind: "concurrency_chosen"; readonly concurrency: number; readonly why: string }

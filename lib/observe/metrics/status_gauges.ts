@@ -139,7 +139,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   );
   gauge(
     "epochd_connections_draining",
-    "Downstream connections still open on the draining Envoy; they are closed at its parent shutdown time",
+    "Downstream connections still open on the draining Envoy; they are closed at its parent shutdown time. Absent if unknown",
     [],
     async (metric) => {
       for (const [service, count] of Object.entries(await connectionsDraining())) {

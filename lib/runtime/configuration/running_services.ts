@@ -11,7 +11,7 @@ export interface RunningServices {
   getServiceState(name: string): "absent" | "running" | "leaving" | "ended";
   /** Runs the preflight checks for this configuration without starting an epoch. */
   preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined>;
-  /** Returns the serving epoch's open connections, or undefined if Envoy does not respond. */
+  /** Returns the serving epoch's open connections, or undefined if they are unknown. */
   countActiveConnections(name: string): Promise<number | undefined>;
   /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */
   updateSettings(name: string, config: ServiceConfig): void;

@@ -17,6 +17,7 @@ import type {
   SharedMemorySegment,
   StandIn,
   StandIns,
+  Stats,
 } from "./ports.ts";
 import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
@@ -26,6 +27,7 @@ import { describeError } from "../../base/errors.ts";
 export interface ServicePorts {
   readonly processes: Processes;
   readonly admin: Admin;
+  readonly stats: Stats;
   readonly preflight: Preflight;
   readonly segment: SharedMemorySegment;
   readonly standIns: StandIns;
@@ -127,7 +129,7 @@ export class EffectRunner {
         const { attempt, admin } = effect;
         return this.#runQueryOrReplaceQueuedOne(`traffic ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
-          const traffic = await this.ports.admin.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
+          const traffic = await this.ports.stats.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
           this.submit({ kind: "traffic", attempt, sentAtMs, traffic });
         });
       }
@@ -135,7 +137,7 @@ export class EffectRunner {
         const { attempt } = effect;
         return this.#submitResultAsEvent(
           effect.kind,
-          this.ports.admin.queryConnections(effect.admin, this.#getEnvoyPid(attempt)),
+          this.ports.stats.queryConnections(effect.admin, this.#getEnvoyPid(attempt)),
           (connections) => ({ kind: "connections", attempt, connections }),
         );
       }

@@ -88,8 +88,6 @@ export interface Processes {
 export interface Admin {
   queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
   queryLoadedResources(admin: AdminAddress, pid?: number, query?: InventoryQuery): Promise<Inventory | undefined>;
-  queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
-  queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
   drain(
     admin: AdminAddress,
     form: "fail_health" | "listeners",
@@ -103,6 +101,12 @@ export interface InventoryQuery {
   readonly ageMs?: number;
   /** Also list the subscriptions that a `stats_matcher` hides, which takes a dump of the whole configuration. */
   readonly isThorough?: true;
+}
+
+/** Reads counts that depend on Envoy's statistics, which a stats matcher can hide. Undefined means unknown. */
+export interface Stats {
+  queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
+  queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
 }
 
 export interface PreflightRequest {

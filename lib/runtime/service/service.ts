@@ -94,6 +94,11 @@ export class Service {
     return currentServingEpoch(this.#state);
   }
 
+  /** The draining epoch, if this supervisor started it. */
+  get predecessor(): Epoch | undefined {
+    return this.#state.envoys.predecessor?.epoch;
+  }
+
   /**
    * Whether the serving epoch still has a hot restart parent: a predecessor started by this supervisor, or a stand-in
    * process that answers hot restart RPCs in place of an exited one.

@@ -1,6 +1,7 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
+import { EnvoyStats } from "../../../lib/adapters/stats/envoy_stats.ts";
 import { makeAuthority } from "../../support/certificates.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { HttpConnection } from "../../support/traffic/http_client.ts";
@@ -43,7 +44,7 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(0);
     const { admin } = envoy.plan;
     if (admin.kind !== "tcp") throw new Error("expected a TCP admin address");
-    const countConnections = () => envoy.admin.queryConnections(admin);
+    const countConnections = () => envoy.stats.queryConnections(admin);
     deepStrictEqual(await countConnections(), { active: 0, total: 0 });
     using scraper = await HttpConnection.open({ port: admin.port });
     await scraper.request({ path: "/ready" });
@@ -76,12 +77,12 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(1);
     await until(
       "the successor reports the parent's connection",
-      async () => (await envoy.admin.queryConnections(envoy.plan.admin))?.active === 1,
+      async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 1,
     );
     deepStrictEqual(await parent.exit, { code: 0 });
     await until(
       "the parent's connection is no longer reported",
-      async () => (await envoy.admin.queryConnections(envoy.plan.admin))?.active === 0,
+      async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 0,
     );
   });
 
@@ -127,7 +128,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(response.kind === "answered" ? response.identity.state : response.detail, "DRAINING");
     // Envoy still serves the request, then closes the connection with `connection: close`.
     using _connection = await openKeepAliveConnection(envoy.listenPort);
-    strictEqual((await envoy.admin.queryConnections(admin))?.total, 1);
+    strictEqual((await envoy.stats.queryConnections(admin))?.total, 1);
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a unix admin socket responds only while Envoy is running`, async () => {
@@ -155,7 +156,13 @@ for (const version of ENVOY_VERSIONS) {
     Deno.kill(child.pid, "SIGSTOP");
     strictEqual(await probeIdentity(), "timeout");
     strictEqual(await admin.queryLoadedResources(envoy.plan.admin), undefined);
-    strictEqual(await admin.queryConnections(envoy.plan.admin), undefined);
+    strictEqual(
+      await new EnvoyStats(admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 })).queryConnections(
+        envoy.plan.admin,
+        child.pid,
+      ),
+      undefined,
+    );
     Deno.kill(child.pid, "SIGCONT");
     await until("the admin responds again", async () => await probeIdentity() === "answered");
     child.signal("SIGKILL");

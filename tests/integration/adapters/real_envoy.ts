@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { EnvoyStats } from "../../../lib/adapters/stats/envoy_stats.ts";
 import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
 import type { EpochFlags } from "../../../lib/adapters/envoy/argv.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
@@ -31,6 +32,7 @@ export class RealEnvoy implements AsyncDisposable {
   readonly baseId = freeBaseId();
   readonly listenPort = freePort();
   readonly admin = new EnvoyAdmin();
+  readonly stats = new EnvoyStats(this.admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 }));
   readonly segment = new SharedMemory(this.baseId, { exitWaitMs: 0 });
   readonly plan: Plan;
   readonly flags: EpochFlags;

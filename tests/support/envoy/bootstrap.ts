@@ -9,6 +9,9 @@ import { dynamicResources, withHttp2ProtocolOptions, type Xds } from "../xds/xds
 
 export type { Xds };
 
+/** True with EPOCHD_TEST_STATS=off, which switches off all of Envoy's statistics in every test bootstrap. */
+export const ARE_STATS_OFF = Deno.env.get("EPOCHD_TEST_STATS") === "off";
+
 export interface BootstrapOptions {
   /** TCP port of the admin interface on 127.0.0.1. With neither this nor `adminPath`, Envoy has no admin interface. */
   readonly adminPort?: number;
@@ -46,6 +49,7 @@ export function bootstrap(options: BootstrapOptions): Json {
     node: { id: "test-node", cluster: "test-cluster" },
     ...(admin === undefined ? {} : { admin: { address: admin } }),
     stats_flush_interval: `${flushMs / 1000}s`,
+    ...(ARE_STATS_OFF ? { stats_config: { stats_matcher: { reject_all: true } } } : {}),
     static_resources: { listeners: buildListeners(options), clusters: buildClusters(options) },
     ...(options.xds === undefined ? {} : { dynamic_resources: dynamicResources(options.xds) }),
   };

@@ -320,3 +320,18 @@ Deno.test("an upstream that started failing just before the handoff sets the bas
   // A single request is too little to change the baseline.
   assert.deepEqual(chooseBaseline(wholeWindow, makeRequestTraffic(1, 1)), wholeWindow);
 });
+
+Deno.test("hidden statistics never give a good verdict, and a bad one only if both epochs hide the same", () => {
+  const hide = (traffic: Traffic): Traffic => ({ ...traffic, hidden: ["requests"] });
+  const judge = (before: Traffic, after: Traffic) =>
+    judgeErrorRatesAgainstBaseline(before, withEqualHalves(after), TERMS);
+  const [healthy, failing] = [makeRequestTraffic(0, 900), makeRequestTraffic(300, 300)];
+  assert.deepEqual(judge(healthy, hide(healthy)), {
+    outcome: "none",
+    why: "not measured: Envoy's statistics are hidden or unavailable for requests",
+  });
+  assert.equal(judge(hide(healthy), hide(failing)).outcome, "bad");
+  assert.equal(judge(hide(healthy), failing).outcome, "none");
+  assert.equal(judge(healthy, hide(failing)).outcome, "none");
+  assert.match(judge(healthy, sumTrafficBetweenSamples([])).why, /^not measured/);
+});

@@ -44,15 +44,6 @@ async function isEchoing(port: number): Promise<boolean> {
   }
 }
 
-/** Waits until an Envoy stat that matches the regular expression `stat` is nonzero. */
-async function waitForNonzeroStat(fixture: ScenarioFixture, stat: string): Promise<void> {
-  await until(`${stat} is not 0`, async () => {
-    const text = await (await fetch(`http://127.0.0.1:${fixture.adminPort}/stats?filter=${encodeURIComponent(stat)}`))
-      .text();
-    return /: [1-9]/.test(text);
-  });
-}
-
 async function assertRestartRefused(fixture: ScenarioFixture, epoch: number, stderrPattern: RegExp): Promise<void> {
   const since = fixture.getLogPosition();
   const { code, stderr } = await fixture.epochd.command("restart", "--wait=live");
@@ -79,7 +70,10 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForHandoffDone(live);
     assert.equal(await isEchoing(port), true);
     replaceAtomically(directory, "lds.yaml", renderLdsFile(port, "Eco"));
-    await waitForNonzeroStat(fixture, "lds.update_(rejected|failure)");
+    await until(
+      "Envoy has logged the invalid file",
+      () => fixture.epochd.log.envoyLines.some((line) => /Filesystem config update (rejected|failure)/.test(line)),
+    );
     await assertRestartRefused(fixture, 1, /resource_invalid\): validate \S+lds\.yaml: .*v3\.Eco/);
     assert.equal(await isEchoing(port), true);
     const since = fixture.getLogPosition();

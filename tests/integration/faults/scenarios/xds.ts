@@ -6,6 +6,7 @@
  */
 
 import assert from "node:assert/strict";
+import { ARE_STATS_OFF } from "../../../support/envoy/bootstrap.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
 import { LDS, RDS } from "../../../support/xds/resources.ts";
@@ -21,6 +22,8 @@ export const scenarios: readonly Scenario[] = [{
     for (
       const [broken, name] of [[RDS, /^http\.dynamic_\d+\.rds\.routes$/], [LDS, /\blistener_manager\.lds\b/]] as const
     ) {
+      // Envoy reports rejected routes only through counters.
+      if (broken === RDS && ARE_STATS_OFF) continue;
       const begun = fixture.getLogPosition();
       xds.serve({ ...snapshot, broken });
       await fixture.waitForEvent("update_rejected", ({ subscriptions }) => name.test(String(subscriptions)), begun);
@@ -32,7 +35,8 @@ export const scenarios: readonly Scenario[] = [{
     const { refusal } = (await fixture.fetchStatus()).refused[0] ?? {};
     assert.equal(refusal, undefined, "the bootstrap itself must not be recorded as refused");
     const { stdout } = await fixture.epochd.command("status");
-    assert.match(stdout, /2 listeners, 5 clusters, control plane connected for /);
+    const clusters = ARE_STATS_OFF ? "number of clusters unknown" : "5 clusters";
+    assert.match(stdout, new RegExp(`2 listeners, ${clusters}, control plane connected for `));
     assert.match(stdout, /rejected the last update of listener_manager\.lds/);
     assert.equal(fixture.countEvents("epoch_spawned", since), 0);
     xds.serve(snapshot);
@@ -51,7 +55,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(failed.refusal, "control_plane_silent");
     assert.match(
       String(failed.detail),
-      /^epoch 1 got no response from its control plane for http\.dynamic_\d+\.rds\.routes, /,
+      /^epoch 1 got no response from its control plane for (http\.dynamic_\d+\.)?rds\.routes, /,
     );
     // The failed successor took the admin address, so epochd starts a recovery handoff by itself.
     xds.setResponseMode({ delayMs: 0 });

@@ -1,5 +1,6 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
 import { queryActiveAndDrainingConnections } from "../../../../lib/adapters/envoy/connection_count.ts";
+import { EnvoyStats } from "../../../../lib/adapters/stats/envoy_stats.ts";
 import { EnvoyAdmin, parseServerInfo, parseStats, sumConnections } from "../../../../lib/adapters/envoy/admin.ts";
 
 const info = {
@@ -90,8 +91,10 @@ Deno.test("connection totals exclude the admin listener and per-worker stats", (
     ["listener.admin.downstream_cx_active", 7],
     ["listener.admin.main_thread.downstream_cx_active", 7],
     ["listener.admin.downstream_cx_total", 70],
+    ["listener.worker_0.downstream_cx_active", 4],
+    ["listener.worker_0.worker_0.downstream_cx_active", 4],
   ]);
-  deepStrictEqual(sumConnections(stats), { active: 5, total: 50 });
+  deepStrictEqual(sumConnections(stats), { active: 9, total: 50 });
 });
 
 Deno.test("a drain request fails unless Envoy responds with 200", async () => {
@@ -111,14 +114,15 @@ Deno.test("a drain request fails unless Envoy responds with 200", async () => {
 Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to every stat on its main thread", async () => {
   const requests: URL[] = [];
   const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, ({ url }) => {
-    requests.push(new URL(url));
+    if (url.includes("/stats")) requests.push(new URL(url));
     return new Response('{"stats":[]}');
   });
   try {
     await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port));
-    await queryActiveAndDrainingConnections(new EnvoyAdmin(), loopbackAddress(server.addr.port), undefined);
+    const stats = new EnvoyStats(new EnvoyAdmin(), () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 }));
+    await queryActiveAndDrainingConnections(stats, { admin: loopbackAddress(server.addr.port) });
     // This query also reads connection totals, which are counters.
-    await new EnvoyAdmin().queryConnections(loopbackAddress(server.addr.port));
+    await stats.queryConnections(loopbackAddress(server.addr.port));
   } finally {
     await server.shutdown();
   }

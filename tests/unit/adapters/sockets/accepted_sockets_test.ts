@@ -1,5 +1,6 @@
 import { strictEqual } from "node:assert/strict";
-import { countAcceptedConnections } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import { readAcceptedSockets } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import type { AdminAddress } from "../../../../lib/core/model/epoch.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 const ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
@@ -8,6 +9,10 @@ const UNIX = "Num       RefCount Protocol Flags    Type St Inode Path";
 const makeTcpRow = (port: number, state: string, inode: number) =>
   `   0: 0100007F:${port.toString(16).toUpperCase().padStart(4, "0")} 0100007F:1F90 ${state} 00000000:00000000 ` +
   `00:00000000 00000000     0        0 ${inode} 1 0 100 0 0 10 0`;
+
+async function countAcceptedConnections(pid: number, admin: AdminAddress, procDir: string, ports: number[] = []) {
+  return (await readAcceptedSockets(pid, admin, ports, procDir))?.count;
+}
 
 Deno.test("a process's accepted connections are counted in any TCP state, excluding upstream and admin connections", async () => {
   await using dir = tempDir();
@@ -19,6 +24,8 @@ Deno.test("a process's accepted connections are counted in any TCP state, exclud
     makeTcpRow(40_000, "08", 3),
     makeTcpRow(50_000, "01", 4),
     // Nothing listens on 443 any more, but it is not an ephemeral port, so these were accepted.
+    makeTcpRow(443, "01", 5),
+    // The kernel repeated this row.
     makeTcpRow(443, "01", 5),
     makeTcpRow(443, "01", 6),
     // A scraper's connection to the admin port.
@@ -40,6 +47,8 @@ Deno.test("a process's accepted connections are counted in any TCP state, exclud
   }
   strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 4);
   strictEqual(await countAcceptedConnections(7, { kind: "unix", path: "/run/listener" }, procDir), 4);
+  // Port 50000 belongs to a listener that has been closed.
+  strictEqual(await countAcceptedConnections(7, ADMIN, procDir, [50_000]), 5);
   // If the ephemeral port range is unknown, no connection is treated as outgoing.
   Deno.removeSync(dir.at("proc/sys/net/ipv4/ip_local_port_range"));
   strictEqual(await countAcceptedConnections(7, ADMIN, procDir), 5);

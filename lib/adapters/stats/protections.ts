@@ -1,0 +1,128 @@
+/**
+ * The table of epochd's protections that need Envoy statistics. The log, `epochd doctor` and the section "Hidden
+ * statistics" of docs/observability.md are all derived from it.
+ *
+ * @module
+ */
+
+import type { Measurement } from "../../core/model/traffic.ts";
+import type { ServiceConfig } from "../../settings/service_config.ts";
+
+/**
+ * The owner of a statistic, which determines the start of its name. `global` statistics have a fixed name. The others
+ * exist once for each listener, HTTP connection manager, cluster, xDS subscription or control plane cluster.
+ */
+export type StatOwner = "global" | "listener" | "http" | "cluster" | "subscription" | "control_plane_cluster";
+
+/** A statistic that a protection needs. */
+export interface NeededStat {
+  readonly owner: StatOwner;
+  /** The end of the name, or the whole name of a `global` statistic. */
+  readonly name: string;
+  /** The `inclusion_list` pattern that makes it visible, as YAML. */
+  readonly pattern: string;
+  /** The part of the verdict that it is used for. */
+  readonly measurement?: Measurement;
+}
+
+/** The settings that enable or disable protections. */
+export type ProtectionSettings = Pick<ServiceConfig, "verdictWindowMs" | "verdictSlowRequestMs">;
+
+/** A decision of epochd that depends on Envoy statistics. */
+export interface Protection {
+  /** Completes the sentence "epochd cannot ...". */
+  readonly name: string;
+  /** The condition under which the protection is used at all. */
+  readonly usedWith: "always" | "xds" | "grpc_xds" | "verdict_window" | "verdict_slow_request";
+  readonly needs: readonly NeededStat[];
+  /** What epochd does without the statistics. */
+  readonly fallback: string;
+}
+
+function global(name: string, pattern = `exact: ${name}`): NeededStat {
+  return { owner: "global", name, pattern };
+}
+
+function ofEach(owner: StatOwner, ...names: readonly string[]): readonly NeededStat[] {
+  return names.map((name) => ({ owner, name, pattern: `suffix: .${name}` }));
+}
+
+function usedFor(measurement: Measurement, stats: readonly NeededStat[]): readonly NeededStat[] {
+  return stats.map((stat) => ({ ...stat, measurement }));
+}
+
+/** The listener counters for failed TLS handshakes. `connection_error` excludes the others (Envoy 1.38 to 1.40). */
+export const TLS_FAILURE_COUNTERS = [
+  "ssl.connection_error",
+  "ssl.fail_verify_no_cert",
+  "ssl.fail_verify_error",
+  "ssl.fail_verify_san",
+  "ssl.fail_verify_cert_hash",
+  "no_filter_chain_match",
+  "server_ssl_socket_factory.downstream_context_secrets_not_ready",
+] as const;
+
+/** The statistics that the verdict on a new epoch's error rates is computed from. */
+export const ERROR_RATE_STATS: readonly NeededStat[] = [
+  ...usedFor("requests", ofEach("http", "downstream_rq_completed", "downstream_rq_5xx", "no_route")),
+  ...usedFor("upstreamRequests", ofEach("cluster", "upstream_rq_completed", "upstream_rq_5xx")),
+  ...usedFor(
+    "upstreamConnections",
+    ofEach("cluster", "upstream_cx_total", "upstream_cx_connect_fail", "upstream_cx_none_healthy"),
+  ),
+  ...usedFor("handshakes", ofEach("listener", "ssl.handshake", ...TLS_FAILURE_COUNTERS)),
+  ...usedFor("failedListeners", [global("listener_manager.listener_create_failure")]),
+];
+
+/** The name of the protection that refuses a handoff after a rejected update. */
+export const DETECT_REJECTED_UPDATES = "detect a rejected xDS update";
+
+/** Every protection that a stats matcher can disable. */
+export const PROTECTIONS: readonly Protection[] = [
+  {
+    name: "see QUIC and short-lived connections when it stops Envoy",
+    usedWith: "always",
+    needs: ofEach("listener", "downstream_cx_active", "downstream_cx_total"),
+    fallback: "Counts the process's sockets in /proc. If a listener without statistics is UDP (QUIC), transparent or " +
+      "in another network namespace, or if /proc is unreadable, the count is unknown and the drain takes its full time.",
+  },
+  {
+    name: "read a draining epoch's connection count from Envoy",
+    usedWith: "always",
+    needs: [global("server.parent_connections"), global("server.uptime")],
+    fallback: "Counts the predecessor's sockets in /proc, for `drain: until_empty`, status, metrics and history. If " +
+      "that is not possible, the count is unknown and the predecessor drains for the full time.",
+  },
+  {
+    name: "compare error rates after a handoff",
+    usedWith: "verdict_window",
+    needs: ERROR_RATE_STATS,
+    fallback: "The verdict is `none` with the reason `not measured`, never `good`, so the operator stops a rollout " +
+      "with `NoVerdict`. The counters that are visible can still make it `bad`.",
+  },
+  {
+    name: "compare slow requests after a handoff",
+    usedWith: "verdict_slow_request",
+    needs: usedFor("slowRequests", ofEach("http", "downstream_rq_time")),
+    fallback: "As for error rates.",
+  },
+  {
+    name: DETECT_REJECTED_UPDATES,
+    usedWith: "xds",
+    needs: ofEach("subscription", "update_rejected", "update_success", "update_time"),
+    fallback:
+      "Reads rejected listeners from /config_dump, and also which resources a starting successor still waits for. " +
+      "Other rejected updates cannot be seen and do not stop a handoff.",
+  },
+  {
+    name: "detect a lost control plane",
+    usedWith: "grpc_xds",
+    needs: [
+      global("control_plane.connected_state", "prefix: control_plane."),
+      ...ofEach("control_plane_cluster", "upstream_rq_active", "upstream_rq_pending_active"),
+    ],
+    fallback:
+      "Reads the active requests of the control plane's cluster from /clusters. With Google's gRPC client the " +
+      "state is unknown, so a handoff starts, and a successor that gets no response is killed before it serves.",
+  },
+];

@@ -1,0 +1,31 @@
+import { type Protection, PROTECTIONS, type StatOwner } from "../../lib/adapters/stats/protections.ts";
+import { renderTable } from "./markdown.ts";
+
+const CONDITIONS: Readonly<Record<Protection["usedWith"], string>> = {
+  always: "always",
+  xds: "with xDS",
+  grpc_xds: "with xDS over gRPC",
+  verdict_window: "with `verdict_window`",
+  verdict_slow_request: "with `verdict_slow_request`",
+};
+
+const OWNERS: Readonly<Record<StatOwner, string>> = {
+  global: "Server",
+  listener: "Each listener",
+  http: "Each HTTP connection manager",
+  cluster: "Each cluster",
+  subscription: "Each subscription",
+  control_plane_cluster: "The control plane's cluster",
+};
+
+/** Generates the table of the section "Hidden statistics" in docs/observability.md. */
+export function generateHiddenStatsTable(): string {
+  const rows = PROTECTIONS.map(({ name, usedWith, needs, fallback }) => [
+    `${name} (${CONDITIONS[usedWith]})`,
+    [...Map.groupBy(needs, ({ owner }) => owner)].map(([owner, stats]) =>
+      `${OWNERS[owner]}: ${stats.map(({ pattern }) => `\`${pattern}\``).join(", ")}.`
+    ).join(" "),
+    fallback,
+  ]);
+  return `<!-- deno-fmt-ignore -->\n${renderTable(["epochd needs statistics to", "patterns", "without them"], rows)}`;
+}
