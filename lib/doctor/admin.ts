@@ -70,6 +70,9 @@ export function checkRejectedXdsUpdates({ supervisor, config }: CheckedService):
   if (loaded === undefined) {
     return unknown("the supervisor has not read an epoch's xDS state yet; see `epochd status`");
   }
+  if (loaded.rejected.length === 0 && loaded.controlPlane?.connected === false) {
+    return warn("the serving epoch is disconnected from its control plane", "restore it; until then handoffs wait");
+  }
   if (loaded.rejected.length === 0) {
     return findDisabledProtections(config)?.protections.includes(DETECT_REJECTED_UPDATES)
       ? unknown("no listener is rejected, but a stats matcher hides whether other xDS updates are")

@@ -16,6 +16,7 @@ import { InventoryReader } from "../xds/inventory_reader.ts";
 import { BLOCKED_STATUS, ENVOY_STATES, type RestrictedAdminIdentity } from "./restricted_admin.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
 import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
+import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 
 /** Limits and dependencies of the `EnvoyAdmin` client. */
 export interface EnvoyAdminOptions {
@@ -92,6 +93,7 @@ export class EnvoyAdmin implements Admin {
         return result.status === BLOCKED_STATUS ? "blocked" : parseStats(result.body);
       },
       fetchUsedCounters: (filter) => this.#fetchStats(admin, pid, `${buildStatsUrl(filter)}&type=Counters&usedonly`),
+      readFileChangedAtMs: pid === undefined ? undefined : readFileChangedAtMs,
     });
     const running = new Set(this.#pids());
     for (const known of this.#inventoryReaders.keys()) if (!running.has(known)) this.#inventoryReaders.delete(known);
@@ -204,6 +206,12 @@ export class EnvoyAdmin implements Admin {
     if (!this.#blockedPaths.has(path)) this.options.onPathBlocked?.(path);
     this.#blockedPaths.add(path);
   }
+}
+
+async function readFileChangedAtMs(path: string): Promise<number> {
+  const info = await Deno.stat(resolveFromStartDirectory(path)).catch(() => undefined);
+  // A rename changes only the ctime, which Deno truncates to whole seconds.
+  return info?.ctime && info.mtime ? Math.max(info.ctime.getTime(), info.mtime.getTime()) : Infinity;
 }
 
 function buildStatsUrl(filter: string): string {

@@ -300,7 +300,11 @@ function addSyntaxErrorPosition(reason: Refusal, path: string, problem: string):
   if (reason.name !== "bootstrap_invalid") return reason;
   const hasPosition = (text: string) => /\b(?:line|near|position) \d/.test(text);
   const own = !hasPosition(reason.detail) && hasPosition(problem) ? `; epochd's own parser reports: ${problem}` : "";
-  return refusal(reason.name, `read ${path}: ${reason.detail}${own}`);
+  const hasKnownExtension = /\.(ya?ml|json|pb|pb_text)$/i.test(path);
+  const hint = hasKnownExtension
+    ? ""
+    : "; Envoy reads a file as JSON unless its name ends in .yaml, .yml, .pb or .pb_text";
+  return refusal(reason.name, `read ${path}: ${reason.detail}${own}${hint}`);
 }
 
 /**

@@ -43,11 +43,13 @@ const rejectionRecord = z.lazy(() =>
       subscription: z.string(),
       acceptedAtMs: z.optional(z.number()),
       why: z.optional(z.string()),
+      applied: z.optional(z.number()),
       suspects: z.optional(
         z.object({ names: z.array(z.string()), count: z.int(), versions: z.record(z.string(), z.string()) }),
       ),
     })),
-    rejectedUpdates: z.number(),
+    rejectedUpdates: z.optional(z.number()),
+    isStopping: z.optional(z.boolean()),
   })
 );
 

@@ -109,7 +109,15 @@ export const PROTECTIONS: readonly Protection[] = [
   {
     name: DETECT_REJECTED_UPDATES,
     usedWith: "xds",
-    needs: ofEach("subscription", "update_rejected", "update_success", "update_time"),
+    needs: ofEach(
+      "subscription",
+      "update_rejected",
+      "update_success",
+      "update_time",
+      "update_attempt",
+      "update_failure",
+      "init_fetch_timeout",
+    ),
     fallback:
       "Reads rejected listeners from /config_dump, and also which resources a starting successor still waits for. " +
       "Other rejected updates cannot be seen and do not stop a handoff.",

@@ -21,6 +21,8 @@ export interface ConfigSource {
   /** How long a starting Envoy waits for the first response: 0 for a file, and Infinity if it never gives up. */
   readonly fetchTimeoutMs: number;
   readonly isDelta: boolean;
+  /** The file that it reads, as written in the configuration. */
+  readonly path?: string;
 }
 
 /** The parts of an Envoy's bootstrap that concern xDS. */
@@ -51,9 +53,8 @@ export function parseXdsSettings(dump: readonly JsonObject[]): XdsSettings {
 }
 
 function parseConfigSource(source: JsonObject, ads?: JsonObject): ConfigSource {
-  if (source.path !== undefined || source.path_config_source !== undefined) {
-    return { fetchTimeoutMs: 0, isDelta: false };
-  }
+  const path = source.path ?? getMessage(source, "path_config_source")?.path;
+  if (typeof path === "string") return { fetchTimeoutMs: 0, isDelta: false, path };
   const seconds = parseFloat(String(source.initial_fetch_timeout));
   return {
     fetchTimeoutMs: Number.isNaN(seconds) ? DEFAULT_FETCH_TIMEOUT_MS : seconds === 0 ? Infinity : seconds * 1_000,
@@ -65,12 +66,11 @@ function parseConfigSource(source: JsonObject, ads?: JsonObject): ConfigSource {
 export const FULL_DUMP_URL = "/config_dump?include_eds";
 
 /** A subscription that a listener or a cluster declares. */
-export interface DeclaredSubscription {
+export interface DeclaredSubscription extends Pick<ConfigSource, "fetchTimeoutMs" | "path"> {
   readonly type: XdsType;
   /** The resource's name as it appears in statistics. */
   readonly resource: string;
   readonly declaredIn: "cluster" | "listener";
-  readonly fetchTimeoutMs: number;
   /** When the resource was loaded, in Unix milliseconds. Absent if it has not been. */
   readonly acceptedAtMs?: number;
 }
@@ -90,7 +90,7 @@ export function findDeclaredSubscriptions(dump: readonly JsonObject[]): readonly
       type,
       resource: toStatName(String(name)),
       declaredIn: where,
-      fetchTimeoutMs: parseConfigSource(source).fetchTimeoutMs,
+      ...parseConfigSource(source),
       acceptedAtMs: loadedAtMs[type].get(name),
     }));
   const listeners = list("dynamic_listeners").flatMap((one) => asObjectList([one.active_state, one.warming_state]));
@@ -129,7 +129,7 @@ function findEdsSubscriptions(
       type: "EDS",
       resource: toStatName(String(cluster?.alt_stat_name ?? cluster?.name)),
       declaredIn: "cluster",
-      fetchTimeoutMs: parseConfigSource(source).fetchTimeoutMs,
+      ...parseConfigSource(source),
       // The dump has no timestamp for endpoints. They cannot have arrived before their cluster.
       acceptedAtMs: hasEndpoints ? getLastUpdatedMs(entry) : undefined,
     };

@@ -29,7 +29,10 @@ export interface DynamicListeners {
   readonly versions: ResourceVersions;
   /** When a listener was last loaded, in Unix milliseconds. Absent if there is none. */
   readonly lastUpdatedMs?: number;
-  /** The listeners that were rejected in the latest update. Envoy forgets them at the next one, even a delta update. */
+  /**
+   * The loaded listeners that were rejected in the latest update. Absent if none at all was rejected. Envoy forgets
+   * them at the next update, even a delta update.
+   */
   readonly rejectedNames?: readonly string[];
 }
 
@@ -39,13 +42,12 @@ export function parseDynamicListeners(dump: readonly JsonObject[]): DynamicListe
     const atMs = getLastUpdatedMs(getMessage(entry, "warming_state") ?? getMessage(entry, "active_state"));
     return atMs === undefined ? [] : [{ name: String(entry.name), atMs }];
   });
-  // Envoy lists each error twice, once without the listener's name.
-  const rejectedNames = dump.filter((entry) => entry.error_state !== undefined).map(({ name }) => name)
-    .filter((name) => typeof name === "string");
+  const versions = Object.fromEntries(loaded.map(({ name, atMs }) => [name, String(atMs)]));
+  const rejected = dump.filter((entry) => entry.error_state !== undefined).map(({ name }) => String(name));
   return {
-    versions: Object.fromEntries(loaded.map(({ name, atMs }) => [name, String(atMs)])),
+    versions,
     lastUpdatedMs: findLatestMs(loaded.map(({ atMs }) => atMs)),
-    rejectedNames: rejectedNames.length === 0 ? undefined : rejectedNames,
+    rejectedNames: rejected.length === 0 ? undefined : rejected.filter((name) => Object.hasOwn(versions, name)),
   };
 }
 

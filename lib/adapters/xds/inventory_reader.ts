@@ -45,10 +45,17 @@ export interface AdminQueries {
   fetchGauges(filter: string): Promise<Stats | "blocked" | undefined>;
   /** Omits counters that were never incremented, which cuts the query to a third of the time with 1,000 listeners. */
   fetchUsedCounters(filter: string): Promise<Stats | undefined>;
+  /**
+   * Returns when one of Envoy's files was last modified or renamed, in Unix milliseconds, or Infinity if that is
+   * unknown. Absent for another supervisor's Envoy, which may see other files.
+   */
+  readonly readFileChangedAtMs?: (path: string) => Promise<number>;
 }
 
 /** A full dump is reused for this multiple of the time that it took, so that polling does not slow a starting Envoy. */
 const DUMP_REUSE_FACTOR = 5;
+
+const CONSISTENT_READ_TRIES = 3;
 
 /** Reads the inventory of one Envoy process, and caches what is slow to read. */
 export class InventoryReader {
@@ -58,6 +65,8 @@ export class InventoryReader {
   readonly #resourceStates = new Map<string, { readonly key: string; readonly states: Partial<Subscription> }>();
   /** Remembers that LDS has responded, which /config_dump no longer shows once all listeners have been removed. */
   #listenersLoadedAtMs: number | undefined;
+  readonly #pathBySubscription = new Map<string, string | undefined>();
+  #ldsRejectionCounter: string | undefined;
 
   constructor(private readonly admin: AdminQueries) {}
 
@@ -82,7 +91,8 @@ export class InventoryReader {
     for (const one of known) {
       const detailed = await this.#addResourceStates(one, settings);
       if (detailed === undefined) return undefined;
-      subscriptions.push(detailed);
+      const isCurrent = await this.#hasAcceptedCurrentFile(detailed, settings);
+      subscriptions.push(isCurrent ? { ...detailed, hasAcceptedCurrentFile: true } : detailed);
     }
     const controlPlaneConnected = await this.#isControlPlaneConnected(gauges, settings);
     const clusters = gauges.get("cluster_manager.active_clusters");
@@ -112,32 +122,62 @@ export class InventoryReader {
 
   /**
    * Adds what /config_dump says about the resources of an LDS or CDS subscription, if that is needed to follow a
-   * rejection. Returns undefined if the state of the subscription is unknown, or inconsistent with its counters.
+   * rejection. Returns undefined if the state of the subscription is unknown.
    */
   async #addResourceStates(read: Subscription, settings: XdsSettings | undefined): Promise<Subscription | undefined> {
     const subscription: Subscription = isDelta(read, settings) ? { ...read, isDelta: true } : read;
-    const { name, type, updates, acceptedAtMs } = subscription;
+    const { name, type, acceptedAtMs } = subscription;
+    const isHidden = type === "LDS" && settings?.mayHideStats === true && await this.#isLdsRejectionCounterHidden();
+    const updates = isHidden ? undefined : subscription.updates;
     if (type !== "LDS" && !(type === "CDS" && subscription.isDelta)) return subscription;
     if (updates === undefined) {
       if (type !== "LDS") return subscription;
-      const states = await this.#readResourceStates(subscription);
+      const states = await this.#readResourceStates({ ...subscription, updates });
       this.#listenersLoadedAtMs = states?.acceptedAtMs ?? this.#listenersLoadedAtMs;
-      return states && { ...subscription, ...states, acceptedAtMs: acceptedAtMs ?? this.#listenersLoadedAtMs };
+      return states && { ...subscription, ...states, updates, acceptedAtMs: acceptedAtMs ?? this.#listenersLoadedAtMs };
     }
     if (updates.rejected === 0) return subscription;
     // Read the dump once per update, because it is slow with many resources.
-    const key = `${acceptedAtMs} ${updates.rejected}`;
     const cached = this.#resourceStates.get(name);
-    if (cached?.key === key) return { ...subscription, ...cached.states };
-    const states = await this.#readResourceStates(subscription);
-    if (states === undefined) return subscription;
-    // An update that shows in the dump before it shows in the counters would be taken for a revert at the next poll.
-    const gauge = `${name}.update_time`;
-    const latest = await this.admin.fetchGauges(`^${gauge}$`);
-    const latestMs = latest === "blocked" ? undefined : latest?.get(gauge);
-    if (subscription.isDelta && latestMs !== (acceptedAtMs ?? 0)) return undefined;
-    this.#resourceStates.set(name, { key, states });
-    return { ...subscription, ...states };
+    if (cached?.key === `${acceptedAtMs} ${updates.rejected}`) return { ...subscription, ...cached.states };
+    // An update that shows in only one of the dump and `acceptedAtMs` would be taken for a revert, so read again then.
+    for (let [tries, beforeMs] = [0, acceptedAtMs]; tries < CONSISTENT_READ_TRIES; tries++) {
+      const states = await this.#readResourceStates(subscription);
+      if (states === undefined) break;
+      const afterMs = subscription.isDelta ? await this.#readAcceptedAtMs(name) : beforeMs;
+      if (afterMs === beforeMs) {
+        this.#resourceStates.set(name, { key: `${afterMs} ${updates.rejected}`, states });
+        return { ...subscription, ...states, acceptedAtMs: afterMs };
+      }
+      beforeMs = afterMs;
+    }
+    return subscription;
+  }
+
+  /** For a file, the order of a rejected and an accepted update follows from its timestamp. */
+  async #hasAcceptedCurrentFile(subscription: Subscription, settings: XdsSettings | undefined): Promise<boolean> {
+    const { name, type, resource, updates, acceptedAtMs } = subscription;
+    if (!updates?.rejected || acceptedAtMs === undefined || this.admin.readFileChangedAtMs === undefined) return false;
+    if (!this.#pathBySubscription.has(name)) {
+      const source = type === "LDS" || type === "CDS"
+        ? settings?.[type === "LDS" ? "lds" : "cds"]
+        : (await this.#readFullDump())?.declared.find((one) => one.type === type && one.resource === resource);
+      this.#pathBySubscription.set(name, source?.path);
+    }
+    const path = this.#pathBySubscription.get(name);
+    return path !== undefined && await this.admin.readFileChangedAtMs(path) <= acceptedAtMs;
+  }
+
+  async #readAcceptedAtMs(statPrefix: string): Promise<number | undefined> {
+    const gauge = `${statPrefix}.update_time`;
+    const gauges = await this.admin.fetchGauges(`^${gauge}$`);
+    return gauges === "blocked" ? undefined : gauges?.get(gauge) || undefined;
+  }
+
+  /** A query for used counters cannot tell a hidden counter from one that is 0, so this asks for it by name. */
+  async #isLdsRejectionCounterHidden(): Promise<boolean> {
+    this.#ldsRejectionCounter ??= await this.admin.fetchBody("/stats?filter=lds.update_rejected&type=Counters");
+    return this.#ldsRejectionCounter?.includes("listener_manager.lds.update_rejected") !== true;
   }
 
   async #readResourceStates({ type, isDelta, updates }: Subscription): Promise<Partial<Subscription> | undefined> {

@@ -10,7 +10,8 @@ import type { Subscription, XdsType } from "../../core/model/xds.ts";
 /** Matches each subscription's `update_time` gauge, which is 0 until this epoch has accepted an update. */
 export const UPDATE_TIME_FILTER = ".*\\.update_time";
 /** Matches each subscription's counters of update attempts and their outcomes. */
-export const UPDATE_COUNTERS_FILTER = "\\.(update_(attempt|success|rejected|failure)|init_fetch_timeout)$";
+export const UPDATE_COUNTERS_FILTER =
+  "\\.(update_(attempt|success|rejected|failure)|init_fetch_timeout|config_(reload|fail)|ssl_context_update_by_sds)$";
 
 const UPDATE_TIME_SUFFIX = ".update_time";
 
@@ -57,6 +58,9 @@ export function parseSubscriptions(
   gauges: ReadonlyMap<string, number>,
   counters: ReadonlyMap<string, number>,
 ): readonly Subscription[] {
+  // Envoy counts the use of a new secret for each TLS context, without naming the secret.
+  const tlsUpdates = [...counters].filter(([name]) => name.endsWith(".ssl_context_update_by_sds"))
+    .reduce((sum, [, count]) => sum + count, 0);
   return [...gauges].filter(([name]) => name.endsWith(UPDATE_TIME_SUFFIX)).map(([gauge, updatedAtMs]) => {
     const name = gauge.slice(0, -UPDATE_TIME_SUFFIX.length);
     const [type, pattern] = TYPE_PATTERNS.find(([, pattern]) => pattern.test(name)) ?? ["other", /^(.*)$/];
@@ -64,13 +68,17 @@ export function parseSubscriptions(
     const [accepted, rejected] = [count("update_success"), count("update_rejected")];
     const outcomes = accepted + rejected + count("update_failure") + count("init_fetch_timeout");
     const aborted = Math.max(0, count("update_attempt") - outcomes);
+    const filterUpdates = count("config_reload") - count("config_fail");
+    const applied = type === "SDS" ? tlsUpdates : type === "ECDS" ? filterUpdates : 0;
     return {
       name,
       type,
       resource: pattern.exec(name)?.[1] ?? "",
       acceptedAtMs: updatedAtMs || undefined,
       // An accepted update that was not counted means that a stats matcher hides the counters.
-      updates: updatedAtMs > 0 && accepted === 0 ? undefined : { accepted, rejected, aborted },
+      updates: updatedAtMs > 0 && accepted === 0
+        ? undefined
+        : { accepted, rejected, aborted, ...(applied > 0 && { applied }) },
     };
   });
 }

@@ -15,6 +15,7 @@ import { peerEpochWithStandIn } from "../drain/stand_in.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { buildRejectionRecord } from "../envoys/rejections.ts";
+import type { RejectionRecord } from "../model/xds.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
 export function epochToPublish(phase: Phase): Epoch | undefined {
@@ -75,8 +76,6 @@ export function publishEpochToPeers(b: StepBuilder): void {
   const isPredecessorOverdue = number > 0 &&
     b.nowMs - epoch.liveAtMs >= predecessorDrainTimeoutMs(b.settings, epoch.plan);
   const slot = buildSlotEntryForOwnerFile(b, epoch);
-  const known = lastKnownResources(b.state, epoch);
-  const isStatic = known !== undefined && (known.last.subscriptions ?? known.last.controlPlaneConnected) === undefined;
   b.addEffects({
     kind: "publish",
     epoch: number,
@@ -87,10 +86,18 @@ export function publishEpochToPeers(b: StepBuilder): void {
     standsInFor,
     endsNow,
     ...(isPredecessorOverdue && { isPredecessorOverdue }),
-    xds: isStatic ? undefined : buildRejectionRecord(known?.last.subscriptions ?? [], known?.rejections ?? []),
+    xds: buildXdsEntryForOwnerFile(b.state, epoch),
     slot,
   });
   b.setTimer("heartbeat", HEARTBEAT_MS);
+}
+
+function buildXdsEntryForOwnerFile(state: State, epoch: Epoch): RejectionRecord | undefined {
+  const known = lastKnownResources(state, epoch);
+  const { subscriptions, controlPlaneConnected } = known?.last ?? {};
+  if (known !== undefined && subscriptions === undefined && controlPlaneConnected === undefined) return undefined;
+  const record = buildRejectionRecord(subscriptions ?? [], known?.rejections ?? []);
+  return isAwaitingTakeover(state) ? { ...record, isStopping: true } : record;
 }
 
 function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | undefined {

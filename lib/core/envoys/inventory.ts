@@ -111,7 +111,15 @@ export function subscriptionsAboutToTimeOut(predecessor: Inventory, successor: I
 /** Returns the xDS subscriptions for which the predecessor has received a response but the successor has not. */
 export function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
   const key = ({ type, resource }: Subscription) => `${type} ${resource}`;
-  const had = new Set(predecessor.subscriptions?.filter((one) => one.acceptedAtMs !== undefined).map(key));
-  const pending = (successor.subscriptions ?? []).filter((one) => one.acceptedAtMs === undefined);
-  return pending.filter((one) => had.has(key(one))).map(({ name }) => name);
+  const previous = new Map(predecessor.subscriptions?.map((one) => [key(one), one]));
+  return (successor.subscriptions ?? []).filter((one) => {
+    const before = previous.get(key(one));
+    if (before === undefined || one.acceptedAtMs !== undefined) return false;
+    return before.acceptedAtMs !== undefined || (isPartlyLoaded(before) && !isPartlyLoaded(one));
+  }).map(({ name }) => name);
+}
+
+/** Envoy loads the valid listeners and clusters of an update that it counts as rejected (1.38 to 1.40). */
+function isPartlyLoaded({ type, updates }: Subscription): boolean {
+  return (type === "LDS" || type === "CDS") && (updates?.rejected ?? 0) > 0;
 }

@@ -31,7 +31,7 @@ export function updateRejections(
   const previousByName = new Map(before.map((one) => [one.name, one]));
   const standingByName = new Map(standing.map((one) => [one.subscription, one]));
   const rejectedTypes = new Set(subscriptions.filter(({ name }) => standingByName.has(name)).map(({ type }) => type));
-  const changes = subscriptions.map((now) => {
+  const changes = subscriptions.filter((one) => !one.hasAcceptedCurrentFile).map((now) => {
     const previous = previousByName.get(now.name);
     const growth = counterGrowth(now, previous);
     const earlier = standingByName.get(now.name);
@@ -64,21 +64,23 @@ export function findInheritedCounts(
 }
 
 function counterGrowth({ updates = NO_UPDATES }: Subscription, previous: Subscription | undefined): UpdateCounts {
-  const { accepted, rejected, aborted } = previous?.updates ?? NO_UPDATES;
+  const { accepted, rejected, aborted, applied = 0 } = previous?.updates ?? NO_UPDATES;
   return {
     accepted: updates.accepted - accepted,
     rejected: updates.rejected - rejected,
     aborted: updates.aborted - aborted,
+    applied: (updates.applied ?? 0) - applied,
   };
 }
 
 /** @param wasRejected Whether a rejection of this type of resource stood after the previous poll. */
 function weighEvidence(now: Subscription, growth: UpdateCounts, hasAccepted: boolean, wasRejected: boolean): number {
+  // Envoy loads the valid listeners of a rejected update, so it can have some without ever having accepted one.
+  if (hasRejectedLoadedResource(now) && (growth.rejected > 0 || !wasRejected || now.updates === undefined)) {
+    return EVIDENCE.ownResource;
+  }
   // Without an older version, this epoch has nothing that a successor would lack.
-  if (now.acceptedAtMs === undefined) return EVIDENCE.none;
-  const isReported = now.rejectedNames !== undefined;
-  if (isReported && (growth.rejected > 0 || !wasRejected || now.updates === undefined)) return EVIDENCE.ownResource;
-  if (growth.rejected <= 0) return EVIDENCE.none;
+  if (now.acceptedAtMs === undefined || growth.rejected <= 0) return EVIDENCE.none;
   // `acceptedAtMs` is never inherited. If it stayed while the counter grew, the draining predecessor counted these.
   if (!hasAccepted && growth.accepted > 0) return EVIDENCE.none;
   if (now.isDelta || growth.aborted > 0) return EVIDENCE.ownResource;
@@ -88,9 +90,22 @@ function weighEvidence(now: Subscription, growth: UpdateCounts, hasAccepted: boo
   return wasRejected || now.type === "LDS" ? EVIDENCE.none : EVIDENCE.orderUnknown;
 }
 
+function hasRejectedLoadedResource({ rejectedNames = [] }: Subscription): boolean {
+  return rejectedNames.length > 0;
+}
+
 function recordRejection(now: Subscription, growth: UpdateCounts, earlier: Rejection | undefined): Rejection {
   const { name: subscription, acceptedAtMs, why } = now;
-  return { subscription, acceptedAtMs, why: why ?? earlier?.why, suspects: findSuspects(now, growth, earlier) };
+  // If `applied` changed too, a valid update came as well or the invalid one failed so early that a revert changes
+  // nothing. Waiting for it to grow could then take for ever.
+  const applied = growth.applied === 0 ? now.updates?.applied : undefined;
+  return {
+    subscription,
+    acceptedAtMs,
+    applied,
+    why: why ?? earlier?.why,
+    suspects: findSuspects(now, growth, earlier),
+  };
 }
 
 function findSuspects(now: Subscription, growth: UpdateCounts, earlier: Rejection | undefined): Suspects | undefined {
@@ -108,11 +123,13 @@ function findSuspects(now: Subscription, growth: UpdateCounts, earlier: Rejectio
 
 /** Returns what remains of a rejection after the updates that Envoy has accepted since, or undefined if it is over. */
 function applyAcceptedUpdates(rejection: Rejection, now: Subscription): Rejection | undefined {
-  const { acceptedAtMs, versions, isDelta, updates, rejectedNames } = now;
-  const hasAccepted = acceptedAtMs !== rejection.acceptedAtMs;
+  const { acceptedAtMs, versions, isDelta, updates } = now;
+  const isOnlyResent = rejection.applied !== undefined && (updates?.applied ?? 0) <= rejection.applied;
+  const hasAccepted = acceptedAtMs !== rejection.acceptedAtMs && !isOnlyResent;
   if (!isDelta) {
-    // Without counters, a revert shows only in that Envoy no longer reports the error.
-    return hasAccepted || (updates === undefined && rejectedNames === undefined) ? undefined : rejection;
+    // Without counters, or next to a resource that stays invalid, a revert shows only in Envoy's list of errors.
+    const reliesOnErrors = updates === undefined || acceptedAtMs === undefined;
+    return hasAccepted || (reliesOnErrors && !hasRejectedLoadedResource(now)) ? undefined : rejection;
   }
   const { suspects } = rejection;
   if (!hasAccepted || versions === undefined || suspects === undefined) return rejection;
@@ -130,8 +147,11 @@ export function buildRejectionRecord(
   subscriptions: readonly Subscription[],
   rejections: readonly Rejection[],
 ): RejectionRecord {
-  const counts = subscriptions.filter(hasRejectedAndAccepted).map(({ updates = NO_UPDATES }) => updates.rejected);
-  return { rejections, rejectedUpdates: counts.reduce((sum, count) => sum + count, 0) };
+  return { rejections, rejectedUpdates: sumRejectedUpdates(subscriptions) };
+}
+
+function sumRejectedUpdates(subscriptions: readonly Subscription[]): number {
+  return subscriptions.filter(hasRejectedAndAccepted).reduce((sum, { updates }) => sum + (updates?.rejected ?? 0), 0);
 }
 
 function hasRejectedAndAccepted({ acceptedAtMs, updates = NO_UPDATES }: Subscription): boolean {
@@ -149,11 +169,12 @@ export function findPeerRejections(
   subscriptions: readonly Subscription[] | undefined,
   published: RejectionRecord | undefined,
 ): readonly Rejection[] {
+  if (published?.isStopping) return [];
   const recorded = published?.rejections ?? [];
   if (subscriptions === undefined) return recorded;
   const standing = updateRejections(subscriptions, subscriptions, recorded);
-  if (standing.length > 0 || published === undefined) return standing;
-  const isOutOfDate = buildRejectionRecord(subscriptions, []).rejectedUpdates > published.rejectedUpdates;
+  if (standing.length > 0 || published?.rejectedUpdates === undefined) return standing;
+  const isOutOfDate = sumRejectedUpdates(subscriptions) > published.rejectedUpdates;
   return isOutOfDate ? subscriptions.filter(hasRejectedAndAccepted).map(({ name }) => ({ subscription: name })) : [];
 }
 

@@ -188,7 +188,10 @@ function handleControlPlaneWait(
     const why = rejectionRefusal(phase.from.number, known.rejections, "`epochd restart --force`");
     return failBeforeSpawn(b, phase, why, step.plan);
   }
-  const isDisconnected = event.inventory?.controlPlaneConnected === false;
+  // If the query failed although the admin endpoint works, the state of the control plane is unknown. Query again.
+  const isUnknown = event.inventory === undefined && known?.last.subscriptions !== undefined &&
+    phase.health.kind === "answering";
+  const isDisconnected = isUnknown || event.inventory?.controlPlaneConnected === false;
   if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, known?.last);
   if (b.state.pending?.force === true) {
     // Fail now, so that the queued forced handoff does not wait for this one.

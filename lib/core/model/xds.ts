@@ -18,13 +18,18 @@ export interface Subscription {
   readonly acceptedAtMs?: number;
   /** Absent if a `stats_matcher` hides the counters. */
   readonly updates?: UpdateCounts;
+  /** Set if the subscription reads a file, and Envoy has accepted an update since that file last changed. */
+  readonly hasAcceptedCurrentFile?: true;
   /** Set if the subscription covers many resources and each update carries only the changed ones (delta xDS). */
   readonly isDelta?: true;
   /** For a delta subscription that has rejected an update: the loaded resources. Absent if they are unknown. */
   readonly versions?: ResourceVersions;
-  /** The resources that were rejected in the latest update. Envoy reports them for listeners only. */
+  /**
+   * The loaded resources whose latest update was rejected. Envoy reports them for listeners only. Empty if it rejected
+   * only resources that it has never loaded.
+   */
   readonly rejectedNames?: readonly string[];
-  /** Envoy's error message for the first of `rejectedNames`. */
+  /** Envoy's error message for the first rejected listener. */
   readonly why?: string;
   /**
    * For a starting Envoy: the time left until it serves without this resource, and its whole `initial_fetch_timeout`.
@@ -39,6 +44,11 @@ export interface UpdateCounts {
   readonly rejected: number;
   /** Update attempts without a counted outcome. With delta xDS, this grows only where the invalid resource belongs. */
   readonly aborted: number;
+  /**
+   * For ECDS and SDS: a counter that grows when new content takes effect. Envoy counts an invalid filter or certificate
+   * as accepted when it is sent a second time (1.38.3 and 1.40.0).
+   */
+  readonly applied?: number;
 }
 
 /** Maps resource names to an opaque value that changes whenever Envoy loads different content. */
@@ -51,6 +61,8 @@ export interface Rejection {
   /** The subscription's `acceptedAtMs` when this record was last updated. */
   readonly acceptedAtMs?: number;
   readonly why?: string;
+  /** If set, the rejection stands until the subscription's `applied` counter exceeds this value. */
+  readonly applied?: number;
   /** For a delta subscription: which resources may be the rejected ones. Absent if its resources are unknown. */
   readonly suspects?: Suspects;
 }
@@ -67,6 +79,11 @@ export interface Suspects {
 /** What a supervisor publishes about its epoch's rejected updates, because only it has the history of the counters. */
 export interface RejectionRecord {
   readonly rejections: readonly Rejection[];
-  /** The sum of the rejection counters at its last poll. A higher sum means that the record is out of date. */
-  readonly rejectedUpdates: number;
+  /**
+   * The sum of the rejection counters at its last poll. A higher sum means that a newer record will follow. Absent if
+   * the supervisor has died, so that none will.
+   */
+  readonly rejectedUpdates?: number;
+  /** Set if the supervisor is shutting down. Its epoch's older resources are then lost anyway. */
+  readonly isStopping?: boolean;
 }

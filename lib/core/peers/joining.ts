@@ -312,9 +312,14 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   const epoch = epochToJoin(seen, decision) ?? 0;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   // Without a record, the peer's epoch is known to be static, or was not started by epochd.
-  const published = owner?.epoch === epoch ? owner.xds : undefined;
-  const mayUseXds = published !== undefined || (owner?.epoch !== epoch && epochNumberSourceFor(decision) === "admin");
-  if (step.controlPlane === "unasked" && mayUseXds) {
+  const record = owner?.epoch === epoch ? owner.xds : undefined;
+  const orphan = seen.launches?.orphans.find((one) => one.epoch % 3 === epoch % 3);
+  const published = record && orphan ? { rejections: record.rejections } : record;
+  // Do not delay the join by querying a silent admin endpoint: that Envoy may be blocked on a dead parent.
+  const needsXdsCheck = epochNumberSourceFor(decision) === "admin"
+    ? published !== undefined || owner?.epoch !== epoch
+    : (published?.rejections.length ?? 0) > 0;
+  if (step.controlPlane === "unasked" && needsXdsCheck) {
     const admin = owner?.admin ?? plan.admin;
     const nextStep = {
       kind: "awaiting_control_plane",
@@ -328,7 +333,6 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
     b.setPhase({ ...phase, step: nextStep });
     return queryPeerControlPlane(b, phase.attempt, nextStep);
   }
-  const orphan = seen.launches?.orphans.find((one) => one.epoch % 3 === epoch % 3);
   if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {
     return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   }
@@ -355,10 +359,7 @@ function onPeerInventory(
 ): void {
   const { takeover } = phase;
   const isForced = takeover?.handoff.force === true;
-  // If the pod's other container is shutting down, its older resources are lost anyway.
-  const rejections = isForced || takeover?.isPeerStopping
-    ? []
-    : findPeerRejections(inventory?.subscriptions, step.published);
+  const rejections = isForced ? [] : findPeerRejections(inventory?.subscriptions, step.published);
   if (rejections.length === 0) {
     return continueJoinIfPeerHasControlPlane(b, phase, step, isForced || inventory?.controlPlaneConnected !== false);
   }
@@ -366,7 +367,11 @@ function onPeerInventory(
     const why = rejectionRefusal(step.epoch, rejections, "`epochd takeover --force`");
     return failJoin(b, phase, 4, why.detail, why);
   }
-  const why = rejectionRefusal(step.epoch, rejections, "`epochd restart --force` on the supervisor of that epoch");
+  const why = rejectionRefusal(
+    step.epoch,
+    rejections,
+    "`epochd restart --force` on the supervisor of that epoch, or stop that Envoy",
+  );
   const { rejectedSinceMs = b.nowMs } = phase;
   const timeoutMs = b.settings.controlPlaneWaitMs;
   if (b.nowMs - rejectedSinceMs >= timeoutMs) return failJoin(b, phase, 4, `${why.name}: ${why.detail}`);

@@ -284,7 +284,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", listeners: "pair", clusters: "pair", lacks: "list" },
     message: (fact) => {
       const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters?.join(" to ") ?? "unknown"}`;
-      const missing = fact.lacks.length === 0 ? "" : `; no xDS response yet for ${fact.lacks.join(", ")}`;
+      const missing = fact.lacks.length === 0 ? "" : `; no accepted xDS response yet for ${fact.lacks.join(", ")}`;
       return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${missing}`;
     },
   },

@@ -45,6 +45,14 @@ Deno.test("an accepted and a rejected update in one poll count as a rejection, u
   assert.deepEqual(followPolls(rds(1, 0), rds(1, 40), rds(2, 55)), ["", "r", ""]);
 });
 
+Deno.test("a filter or secret that Envoy accepts only because it was sent again stays rejected", () => {
+  const ecds = (accepted: number, rejected: number, applied: number) =>
+    counted("ECDS", "e", [accepted, rejected], { updates: { accepted, rejected, aborted: 1, applied } });
+  const polls = [ecds(1, 0, 2), ecds(2, 1, 2), ecds(3, 1, 2), ecds(4, 2, 2), ecds(5, 2, 3)];
+  assert.deepEqual(followPolls(...polls), ["", "e", "e", "e", ""]);
+  assert.deepEqual(followPolls(ecds(1, 0, 2), ecds(1, 1, 1), ecds(2, 1, 1)), ["", "e", ""]);
+});
+
 Deno.test("counts inherited from the predecessor neither raise nor clear a rejection", () => {
   const own = { acceptedAtMs: 1 };
   assert.deepEqual(followPolls(rds(2, 1, own), rds(3, 2, own)), ["", ""]);
@@ -108,4 +116,17 @@ Deno.test("a peer's rejections are taken from its record and brought up to date"
   assert.deepEqual([find([rds(1, 1)], record), find([rds(2, 1)], record), find(undefined, record)], [1, 0, 1]);
   const clean = buildRejectionRecord([rds(2, 1)], []);
   assert.deepEqual([find([rds(2, 1)], clean), find([rds(2, 2)], clean)], [0, 1]);
+});
+
+Deno.test("a dead peer's record does not go out of date, and a stopping peer's does not count", () => {
+  const rejections = updateRejections([rds(1, 1)], [rds(1, 0)], []);
+  assert.equal(findPeerRejections([rds(1, 9)], { rejections }).length, 1);
+  assert.deepEqual(findPeerRejections([rds(2, 9)], { rejections }), []);
+  assert.deepEqual(findPeerRejections([rds(1, 1)], { rejections, rejectedUpdates: 1, isStopping: true }), []);
+});
+
+Deno.test("next to a listener that was never valid, only the rejection of a loaded listener counts", () => {
+  const lds = (rejected: number, rejectedNames: string[]) => counted("LDS", "l", [0, rejected], { rejectedNames });
+  assert.deepEqual(followPolls(lds(1, []), lds(2, ["a"]), lds(2, ["a"]), lds(3, [])), ["", "l", "l", ""]);
+  assert.deepEqual(followPolls({ ...lds(0, []), acceptedAtMs: 1, updates: undefined }), [""]);
 });

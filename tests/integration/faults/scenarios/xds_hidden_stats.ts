@@ -16,6 +16,7 @@ const REJECT_ALL = { reject_all: true };
 const MANAGERS_ONLY = {
   inclusion_list: { patterns: ["cluster_manager", "listener_manager", "server"].map((prefix) => ({ prefix })) },
 };
+const WITHOUT_REJECTIONS = { exclusion_list: { patterns: [{ suffix: ".update_rejected" }] } };
 const withMatcher = (stats_matcher: Json) => ({ change: (it: Json) => it.stats_config = { stats_matcher } });
 
 export const scenarios: readonly Scenario[] = [
@@ -57,6 +58,18 @@ export const scenarios: readonly Scenario[] = [
       return "killed before LIVE; the next epoch had all routes";
     },
   }]),
+  {
+    name: "a rejected listener stops a handoff if only its counter is hidden",
+    async run(context) {
+      const { fixture, xds, snapshot } = await startServingWithXds(context, {
+        bootstrap: withMatcher(WITHOUT_REJECTIONS),
+      });
+      xds.serve({ ...snapshot, broken: LDS });
+      await fixture.waitForEvent("update_rejected", undefined, 0);
+      assert.equal((await fixture.sighupAndWait("handoff_failed")).refusal, "resource_rejected");
+      return "refused (resource_rejected)";
+    },
+  },
   {
     name: "a handoff waits for the control plane if admin.allow_paths blocks /stats",
     async run(context) {

@@ -15,6 +15,7 @@ import type { XdsServer } from "../../../support/xds/server.ts";
 import { startServingWithXds } from "../../triggers/support/control_plane.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
+import { fetchStats } from "../../../support/envoy/admin.ts";
 
 /** Serves a snapshot and waits until Envoy has responded to the resources of one type. */
 async function serveAndAwaitReply(xds: XdsServer, snapshot: Snapshot, type: string): Promise<void> {
@@ -69,6 +70,11 @@ export const scenarios: readonly Scenario[] = [
       for (const [index, [broken, brokenName, message]] of BROKEN_RESOURCES.entries()) {
         await serveAndAwaitReply(xds, { ...snapshot, broken, brokenName }, broken);
         assert.match(await assertRestartRefused(fixture), message);
+        if (!isDelta) {
+          // Envoy acknowledges an invalid filter when it is sent a second time, without using it.
+          await serveAndAwaitReply(xds, { ...snapshot, broken, brokenName }, broken);
+          await assertRestartRefused(fixture);
+        }
         xds.serve(snapshot);
         await assertHandoffFollows(fixture, index + 1);
       }
@@ -147,6 +153,25 @@ export const scenarios: readonly Scenario[] = [
       // A refusal by the preflight's own check of the file is not retried.
       if (stderr.includes("resource_invalid")) fixture.epochd.signal("SIGHUP");
       await assertHandoffFollows(fixture, 1);
+      if (transport === "a file") {
+        // A correction within one poll: the counters alone do not show which update was last.
+        const countRejections = async () =>
+          (await fetchStats({ port: fixture.adminPort }, "update_rejected")).get("cluster.upstream.update_rejected") ??
+            0;
+        const [inherited, since] = [await countRejections(), Date.now()];
+        await until("Envoy has rejected the file", async () => {
+          serve("upstream.example", 80);
+          return await countRejections() > inherited;
+        });
+        serve("127.0.0.1", fixture.base.upstreamPort ?? 0);
+        await until(
+          "Envoy has accepted the file",
+          async () =>
+            ((await fetchStats({ port: fixture.adminPort }, "update_time")).get("cluster.upstream.update_time") ?? 0) >=
+              since,
+        );
+        assert.equal((await fixture.epochd.command("restart", "--wait")).code, 0);
+      }
       return "refused; the handoff ran after the valid update";
     },
   })),

@@ -25,6 +25,7 @@ Deno.test("a listener's version is that of its warming state, and a draining lis
     { name: "warming", active_state: at(1), warming_state: at(3) },
     { name: "rejected", active_state: at(2), error_state: { details: "x" } },
     { name: "draining" },
+    { name: "never loaded", error_state: { details: "x" } },
     { error_state: { details: "x" } },
   ];
   assert.deepEqual(parseDynamicListeners(dump), {
