@@ -112,7 +112,11 @@ Deno.test("the last error of an Envoy that exits before LIVE appears in restart 
   const { code, stderr } = await epochd.command("restart", "--wait=live");
   assert.equal(code, 1);
   const envoyError = `cannot bind '192.0.2.1:${change.extraListenPorts![0]}': Cannot assign requested address`;
-  assert.equal(stderr, `refused (child_died): epoch 1 exited before LIVE: exit code 1: ${envoyError}\n`);
+  const location = "(see line N, static_resources.listeners[1].address.socket_address.address)";
+  assert.equal(
+    stderr.replace(/line \d+/, "line N"),
+    `refused (child_died): epoch 1 exited before LIVE: exit code 1: ${envoyError} ${location}\n`,
+  );
   await until("the error also appears in Envoy's log", () => epochd.log.envoyLines.includes(envoyError));
   for (const command of ["status", "history"]) {
     const { stdout } = await epochd.command(command);

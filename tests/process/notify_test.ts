@@ -44,6 +44,7 @@ for (
       "STATUS names the new epoch",
       () => filterStatusMessages(peer.lines()).at(-1) === "STATUS=epoch 1 (Envoy 1.40.0) serving",
     );
+    fixture.envoy.setBehaviour({ validate: { code: 1, stderr: "yaml-cpp: end of sequence flow not found" } });
     Deno.writeTextFileSync(fixture.bootstrapPath, "nonsense: [");
     epochd.signal("SIGHUP");
     await until(

@@ -53,6 +53,7 @@ Deno.test("an invalid edit that is queued behind a drain is refused immediately"
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live");
   const good = Deno.readTextFileSync(fixture.bootstrapPath);
+  fixture.envoy.setBehaviour({ validate: { code: 1, stderr: "yaml-cpp: end of sequence flow not found" } });
   Deno.writeTextFileSync(fixture.bootstrapPath, "admin: {address: [\n");
   const dropped = await epochd.waitForEvent("trigger_dropped");
   assert.equal(dropped.refusal, "bootstrap_invalid");
@@ -61,6 +62,7 @@ Deno.test("an invalid edit that is queued behind a drain is refused immediately"
   assert.match(stdout, /refused .* ago: bootstrap_invalid/);
   assert.doesNotMatch(stdout, /waits|waited/);
   assert.deepEqual(findEvents(epochd, "handoff_began").length, 1);
+  fixture.envoy.setBehaviour({});
   Deno.writeTextFileSync(fixture.bootstrapPath, `${good}\n`);
   await epochd.waitForEvent("trigger_deferred");
 });

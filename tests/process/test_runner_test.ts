@@ -39,7 +39,7 @@ Deno.test("Debian packages are installed only with CI=true or --install-packages
   // The filter selects no test: only the preparation matters here.
   const args = ["tests/peers/promtool_test.ts", "--filter", "no such test"];
   const plain = await runTestRunnerWithBrokenTools("", ...args);
-  assert.match(plain.stdout, /MISSING chromium .*\n.*--install-packages/);
+  assert.match(plain.stdout, /MISSING .*chromium .*\n.*--install-packages/);
   assert.equal(plain.calledAptGet, false);
   for (
     const run of [

@@ -16,6 +16,7 @@ import { unbindableListenerOptions } from "../../support/envoy/unbindable.ts";
 import { pause, until, within } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createHostFixture } from "./host_fixture.ts";
+import { ARE_STATS_OFF } from "../../support/envoy/bootstrap.ts";
 
 const KILLS = 20;
 
@@ -50,7 +51,8 @@ Deno.test(`killing and restarting epochd ${KILLS} times fails no request and bre
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
+// Without statistics there are no counters to continue.
+Deno.test("Envoy's counters continue after epochd is killed and restarted", { ignore: ARE_STATS_OFF }, async () => {
   await using host = await createHostFixture();
   // Give epochd enough time to read the predecessor's counters on a busy machine.
   const options = { flags: ["--parent-shutdown-time", "15s"] };
