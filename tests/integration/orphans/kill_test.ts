@@ -51,28 +51,30 @@ Deno.test(`killing and restarting epochd ${KILLS} times fails no request and bre
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-// Without statistics there are no counters to continue.
-Deno.test("Envoy's counters continue after epochd is killed and restarted", { ignore: ARE_STATS_OFF }, async () => {
-  await using host = await createHostFixture();
-  // Give epochd enough time to read the predecessor's counters on a busy machine.
-  const options = { flags: ["--parent-shutdown-time", "15s"] };
-  let epochd = await host.startServing(options);
-  const sendRequests = async (times: number) => {
-    for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
-  };
-  const readRequestCounter = async () => {
-    const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/services/envoy/envoy/metrics" });
-    return parseExposition(body).get(REQUESTS);
-  };
-  await sendRequests(20);
-  assert.equal(await readRequestCounter(), 20);
-  for (const sent of [25, 30]) {
-    await epochd.kill();
-    await sendRequests(5);
-    epochd = await host.startServing(options);
-    assert.equal(await readRequestCounter(), sent);
-  }
-});
+// Without statistics there are no counters to continue, so the test exists only in the run that has them.
+if (!ARE_STATS_OFF) {
+  Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
+    await using host = await createHostFixture();
+    // Give epochd enough time to read the predecessor's counters on a busy machine.
+    const options = { flags: ["--parent-shutdown-time", "15s"] };
+    let epochd = await host.startServing(options);
+    const sendRequests = async (times: number) => {
+      for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
+    };
+    const readRequestCounter = async () => {
+      const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/services/envoy/envoy/metrics" });
+      return parseExposition(body).get(REQUESTS);
+    };
+    await sendRequests(20);
+    assert.equal(await readRequestCounter(), 20);
+    for (const sent of [25, 30]) {
+      await epochd.kill();
+      await sendRequests(5);
+      epochd = await host.startServing(options);
+      assert.equal(await readRequestCounter(), sent);
+    }
+  });
+}
 
 Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers exceed 2^31", async () => {
   await using host = await createHostFixture({}, freeLargeBaseId());
