@@ -145,6 +145,8 @@ export class InventoryReader {
       const states = await this.#readResourceStates(subscription);
       if (states === undefined) break;
       const afterMs = subscription.isDelta ? await this.#readAcceptedAtMs(name) : beforeMs;
+      // The gauge never returns to 0, so the query has failed.
+      if (afterMs === undefined && acceptedAtMs !== undefined) break;
       if (afterMs === beforeMs) {
         this.#resourceStates.set(name, { key: `${afterMs} ${updates.rejected}`, states });
         return { ...subscription, ...states, acceptedAtMs: afterMs };

@@ -97,7 +97,7 @@ function hasRejectedLoadedResource({ rejectedNames = [] }: Subscription): boolea
 function recordRejection(now: Subscription, growth: UpdateCounts, earlier: Rejection | undefined): Rejection {
   const { name: subscription, acceptedAtMs, why } = now;
   // If `applied` changed too, a valid update came as well or the invalid one failed so early that a revert changes
-  // nothing. Waiting for it to grow could then take for ever.
+  // nothing. In both cases it might never grow again.
   const applied = growth.applied === 0 ? now.updates?.applied : undefined;
   return {
     subscription,

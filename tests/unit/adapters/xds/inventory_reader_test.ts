@@ -71,3 +71,19 @@ Deno.test("every kind of subscription is found by its update_time gauge, also on
   const { subscriptions = [] } = await readInventory({ ...COUNTS, ...gauges }) ?? {};
   assert.deepEqual(Object.fromEntries(subscriptions.map((one) => [one.name, [one.type, one.resource]])), expected);
 });
+
+Deno.test("a failed query of a delta subscription's update time is not taken for an accepted update", async () => {
+  const bootstrap = { dynamic_resources: { ads_config: { api_type: "DELTA_GRPC" }, cds_config: { ads: {} } } };
+  const gauges = new Map(Object.entries({ ...COUNTS, "cluster_manager.cds.update_time": 7 }));
+  const counters = new Map(["success", "rejected"].map((name) => [`cluster_manager.cds.update_${name}`, 1]));
+  let queries = 0;
+  const inventory = await new InventoryReader({
+    fetchBody: (url) => Promise.resolve(JSON.stringify({ configs: url === XDS_SETTINGS_URL ? [{ bootstrap }] : [] })),
+    fetchGauges: () => Promise.resolve(queries++ === 0 ? gauges : undefined),
+    fetchUsedCounters: () => Promise.resolve(counters),
+  }).read();
+  assert.deepEqual(inventory?.subscriptions?.map(({ acceptedAtMs, versions }) => [acceptedAtMs, versions]), [[
+    7,
+    undefined,
+  ]]);
+});
