@@ -4,6 +4,7 @@
  * @module
  */
 
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { version } from "../../lib/base/version.ts";
 import { compile, distDir } from "../../tools/compile.ts";
@@ -23,11 +24,12 @@ const LIBRARY = "libgcc_s.so.1";
 
 /** Writes a copy of the compiled epochd with its version string patched to `OTHER_VERSION`, and returns `to`. */
 export async function copyEpochdWithPatchedVersion(to: string): Promise<string> {
-  const bytes = await Deno.readFile(join(distDir, "epochd"));
-  const [from, replacement] = [version, OTHER_VERSION].map((text) => new TextEncoder().encode(`version = "${text}";`));
-  const at = new TextDecoder("latin1").decode(bytes).indexOf(new TextDecoder().decode(from));
+  const bytes = await readFile(join(distDir, "epochd"));
+  // Search the bytes, and from the end, where the bundle is. Decoding 90 MB as text blocked this process, and with it
+  // the test's traffic, for over ten seconds on a busy machine.
+  const at = bytes.lastIndexOf(`version = "${version}";`);
   if (at < 0) throw new Error("the version string was not found in the executable");
-  bytes.set(replacement!, at);
+  bytes.write(`version = "${OTHER_VERSION}";`, at);
   await Deno.writeFile(to, bytes, { mode: 0o755 });
   return to;
 }
