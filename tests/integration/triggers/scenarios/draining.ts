@@ -73,10 +73,13 @@ export const scenarios: readonly Scenario[] = [
     name: "shutdown cuts endless HTTP and TCP connections at the drain time and logs how many",
     mayFail: ["broken_stream"],
     async run(context) {
+      // epochd logs the last count before the deadline. Without statistics it counts in /proc/net/tcp, which took over
+      // 2 s on a busy machine with the other tests' sockets in the table.
+      const drainTimeMs = 10_000;
       const tcpProxyPort = freePort();
       const fixture = await context.startServing({
-        drainTimeMs: 2_000,
-        parentShutdownTimeMs: 4_000,
+        drainTimeMs,
+        parentShutdownTimeMs: 2 * drainTimeMs,
         bootstrap: { tcpProxyPort },
       });
       const streams = await switchTrafficToLongLivedStreams(context, fixture);
@@ -89,7 +92,7 @@ export const scenarios: readonly Scenario[] = [
       await assertExitsWithZero(fixture);
       const ended = await fixture.waitForEvent("drain_ended", undefined, 0);
       assert.deepEqual([ended.why, ended.connections], ["time_over", 2]);
-      assert.ok(performance.now() - requestedMs >= 2_000, "epochd exited before the drain time");
+      assert.ok(performance.now() - requestedMs >= drainTimeMs, "epochd exited before the drain time");
       assert.equal((await stream.outcome).kind, "broken");
       return "2 connections cut at the drain time and logged";
     },
