@@ -36,9 +36,10 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
       ...["--on-crash", "restart", "--retry-limit", "0"],
     ],
   });
-  // Keep refilling the disk, because each rename frees the page of the file that it replaces.
-  const keepFull = setInterval(() => disk.fill(), 5);
-  stack.defer(() => clearInterval(keepFull));
+  // Pause epochd, so that it cannot create a file while the disk is being filled and free its page afterwards.
+  Deno.kill(epochd.pid, "SIGSTOP");
+  disk.fill();
+  Deno.kill(epochd.pid, "SIGCONT");
   await epochd.waitForEvent("publish_failed");
   Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
   const { problem } = await epochd.waitForEvent("launch_record_failed");
@@ -48,7 +49,6 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
 
   fixture.editBootstrap({ generation: "second" });
   assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
-  clearInterval(keepFull);
   disk.empty();
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
   assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);

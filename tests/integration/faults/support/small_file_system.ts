@@ -1,8 +1,10 @@
+import { readdirSync } from "node:fs";
 import { tempDir } from "../../../support/tempdir.ts";
 import type { ScenarioContext } from "./context.ts";
 
 export interface SmallFileSystem {
   readonly path: string;
+  /** Fills the file system. It stays full until `empty`, even if a file is then removed or replaced. */
   fill(): void;
   empty(): void;
 }
@@ -16,7 +18,17 @@ export function mountSmallFileSystem(context: Pick<ScenarioContext, "use">, size
   return {
     path,
     fill() {
-      using file = Deno.openSync(ballast, { create: true, append: true });
+      Deno.mkdirSync(ballast, { recursive: true });
+      // A second link keeps a file's pages in use when its name is removed.
+      for (const entry of readdirSync(path, { recursive: true, withFileTypes: true })) {
+        if (!entry.isFile() || entry.parentPath === ballast) continue;
+        try {
+          Deno.linkSync(`${entry.parentPath}/${entry.name}`, `${ballast}/${crypto.randomUUID()}`);
+        } catch (error) {
+          if (!(error instanceof Deno.errors.NotFound)) throw error;
+        }
+      }
+      using file = Deno.openSync(`${ballast}/zeros`, { create: true, append: true });
       const bytes = new Uint8Array(4096);
       try {
         while (file.writeSync(bytes) > 0);
@@ -24,7 +36,7 @@ export function mountSmallFileSystem(context: Pick<ScenarioContext, "use">, size
         // The write failed because the file system is now full.
       }
     },
-    empty: () => Deno.removeSync(ballast),
+    empty: () => Deno.removeSync(ballast, { recursive: true }),
   };
 }
 
