@@ -19,7 +19,7 @@ help:
 	@echo 'make release       build archives, packages, images and the chart for amd64 and arm64 in dist/release'
 	@echo 'make record-denort record the checksums of the Deno runtime after a change of the Deno version'
 	@echo 'make bench         measure the figures in the README'
-	@echo 'make soak          run a thousand handoffs under load, about 40 minutes; writes bench/soak.md'
+	@echo 'make soak          run a thousand handoffs back to back under load; writes bench/soak.md'
 	@echo 'make epochd-bench  count requests dropped across hot restarts, for epochd or another supervisor (ARGS=--help)'
 	@echo 'make faults        inject every fault scenario into a real Envoy under traffic'
 	@echo 'make fmt           format the code'

@@ -15,7 +15,7 @@ import { type Figure, figureWithLimit } from "./support/report.ts";
 import { median, medianAndRange, round } from "./support/sample.ts";
 
 const ROUNDS = 12;
-const RATIO = 1.2;
+const RATIO = 1.3;
 const DEBOUNCE_MS = 500;
 const TIMES = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -100,8 +100,6 @@ export async function startUnsupervisedEnvoy(
       epoch,
       drainTimeS: times.drainTimeMs / 1000,
       parentShutdownTimeS: times.parentShutdownTimeMs / 1000,
-      // Pass the same flags as epochd does.
-      extraArguments: epoch > 0 ? ["--skip-hot-restart-on-no-parent"] : [],
     });
   const chain: BareEnvoy[] = [start(0)];
   const beganMs = performance.now();

@@ -14,9 +14,10 @@ import { describeEnvironment, loadAverage } from "./support/environment.ts";
 import { benchmarkMetricsContinuity } from "./continuity.ts";
 import { benchmarkHandoffDuration } from "./handoffs.ts";
 import { benchmarkRestartsUnderLoad } from "./load.ts";
-import { runMeterBenchmark } from "./meter/figures.ts";
+import { runMeterBenchmark, runMeterWithDefaultTimes } from "./meter/figures.ts";
 import { validateOtherSupervisorCommand } from "./meter/peer_command.ts";
 import { benchmarkCrossPodHandoff } from "./pods.ts";
+import { benchmarkChangesInARow } from "./reloads.ts";
 import { type Figure, toMarkdown, writeReport } from "./support/report.ts";
 import { benchmarkHandoffWithManyConnections } from "./scale/connections.ts";
 import { benchmarkHandoffsByListenerCount } from "./scale/listeners.ts";
@@ -28,6 +29,7 @@ import { benchmarkStartupExitAndIdleCpu } from "./supervisor.ts";
 
 const PARTS = {
   handoffs: benchmarkHandoffDuration,
+  reloads: benchmarkChangesInARow,
   supervisor: benchmarkStartupExitAndIdleCpu,
   pods: benchmarkCrossPodHandoff,
   slots: benchmarkFailoverToStandbyContainer,
@@ -35,6 +37,7 @@ const PARTS = {
   continuity: benchmarkMetricsContinuity,
   scale: runScaleBenchmarks,
   meter: (progress: (text: string) => void) => runMeterBenchmark(progress, peer),
+  meter_defaults: runMeterWithDefaultTimes,
 };
 const isTerminal = Deno.stderr.isTerminal();
 

@@ -1,6 +1,6 @@
 /**
- * `make soak`: runs a thousand handoffs under load and checks for failures and resource leaks. Once started, it needs
- * neither a terminal nor the source tree.
+ * `make soak`: runs a thousand handoffs back to back under load, and checks for failures and resource leaks. Once
+ * started, it needs neither a terminal nor the source tree.
  *
  * @module
  */
@@ -44,11 +44,13 @@ async function runSoakTest(options: SoakOptions, interrupted: Promise<string>): 
   const { output, ...runOptions } = options;
   const [handoffs, samples]: [HandoffRecord[], Sample[]] = [[], []];
   const warnings: Record<string, number> = {};
-  await using fixture = await createSoakFixture(options.untilEmpty);
+  await using fixture = await createSoakFixture();
   const { epochd } = fixture;
   const compiled = (await runEpochd(["--version"], fixture.program)).stdout.trim();
   const startedMs = performance.now();
-  epochd.log.onEvent(({ event, level }) => {
+  const drainedMsBySuccessor = new Map<unknown, number>();
+  epochd.log.onEvent(({ event, level, to, drainedMs }) => {
+    if (event === "handoff_done") drainedMsBySuccessor.set(to, Number(drainedMs));
     if (level === "warn" || level === "error") warnings[event] = (warnings[event] ?? 0) + 1;
   });
   await using load = startLoad(fixture.listenPort, options.requestsPerSecond);
@@ -58,7 +60,7 @@ async function runSoakTest(options: SoakOptions, interrupted: Promise<string>): 
     envoyVersions: ENVOY_VERSIONS,
     durationMs: Math.round(performance.now() - startedMs),
     load: load.report(),
-    handoffs,
+    handoffs: handoffs.map((one) => ({ ...one, drainedMs: drainedMsBySuccessor.get(one.epoch) })),
     samples,
     warnings,
     ...more,

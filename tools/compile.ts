@@ -1,5 +1,5 @@
 /**
- * Builds the executables (epochd, epochd-probe, epochd-launch, epochd-stand-in, epochd-operator), libgcc_s.so.1 and
+ * Builds the executables (epochd, epochd-probe, epochd-launch, epochd-relay, epochd-operator), libgcc_s.so.1 and
  * SHA256SUMS into dist/. Does nothing if the inputs are unchanged. `--arch arm64` cross-compiles into dist/arm64/.
  * epochd-probe-portable is the TypeScript version of the native probe, for systems where that one cannot run.
  *
@@ -14,7 +14,7 @@ import { formatManifest, type Manifest, manifestName, programFiles } from "../li
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
 import { buildLauncher } from "./native/launcher.ts";
 import { buildNativeProbe, zig } from "./native/probe.ts";
-import { buildStandInExecutable } from "./native/stand_in.ts";
+import { buildRelayExecutable } from "./native/relay.ts";
 import { OWN_PROCESSOR, parseCpuArchitecture, type Processor, PROCESSORS } from "./processor.ts";
 import { captureStdout, run } from "./run.ts";
 import { projectDir, toolsDir } from "./toolchain.ts";
@@ -33,13 +33,13 @@ const PROGRAMS = [
 ] as const;
 const NATIVE_PROBE = "epochd-probe";
 const NATIVE_LAUNCHER = "epochd-launch";
-const STAND_IN = "epochd-stand-in";
+const RELAY = "epochd-relay";
 const TOOLS = [
   "compile",
   "compile_toolchain",
   "native/launcher",
   "native/probe",
-  "native/stand_in",
+  "native/relay",
   "processor",
   "run",
 ].map((name) => `tools/${name}.ts`);
@@ -72,7 +72,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
     ...PROGRAMS.map((program) => program.executable),
     NATIVE_PROBE,
     NATIVE_LAUNCHER,
-    STAND_IN,
+    RELAY,
     LIBRARY,
     manifestName,
   ];
@@ -86,7 +86,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, built);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
   await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
-  await buildStandInExecutable(join(work, STAND_IN), `${processor}-linux-musl`);
+  await buildRelayExecutable(join(work, RELAY), `${processor}-linux-musl`);
   await Deno.copyFile(toolchain.library, join(work, LIBRARY));
   const digests = await Promise.all(programFiles.map(async (name) => [name, await sha256Of(join(work, name))]));
   await Deno.writeTextFile(join(work, manifestName), formatManifest(Object.fromEntries(digests) as Manifest));

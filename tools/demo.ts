@@ -15,7 +15,8 @@ import { startUpstream } from "../tests/support/traffic/upstream.ts";
 import { writeBootstrap } from "../tests/support/envoy/bootstrap.ts";
 
 const DRAIN_TIME_MS = 3_000;
-const PARENT_SHUTDOWN_TIME_MS = 6_000;
+/** An old epoch exits long before this, as soon as its last stream has ended. */
+const PARENT_SHUTDOWN_TIME_MS = 900_000;
 /** A 5 s streaming response that opens before a handoff and outlasts the drain time. */
 const STREAM = { chunks: 50, everyMs: 100 };
 

@@ -15,7 +15,7 @@ import { describeError } from "../lib/base/errors.ts";
 import { buildKubernetesOrSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
 import { zig } from "./native/probe.ts";
-import { ensureStandInExecutableBuilt } from "./native/stand_in.ts";
+import { ensureRelayExecutableBuilt } from "./native/relay.ts";
 import { captureStdout, runPython } from "./run.ts";
 import { runStaticChecks } from "./test/checks.ts";
 import { type FileOutcome, printSummary } from "./test/report.ts";
@@ -105,9 +105,9 @@ async function runSelectedTests(
     needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
     files.length > cpuBound.length && step("compile", compile),
   ]);
-  // An epochd that runs from source needs the epochd-stand-in helper program. Skip building it if the C compiler is
+  // An epochd that runs from source needs the epochd-relay helper program. Skip building it if the C compiler is
   // missing, since `make check` does not install one.
-  if (existsSync(zig)) await step("build epochd-stand-in", ensureStandInExecutableBuilt);
+  if (existsSync(zig)) await step("build epochd-relay", ensureRelayExecutableBuilt);
   const [failedChecks, first] = await Promise.all([
     plan.runsChecks ? runStaticChecks(print) : [],
     runTestFiles(cpuBound, PARALLEL_FILES, plan),

@@ -153,7 +153,8 @@ export async function scrapeMetricsAcrossHandoffs(options: RunOptions): Promise<
   };
 }
 
-function addStatsdSink(bootstrap: Json, port: number): void {
+/** Adds a statsd sink that sends over TCP, so that no line is lost. */
+export function addStatsdSink(bootstrap: Json, port: number): void {
   const address = { socket_address: { address: "127.0.0.1", port_value: port } };
   const endpoints = [{ lb_endpoints: [{ endpoint: { address } }] }];
   bootstrap.static_resources.clusters.push({

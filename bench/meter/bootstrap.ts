@@ -61,7 +61,7 @@ function findListener(listeners: readonly Json[], name: string): Json {
 }
 
 /** Builds a QUIC listener that reuses the given HTTP connection manager with the HTTP/3 codec. */
-function quicListener(port: number, { certPath, keyPath }: Certificate, http: Json): Json {
+export function quicListener(port: number, { certPath, keyPath }: Certificate, http: Json): Json {
   const certificate = { certificate_chain: { filename: certPath }, private_key: { filename: keyPath } };
   const transport = {
     "@type": `${API}.transport_sockets.quic.v3.QuicDownstreamTransport`,
@@ -79,7 +79,8 @@ function quicListener(port: number, { certPath, keyPath }: Certificate, http: Js
   };
 }
 
-function udpListener(port: number): Json {
+/** Builds a udp_proxy listener for the cluster `udp`. */
+export function udpListener(port: number): Json {
   const types = `${API}.filters.udp.udp_proxy.v3`;
   const route = { name: "route", typed_config: { "@type": `${types}.Route`, cluster: "udp" } };
   const proxy = {
@@ -94,7 +95,8 @@ function udpListener(port: number): Json {
   };
 }
 
-function staticLoopbackCluster(name: string, port: number): Json {
+/** Builds a cluster with one endpoint on 127.0.0.1. */
+export function staticLoopbackCluster(name: string, port: number): Json {
   return {
     name,
     type: "STATIC",
@@ -107,7 +109,8 @@ function staticLoopbackCluster(name: string, port: number): Json {
   };
 }
 
-function http2UpstreamProtocolOptions(): Json {
+/** Builds the `typed_extension_protocol_options` of a cluster that speaks HTTP/2. */
+export function http2UpstreamProtocolOptions(): Json {
   const options = { "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions" };
   return {
     "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {

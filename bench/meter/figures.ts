@@ -7,6 +7,7 @@ import { type Figure, figureWithLimit, type Part } from "../support/report.ts";
 import { meterMarkdown } from "./results/markdown.ts";
 import type { MeterReport, Scenario } from "./results/meter_report.ts";
 import { writeMeterReport } from "./main.ts";
+import { EPOCHD_DEFAULT_TIMES } from "./options.ts";
 import { runDropMeterScenarios } from "./run.ts";
 
 const NAMES: Readonly<Record<Scenario, string>> = {
@@ -28,16 +29,23 @@ export async function runMeterBenchmark(progress: (text: string) => void, peer?:
   return { figures: toDroppedRequestFigures(report), section: meterMarkdown(report, { level: 2, plots: "meter/" }) };
 }
 
-export function toDroppedRequestFigures({ scenarios }: MeterReport): Figure[] {
+/** Measures two restarts with epochd's default times, under which sessions outlast the drain time. */
+export async function runMeterWithDefaultTimes(progress: (text: string) => void): Promise<Figure[]> {
+  const options = { ...EPOCHD_DEFAULT_TIMES, scenarios: ["restart"], handoffs: 2 } as const;
+  return toDroppedRequestFigures(await runDropMeterScenarios(options, progress));
+}
+
+export function toDroppedRequestFigures({ scenarios, bounds }: MeterReport): Figure[] {
+  const settings = bounds.usesDefaultTimes ? " with the default settings" : "";
   // Only epochd has to meet a limit. Another supervisor's results appear in the tables only.
   return scenarios.filter(({ key }) => key === "epochd").map(({ scenario, rows, drops, marks, load, problem }) => {
     const changes = marks.filter(({ kind }) => kind !== "failed").length;
     const sent = rows.reduce((sum, row) => sum + row.sent, 0);
     return figureWithLimit({
-      name: `dropped in ${scenario === "stop" ? "" : `${changes} `}${NAMES[scenario]}, compiled`,
+      name: `dropped in ${scenario === "stop" ? "" : `${changes} `}${NAMES[scenario]}${settings}, compiled`,
       how:
         `of ${sent} requests, messages and streams from ${rows.length - 1} kinds of long-lived clients and a load of ` +
-        `${load.perSecond} requests/s; see the tables below`,
+        `${load.perSecond} requests/s${bounds.usesDefaultTimes ? "" : "; see the tables below"}`,
       unit: "drops",
       // A scenario that was aborted counts as failed.
       value: problem === undefined ? drops : Infinity,

@@ -64,8 +64,9 @@ async function main(): Promise<number> {
     return 2;
   }
   const { json } = options;
-  // By default, write the report only if all scenarios ran.
-  const out = options.out ?? (options.scenarios.length === SCENARIOS.length ? import.meta.dirname : undefined);
+  // By default, write the report only if all scenarios ran with the usual times.
+  const isFullRun = options.scenarios.length === SCENARIOS.length && !options.usesDefaultTimes;
+  const out = options.out ?? (isFullRun ? import.meta.dirname : undefined);
   const interrupted = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     Deno.addSignalListener(signal, () => interrupted.abort(signal));

@@ -4,6 +4,8 @@
  * @module
  */
 import { parseArgs } from "node:util";
+import { resolveParentShutdownTimes } from "../../lib/settings/service_config.ts";
+import { serviceSchema } from "../../lib/settings/service_schema.ts";
 import { ENVOY_VERSIONS, type EnvoyVersion, NEWEST_ENVOY } from "../../tests/support/envoy/envoys.ts";
 import type { Scenario } from "./results/meter_report.ts";
 import { PLACEHOLDERS, validateOtherSupervisorCommand } from "./peer_command.ts";
@@ -21,6 +23,8 @@ export interface MeterOptions {
   readonly requestsPerSecond: number;
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
+  /** Set with the values of {@link EPOCHD_DEFAULT_TIMES}. */
+  readonly usesDefaultTimes?: boolean;
   readonly program: "dist" | "source";
 }
 
@@ -41,6 +45,15 @@ export const DEFAULTS: MeterOptions = {
   program: "dist",
 };
 
+const defaultFields = serviceSchema.parse({ envoy_config: "envoy.yaml" });
+
+/** Runs epochd without flags for its times. The meter has UDP listeners, which shortens the parent shutdown time. */
+export const EPOCHD_DEFAULT_TIMES = {
+  drainTimeMs: defaultFields.drain_time,
+  parentShutdownTimeMs: resolveParentShutdownTimes(defaultFields).udpParentShutdownTimeMs,
+  usesDefaultTimes: true,
+} as const;
+
 export const USAGE = `epochd-bench [SCENARIO]... [FLAG]...
 
 Keeps twelve kinds of client connected while a supervisor restarts Envoy, and counts dropped requests.
@@ -54,6 +67,7 @@ scenarios (default: all): ${SCENARIOS.join(", ")}; roll is not run for --peer
   --parent-shutdown SECONDS  Envoy's parent shutdown time; must exceed the drain time (default ${
   DEFAULTS.parentShutdownTimeMs / 1000
 })
+  --default-times          use epochd's default drain time and parent shutdown time instead
   --peer COMMAND           also measure another supervisor that hot restarts on SIGHUP. COMMAND is a simple shell
                            command and may use {${PLACEHOLDERS.join("}, {")}}, also exported as
                            METER_ENVOY, METER_BOOTSTRAP, ...
@@ -73,6 +87,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
     "rate": text,
     "drain": text,
     "parent-shutdown": text,
+    "default-times": { type: "boolean" },
     "peer": text,
     "peer-only": { type: "boolean" },
     "program": text,
@@ -101,6 +116,9 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
   if (problem !== undefined) return { error: `--peer '${peer}': ${problem}, known are {${PLACEHOLDERS.join("}, {")}}` };
   const peerOnly = values["peer-only"] ?? false;
   if (peerOnly && peer === undefined) return { error: "--peer-only: requires --peer" };
+  if (values["default-times"] && (values.drain ?? values["parent-shutdown"]) !== undefined) {
+    return { error: "--default-times: cannot be combined with --drain or --parent-shutdown" };
+  }
   const numbers = {
     handoffs: parseIntegerFlag("handoffs", values.handoffs, DEFAULTS.handoffs, 1, 10_000),
     rolls: parseIntegerFlag("rolls", values.rolls, DEFAULTS.rolls, 1, 1_000),
@@ -133,6 +151,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine | { reado
     requestsPerSecond,
     drainTimeMs: 1000 * drainS,
     parentShutdownTimeMs: 1000 * parentShutdownS,
+    ...(values["default-times"] ? EPOCHD_DEFAULT_TIMES : {}),
     peer,
     out,
     json,

@@ -24,9 +24,9 @@ export async function runDropMeterScenarios(
 ): Promise<MeterReport> {
   const resolved = { ...DEFAULTS, ...options };
   const { scenarios, envoy, peer, peerOnly, handoffs, rolls, requestsPerSecond, program } = resolved;
-  const { drainTimeMs, parentShutdownTimeMs } = resolved;
+  const { drainTimeMs, parentShutdownTimeMs, usesDefaultTimes } = resolved;
   if (program === "dist" && !peerOnly) await compile();
-  const bounds = { drainTimeMs, parentShutdownTimeMs };
+  const bounds = { drainTimeMs, parentShutdownTimeMs, usesDefaultTimes };
   const each: ScenarioOptions = { envoy, handoffs, rolls, bounds, requestsPerSecond, program, over, progress };
   const subjects = [
     ...(peerOnly ? [] : [await epochdUnderTest(program)]),

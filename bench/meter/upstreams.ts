@@ -32,13 +32,16 @@ export async function startGrpcUpstream(port: number): Promise<AsyncDisposable> 
         const [count, everyMs] = [Number(decodeText(fields.get(1)?.[0])), Number(decodeText(fields.get(2)?.[0]))];
         stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
         stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));
+        const beganMs = performance.now();
         let sent = 0;
         const end = () => {
           clearInterval(timer);
           timers.delete(timer);
         };
         const send = () => {
-          stream.write(encodeFrame(encodeMessage({ 1: String(sent++) })));
+          // Send all messages that are due, so that a busy machine does not make the stream last longer.
+          const due = Math.min(count, 1 + (performance.now() - beganMs) / everyMs);
+          while (sent < due) stream.write(encodeFrame(encodeMessage({ 1: String(sent++) })));
           if (sent < count) return;
           end();
           stream.end();

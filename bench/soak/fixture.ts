@@ -11,10 +11,11 @@ import { type TempDir, tempDir } from "../../tests/support/tempdir.ts";
 import { startUpstream } from "../../tests/support/traffic/upstream.ts";
 import { distDir } from "../../tools/compile.ts";
 
-export const DRAIN_MS = 1_000;
-export const PARENT_SHUTDOWN_MS = 2_000;
-/** The parent shutdown time with `drain: until_empty`, where it is only an upper limit. */
-const UNTIL_EMPTY_PARENT_SHUTDOWN_MS = 900_000;
+const DRAIN_MS = 1_000;
+/** No epoch reaches its deadline: each exits when it is empty. */
+const PARENT_SHUTDOWN_MS = 900_000;
+/** High enough that no handoff waits for a drain, and no stream is cut to make room. */
+const MAX_DRAINING_EPOCHS = 100;
 
 export interface SoakFixture extends AsyncDisposable {
   readonly directory: TempDir;
@@ -32,7 +33,7 @@ export interface SoakFixture extends AsyncDisposable {
  * Starts epochd from private copies of all executables, so that a rebuild during the run cannot affect it. Envoy
  * versions are hard-linked from their copies to the Envoy path, which epochd sees as a new file each time.
  */
-export async function createSoakFixture(untilEmpty: boolean): Promise<SoakFixture> {
+export async function createSoakFixture(): Promise<SoakFixture> {
   await using opened = new AsyncDisposableStack();
   const directory = opened.use(tempDir());
   const programs = directory.at("bin");
@@ -65,8 +66,8 @@ export async function createSoakFixture(untilEmpty: boolean): Promise<SoakFixtur
     directory,
     program,
     drainTimeMs: DRAIN_MS,
-    parentShutdownTimeMs: untilEmpty ? UNTIL_EMPTY_PARENT_SHUTDOWN_MS : PARENT_SHUTDOWN_MS,
-    extraArguments: ["--watch-binary", "--debounce", "100ms", "--drain", untilEmpty ? "until_empty" : "full_time"],
+    parentShutdownTimeMs: PARENT_SHUTDOWN_MS,
+    extraArguments: ["--watch-binary", "--debounce", "100ms", "--max-draining-epochs", String(MAX_DRAINING_EPOCHS)],
     // Detach epochd from the terminal, so that Ctrl-C reaches only the soak test, which then stops it gracefully.
     detached: true,
   }));

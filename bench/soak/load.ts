@@ -8,16 +8,14 @@ import { LatencyHistogram, type LatencySummary } from "../../tests/support/traff
 import type { TrafficFailure } from "../../tests/support/traffic/meter.ts";
 import { startTraffic, type TrafficReport } from "../../tests/support/traffic/traffic.ts";
 import { pause } from "../../tests/support/until.ts";
-import { reasonToExcuseBrokenStream, reasonToExcuseFailedRequest } from "./exemptions.ts";
-import { DRAIN_MS, PARENT_SHUTDOWN_MS } from "./fixture.ts";
+import { reasonToExcuseFailedRequest } from "./exemptions.ts";
 import { monitorEventLoopStalls } from "./stall_monitor.ts";
 
-/** Stream length. Streams often span a handoff, but finish well before parent-shutdown-time would close them. */
+/** Stream length. Each stream spans several handoffs. */
 const STREAM = { chunks: 12, everyMs: 100 };
 const STREAMS = 3;
 /** Request timeout. It is long, so that a machine that stalls for several seconds does not cause failures. */
 const REQUEST_TIMEOUT_MS = 30_000;
-const TIMES = { drainMs: DRAIN_MS, parentShutdownMs: PARENT_SHUTDOWN_MS };
 const KEPT_FAILURES = 20;
 
 export interface LoadReport {
@@ -64,7 +62,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
       count(
         "requestsFailed",
         formatFailure(failure),
-        reasonToExcuseFailedRequest(failure, standstills.recentMs(), TIMES),
+        reasonToExcuseFailedRequest(failure, standstills.recentMs()),
       ),
   });
 
@@ -81,7 +79,7 @@ export function startLoad(port: number, requestsPerSecond: number): Load {
       if (outcome.kind !== "broken") continue;
       const lastedMs = performance.now() - openedMs;
       const text = `stream after ${Math.round(lastedMs)} ms: ${outcome.detail}`;
-      count("streamsBroken", text, reasonToExcuseBrokenStream(outcome.detail, lastedMs, TIMES));
+      count("streamsBroken", text, undefined);
       await pause(100);
     }
   };

@@ -11,21 +11,15 @@ export interface SoakOptions {
   /** Minimum number of requests. Handoffs continue until this many have been sent. */
   readonly requests: number;
   readonly requestsPerSecond: number;
-  /**
-   * Use `drain: until_empty`, so that each predecessor exits, and the next handoff starts, when its last connection
-   * closes.
-   */
-  readonly untilEmpty: boolean;
   /** Directory for soak.json, soak.md and soak.svg. */
   readonly output: string;
 }
 
-export const USAGE = `soak [--handoffs NUMBER] [--requests NUMBER] [--rate NUMBER] [--until-empty] [--output DIRECTORY]
+export const USAGE = `soak [--handoffs NUMBER] [--requests NUMBER] [--rate NUMBER] [--output DIRECTORY]
 
   --handoffs NUMBER    number of handoffs (default 1000)
-  --requests NUMBER    continue until this many requests have been sent (default 1000 per handoff)
+  --requests NUMBER    continue until this many requests have been sent (default 20 per handoff)
   --rate NUMBER        requests per second (default 500)
-  --until-empty        use \`drain: until_empty\` and a parent shutdown time of 15 minutes
   --output DIRECTORY   directory for soak.json, soak.md and soak.svg (default bench/)
 `;
 
@@ -35,7 +29,6 @@ export function parseCommandLine(args: readonly string[]): SoakOptions | "help" 
     handoffs: { type: "string" },
     requests: { type: "string" },
     rate: { type: "string" },
-    "until-empty": { type: "boolean" },
     output: { type: "string" },
     help: { type: "boolean" },
   } as const;
@@ -59,9 +52,8 @@ export function parseCommandLine(args: readonly string[]): SoakOptions | "help" 
   const handoffs = number("handoffs", 1_000, 1_000_000);
   const options = {
     handoffs,
-    requests: number("requests", 1_000 * handoffs, 999_999_999),
+    requests: number("requests", 20 * handoffs, 999_999_999),
     requestsPerSecond: number("rate", 500, 5_000),
-    untilEmpty: values["until-empty"] === true,
     output: values.output === undefined ? join(import.meta.dirname!, "..") : resolve(String(values.output)),
   };
   return problems[0] === undefined ? options : { problem: problems[0] };

@@ -38,11 +38,13 @@ export interface Soak {
 const KEPT_SAMPLES = 400;
 
 /** Returns the reasons why the soak test failed, or an empty list if it passed. */
-export function failureReasons({ load, handoffs, exit, partial }: Soak): string[] {
+export function failureReasons({ load, handoffs, exit, partial, warnings }: Soak): string[] {
+  const cuts = warnings.drain_cut ?? 0;
   const bad = handoffs.filter(({ outcome }) => outcome !== "done").length;
   return [
     ...(load.requestsFailed > 0 ? [`${load.requestsFailed} requests failed`] : []),
     ...(load.streamsBroken > 0 ? [`${load.streamsBroken} streams broke`] : []),
+    ...(cuts > 0 ? [`${cuts} draining epochs were cut`] : []),
     ...(bad > 0 ? [`${bad} handoffs failed or were lost`] : []),
     ...(partial === undefined && exit?.code !== 0 ? [`epochd exited with ${exit?.signal ?? exit?.code}`] : []),
     ...((exit?.envoysLeft ?? 0) > 0 ? [`${exit?.envoysLeft} Envoys were left behind`] : []),
@@ -115,9 +117,8 @@ export function toMarkdown(soak: Soak): string {
     "",
     `${done} handoffs of ${options.handoffs}, ${traffic.requests} requests of ${options.requests}, in ${minutes} minutes. ` +
     `${at.date}; ${at.cores} cores (${at.cpu}), ${at.memoryMb} MB, Linux ${at.kernel}, load ${at.load.join(" to ")}, ` +
-    `${at.scheduling} scheduling; compiled: ${at.compiled}; Envoy ${soak.envoyVersions.join(", ")}; drain 1 s, ${
-      options.untilEmpty ? "until empty" : "parent shutdown 2 s"
-    }. ` +
+    `${at.scheduling} scheduling; compiled: ${at.compiled}; Envoy ${soak.envoyVersions.join(", ")}; drain time 1 s; ` +
+    "each handoff is triggered as soon as the previous one is LIVE. " +
     "Written by `make soak`.",
     "",
     "| load | |",

@@ -41,7 +41,7 @@ export async function triggerHandoffAndAwaitOutcome(
   try {
     await fireTrigger(fixture, trigger, number);
     const ended = await Promise.race([
-      until("the handoff finishes", () => findHandoffEnd(eventsNamed, SOURCE[trigger]), {
+      until("the successor is LIVE", () => findHandoffEnd(eventsNamed, SOURCE[trigger]), {
         timeoutMs: HANDOFF_TIMEOUT_MS,
       }),
       fixture.epochd.exit.then(({ code, signal }) => {
@@ -60,7 +60,6 @@ export async function triggerHandoffAndAwaitOutcome(
       preflightMs: durationMs("preflight_passed", () => true),
       startMs: durationMs("epoch_live", ({ epoch }) => epoch === ended.to),
       liveMs: durationMs("handoff_live"),
-      drainedMs: Number(ended.drainedMs),
     };
   } catch (error) {
     return {
@@ -96,11 +95,11 @@ function relevantLogTail(lines: readonly string[]): string {
 }
 
 /**
- * Finds the log event that ends the first handoff from `source`. Automatic retries are separate handoffs and are
- * ignored.
+ * Finds the log event with which the first handoff from `source` becomes LIVE or fails. Automatic retries are separate
+ * handoffs and are ignored.
  */
 function findHandoffEnd(eventsNamed: (name: string) => LogEvent[], source: string): LogEvent | undefined {
   const began = eventsNamed("handoff_began").find((event) => event.source === source);
   if (began === undefined) return undefined;
-  return ["handoff_done", "handoff_failed"].flatMap(eventsNamed).find(({ handoff }) => handoff === began.handoff);
+  return ["handoff_live", "handoff_failed"].flatMap(eventsNamed).find(({ handoff }) => handoff === began.handoff);
 }

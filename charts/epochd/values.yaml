@@ -20,7 +20,7 @@ hotRestart:
   surge: false
   # Gives each pod two containers, envoy-a and envoy-b, of which one serves. The standby one can switch to a new image
   # and take over, without hostNetwork or hostPath, so an upgrade does not replace pods (see docs/kubernetes.md). Cannot
-  # be combined with crossPod. Changes the default of `settings.drain` to until_empty.
+  # be combined with crossPod.
   slots: false
   # Host directories shared by the pods on a node. They default to /run/epochd/NAMESPACE-NAME and
   # /dev/shm/epochd/NAMESPACE-NAME. shmHostPath must be on a tmpfs. Use /dev/shm itself to hand over to or from another
@@ -35,9 +35,15 @@ hotRestart:
 settings:
   # Avoid 0, which other Envoys on the node (Cilium's, for example) use.
   base_id: 1
-  drain_time: 10s
-  parent_shutdown_time: 15s
+  # Above 15s, Envoy 1.40 resets WebSockets.
+  drain_time: 15s
+  # An old epoch exits when it is empty, or else after this time. The default is the longest that fits into
+  # terminationGracePeriodSeconds, up to 15m. With crossPod it is drain_time + 5 s, because a surge rollout waits for the
+  # drain on every node.
+  # parent_shutdown_time: 54s
+  max_draining_epochs: 3
 
+# Raise this to let long streams survive a hot restart. A pod still stops within drain_time.
 terminationGracePeriodSeconds: 60
 
 envoy:
@@ -125,9 +131,9 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# A hot restart runs two Envoys for up to parent_shutdown_time, so allow memory for both plus 70 MB for epochd. There is
-# no default limit, because one that is too low kills the pod during a handoff. With hotRestart.slots these resources
-# apply to each slot, and the standby slot uses 70 MB.
+# Allow memory for at least two Envoys plus 70 MB for epochd, and for one more Envoy for each further epoch that is to
+# drain at the same time (settings.max_draining_epochs). There is no default limit, because one that is too low kills
+# the pod during a handoff. With hotRestart.slots these resources apply to each slot, and an idle standby uses 70 MB.
 resources:
   requests: { cpu: 100m, memory: 256Mi }
 

@@ -41,8 +41,6 @@
 - { op: remove, path: /spec/template/spec/containers/1/lifecycle }
 - { op: remove, path: /spec/template/spec/containers/0/lifecycle }
 - { op: add, path: /spec/template/spec/containers/1/env/-, value: { name: EPOCHD_ON_STOP, value: drain } }
-# A rollback must wait for the other slot's old epoch to exit, so let it exit after its last connection (at most 45 s).
-- { op: add, path: /spec/template/spec/containers/1/env/-, value: { name: EPOCHD_DRAIN, value: until_empty } }
 # Move the readiness probe, which checks a pod port, to the shutdown manager. On a slot it would take the pod out of its
 # Service whenever that slot changes images.
 - op: move

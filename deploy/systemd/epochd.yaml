@@ -8,9 +8,6 @@ services:
     state_dir: /var/lib/epochd/state
     # Required for `epochd upgrade`, which hands over to a new epochd process on this host.
     cross_pod: true
-    # The old Envoy exits when its last connection closes, or after parent_shutdown_time (45s). This cannot be combined
-    # with `on_supervisor_death: serve`.
-    drain: until_empty
     # Leaves the default base ID 0 free for another Envoy on this host.
     base_id: 1
 api:

@@ -59,6 +59,8 @@ export interface ApiOptions {
 export interface RunningApi {
   /** Applies the API settings that can change at runtime, which are the client certificate roles. */
   updateClientCertificateRoles(config: RunConfig): void;
+  /** Closes or reopens the TCP and metrics listeners, whose ports a peer needs. Calls must not overlap. */
+  setTcpListening(isListening: boolean): Promise<void>;
   /**
    * Stops listening immediately, then closes streams and waiting requests, allowing a short time for their final
    * responses.
@@ -99,18 +101,30 @@ export async function startApi(
   };
   const socket = await listenOnSocket(path, log, onConnection, takeover);
   if ("problem" in socket) log({ kind: "api_failed", path, problem: socket.problem });
-  const { config } = configuration.running;
   const bounds = { ...limits, connections };
-  const remote = await startTcpListenerIfConfigured(config, bounds, dispatch, log);
-  const metrics = config.metricsListen === undefined
-    ? undefined
-    : (await import("./listeners/metrics_listener.ts")).listenForMetrics(config.metricsListen, telemetry, bounds, log);
+  const startTcpListeners = async () => {
+    const { config } = configuration.running;
+    const remote = await startTcpListenerIfConfigured(config, bounds, dispatch, log);
+    const { metricsListen } = config;
+    const metrics = metricsListen === undefined
+      ? undefined
+      : (await import("./listeners/metrics_listener.ts")).listenForMetrics(metricsListen, telemetry, bounds, log);
+    const close = async () => {
+      remote?.close();
+      await Promise.all([remote?.gate.close(), metrics?.close()]);
+    };
+    return { credentials: remote?.credentials, close };
+  };
+  let tcp: Awaited<ReturnType<typeof startTcpListeners>> | undefined = await startTcpListeners();
   return {
-    updateClientCertificateRoles: (config) => remote?.credentials.setRoleRules(config.apiClientRoles),
+    updateClientCertificateRoles: (config) => tcp?.credentials?.setRoleRules(config.apiClientRoles),
+    async setTcpListening(isListening) {
+      if (!isListening) await tcp?.close();
+      tcp = isListening ? tcp ?? await startTcpListeners() : undefined;
+    },
     async close() {
       if (!("problem" in socket)) socket.close();
-      remote?.close();
-      await Promise.all([local.close(), remote?.gate.close(), metrics?.close()]);
+      await Promise.all([local.close(), tcp?.close()]);
       denials.logSuppressedCountsAndReset();
     },
   };

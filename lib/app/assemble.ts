@@ -10,7 +10,7 @@ import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
 import { AdminAddressFiles, getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
-import { queryActiveAndDrainingConnections, readPredecessorConnections } from "../adapters/envoy/connection_count.ts";
+import { queryActiveAndDrainingConnections } from "../adapters/envoy/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
 import { ApprovalFile } from "../adapters/gate/approval_file.ts";
 import { FleetLock } from "../adapters/gate/fleet_lock.ts";
@@ -19,8 +19,6 @@ import { BinaryDigests, fingerprintExecutable } from "../adapters/files/binary_d
 import type { EpochFlags } from "../adapters/envoy/argv.ts";
 import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
-import { IdlePredecessorDetector } from "../adapters/metrics/idle_predecessor.ts";
-import { StaleConnectionCounter } from "../adapters/metrics/stale_count.ts";
 import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
 import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.ts";
@@ -30,21 +28,21 @@ import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
-import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { RefusedBootstrapsFile } from "../adapters/files/refused_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
-import { NativeStandIns } from "../adapters/processes/stand_in_process.ts";
 import { LastMessages } from "../adapters/reasons/last_messages.ts";
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
-import { SocketNames } from "../adapters/envoy/socket_names.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
 import { preloadEnv, writeLibrary } from "../native/preload/preload.ts";
 import { launcherPath } from "../native/launch/launcher.ts";
-import { standInExecutablePath } from "../native/stand_in/location.ts";
-import { chooseHotRestartSockets, type ServiceConfig } from "../settings/service_config.ts";
+import { relayExecutablePath } from "../native/relay/location.ts";
+import { EpochDirectories } from "../adapters/relay/epoch_directories.ts";
+import { Relays } from "../adapters/relay/relays.ts";
+import type { DrainingStatus } from "../core/status/status.ts";
+import type { ServiceConfig } from "../settings/service_config.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/telemetry_source.ts";
 import type { ServicePorts } from "../runtime/service/effect_runner.ts";
@@ -67,16 +65,10 @@ export interface ServiceAdapters {
   isBaseIdInUse(): Promise<boolean>;
   /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
   preflightForBinary(executable: string): Preflight;
-  /**
-   * Counts the connections of the serving Envoy and of its draining predecessor. `hasParent` is true until the serving
-   * Envoy has sent the hot restart terminate request to its parent.
-   */
-  countConnections(epoch: Epoch, hasParent: boolean, predecessor?: Epoch): Promise<ConnectionCount | undefined>;
+  /** Counts the connections of the serving Envoy and of the draining ones. */
+  countConnections(epoch: Epoch, draining: readonly DrainingStatus[]): Promise<ConnectionCount | undefined>;
   readonly stats: EnvoyStats;
-  readonly staleCount: StaleConnectionCounter;
   readonly envoyMetrics: EnvoyMetrics;
-  /** Called at the start of a handoff with the serving epoch, which drains if the handoff succeeds. */
-  onHandoffStart(epoch: Epoch): void;
   /**
    * Finishes hashing the binaries that are held open and closes them, so that a deleted binary frees its disk space.
    */
@@ -125,16 +117,13 @@ export function createServiceAdapters(
   // Settings copied from another supervisor's Envoy when hot restarting from it. They override the configured ones.
   let adopted: Parameters<ServicePorts["adopt"]>[0] = {};
   const concurrency = () => adopted.concurrency ?? chosenConcurrency;
-  const parentShutdownTimeMs = (settings: ServiceConfig) =>
-    Math.min(settings.parentShutdownTimeMs, adopted.parentShutdownTimeMs ?? Infinity);
   const binaries = new BinaryDigests();
-  const socketPath = getSocketPathPrefix(config.stateDir);
-  const segment = new SharedMemory(config.baseId, { socketPath });
-  const sockets = new SocketNames({
-    baseId: config.baseId,
-    stateDir: config.stateDir,
-    kind: chooseHotRestartSockets(config),
-    isShared: config.crossPod,
+  const segment = new SharedMemory(config.baseId, { stateDir: config.stateDir });
+  const relays = new Relays({
+    directories: new EpochDirectories(config.stateDir, config.baseId),
+    program: relayExecutablePath,
+    awaitsCarryOver: (epoch) => envoyMetrics.awaitsCarryOver(epoch),
+    onFailure: (epoch, problem) => emit({ kind: "relay_failed", baseId: config.baseId, epoch, problem }),
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
   // No part of a bootstrap that came through a pipe may reach the state directory, which may be on a disk.
@@ -157,7 +146,7 @@ export function createServiceAdapters(
       baseId: settings.baseId,
       concurrency: concurrency(),
       drainTimeMs: settings.drainTimeMs,
-      parentShutdownTimeMs: parentShutdownTimeMs(settings),
+      parentShutdownTimeMs: settings.parentShutdownTimeMs,
       userArgs: settings.envoyArgs,
     });
     const preflight = new EnvoyPreflight({
@@ -224,8 +213,6 @@ export function createServiceAdapters(
     file: new CounterOffsetsFile(config.stateDir),
     problem: (problem) => emit({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
   });
-  const idle = new IdlePredecessorDetector(holder);
-  const staleCount = new StaleConnectionCounter(holder);
   const starter = launches && withDirectSpawnFallback(
     new Launcher(launcherPath(), launches),
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
@@ -234,24 +221,18 @@ export function createServiceAdapters(
     getFlags: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
     restoreBootstrap: (path) => snapshots.rewriteIfMissingOrModified(path),
-    sockets,
+    relays,
     starter,
     environment: (epoch) => ({
       ...(launches === undefined ? orphans.getSupervisorTagEnv() : {}),
-      ...preloadEnv(preloadLibrary(), {
-        lastMessage: lastMessages.removeOldFileAndGetPath(epoch),
-        // On a shared base ID, Envoy gets SIGKILL instead of SIGTERM when this supervisor dies, so that its exit does
-        // not bring down another supervisor's Envoy.
-        followsSupervisor: config.crossPod && launches === undefined,
-      }),
+      ...preloadEnv(preloadLibrary(), lastMessages.removeOldFileAndGetPath(epoch)),
     }),
     lastMessage: (epoch, plan, exit) => lastMessages.consumeExitReason(epoch, plan, exit),
     adminFiles,
   });
   const admin = new EnvoyAdmin({
     holder,
-    // Keep the admin timeout short. If the new Envoy is blocked on a suspended (SIGSTOP) parent, the first timeout
-    // makes epochd resume that parent, which must happen before the new Envoy is considered hung.
+    // Keep the admin timeout short, so that the watchdog gets several chances within its own.
     timeoutMs: 1_000,
     restricted: new RestrictedAdminIdentity(adminFiles, segment),
     onPathBlocked: (path) =>
@@ -264,27 +245,19 @@ export function createServiceAdapters(
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
   const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, snapshotFleetBootstrap);
   const refused = new RefusedBootstrapsFile(config.stateDir);
-  const standIns = new NativeStandIns(
-    config.baseId,
-    standInExecutablePath,
-    (epoch) => sockets.getSuccessorSocketPath(epoch),
-    () => config.onSupervisorDeath === "serve",
-  );
   const pods = config.crossPod
     ? new SharedPodState({
       stateDir: config.stateDir,
       baseId: config.baseId,
       admin,
       readNewestAdmin: () => adminFiles.readNewest()?.admin,
-      sockets: (baseId) => readHotRestartSockets(baseId, { path: socketPath }),
+      listEpochs: (reportedEpoch) => relays.listEpochs(reportedEpoch),
       launches,
       self: () => ({
         ...self,
         concurrency: concurrency(),
         baseId: config.baseId,
         drainTimeMs: config.drainTimeMs,
-        parentShutdownTimeMs: parentShutdownTimeMs(config),
-        gracePeriodMs: config.gracePeriodMs,
         uid: Deno.uid() ?? -1,
       }),
     })
@@ -303,9 +276,7 @@ export function createServiceAdapters(
       stats,
       preflight,
       segment,
-      standIns,
-      inspectPredecessor: (predecessor, successor, hasClosedListeners) =>
-        readPredecessorConnections(stats, predecessor, successor, hasClosedListeners, idle, staleCount),
+      draining: relays,
       marker,
       gate,
       refused,
@@ -318,23 +289,10 @@ export function createServiceAdapters(
     binaryStore: slots,
     isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
-    countConnections: async ({ number, plan, pid }, hasParent, predecessor) => {
-      const stale = hasParent
-        ? await staleCount.countExitedGrandparentConnections((parent) => parent.number === number - 1)
-        : 0;
-      const draining = predecessor && { admin: predecessor.plan.admin, pid: predecessor.pid };
-      return await queryActiveAndDrainingConnections(stats, { admin: plan.admin, pid }, draining, stale);
-    },
+    countConnections: ({ plan: { admin }, pid }, draining) =>
+      queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
     stats,
-    staleCount,
     envoyMetrics,
-    onHandoffStart: (epoch) => {
-      // Record the old Envoy's connection counts, to end its drain early if it stays idle. If this fails, the new
-      // Envoy's next stats flush provides the count.
-      if (config.drain !== "until_empty") return;
-      stats.hasCompleteConnectionStats({ admin: epoch.plan.admin, pid: epoch.pid })
-        .then((isComplete) => isComplete ? idle.recordConnectionBaseline(epoch) : undefined).catch(() => {});
-    },
     closeBinaries: () => binaries.hashPendingBinaries(),
     shownDigest: (digest) => binaries.getSha256IfHashed(digest),
     createWatcher: (subject) =>

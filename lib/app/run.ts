@@ -9,7 +9,11 @@ import { checkSocketCanBeCreated } from "../api/listeners/socket_path.ts";
 import type { RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
-import { createPredecessorAliveCheck } from "../adapters/peers/successor_supervisor.ts";
+import {
+  findRunningPredecessor,
+  signalPredecessors,
+  waitForPredecessorsToExit,
+} from "../adapters/peers/predecessor_supervisors.ts";
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
 import { readBootId } from "../adapters/processes/proc_stat.ts";
 import type { ChosenBaseId } from "../cli/run_options.ts";
@@ -29,8 +33,9 @@ import { Supervisor } from "../runtime/supervisor.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
 import { watchAndReloadConfigFile } from "./config_watch.ts";
 import { Services } from "./services.ts";
+import { Supersession } from "./supersession.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
-import { createSelfUpgradeController } from "./upgrade_wiring.ts";
+import { createSelfUpgradeController, isAwaitingHandover } from "./upgrade_wiring.ts";
 import { describeError } from "../base/errors.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
@@ -41,6 +46,17 @@ const FLUSH_TIMEOUT_MS = 1_000;
  * another pod's Envoy to take over from.
  */
 const API_WAIT_MS = 1_000;
+
+/** Time that an old supervisor gets at a stop, after its `drain_time`, to kill its epochs and exit. */
+const PREDECESSOR_EXIT_MARGIN_MS = 15_000;
+
+/** The events after which this supervisor may have become superseded, or may serve again. */
+const SUPERSESSION_FACTS: ReadonlySet<string> = new Set([
+  "superseded",
+  "upgrade_taken_over",
+  "successor_vanished",
+  "epoch_spawned",
+]);
 
 type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
 
@@ -104,8 +120,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
     log.supervisor({ kind: "bug", problem: `${where}: ${what}` });
   };
-  const predecessorLives = createPredecessorAliveCheck();
-  const succeeds = predecessorLives !== undefined;
+  const succeeds = findRunningPredecessor() !== undefined;
   const supervisor = new Supervisor({
     version,
     pid: Deno.pid,
@@ -137,6 +152,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     control: supervisor,
     pid: Deno.pid,
     droppedLogLines: () => log.countDroppedLines(),
+    relayFailures: (name) => runningServices.countRelayFailures(name),
     getStateDir: (name) => runningServices.getStateDir(name),
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.scrapeEnvoyMetrics(name, request),
@@ -144,14 +160,13 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     onTraceError: (problem) => log.supervisor({ kind: "traces_failed", problem }),
     otel: readOtelSettings((name) => Deno.env.get(name)),
   });
-  let useApi: (config: RunConfig) => void = () => {};
   const configuration = new Configuration({
     loaded,
     runningServices,
     history: new ConfigHistory(Object.values(config.services)[0]!.stateDir),
     log: (fact) => log.supervisor(fact),
     applyLogConfig: (next) => log.configure(toLogOptions(next)),
-    applyApiConfig: (next) => useApi(next),
+    applyApiConfig: (next): void => supersession.api?.updateClientCertificateRoles(next),
     isStopping: () => supervisor.status().stopping,
   }, serializeConfig(loaded.fields));
   const upgrade = createSelfUpgradeController(
@@ -162,54 +177,81 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     (fact) => log.supervisor(fact),
   );
   log.listeners.add((fact) => isStreamed(fact) && supervisor.publish(fact));
-  const manager = connectToSystemd(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), predecessorLives);
+  const isMain = () => !upgrade.isHandedOver && !isAwaitingHandover(config.apiSocket);
+  const manager = connectToSystemd(supervisor, () => upgrade.status, (fact) => log.supervisor(fact), isMain);
   if (manager !== undefined) {
     supervisor.subscribe(manager.observe);
     log.listeners.add((fact) => manager.onSupervisorFact(fact));
   }
+  // The supervisors that upgrades have replaced may still be draining, and systemd signals only the main process.
+  let arePredecessorsStopping = false;
+  const stopPredecessors = () => {
+    if (!isMain()) return;
+    arePredecessorsStopping = true;
+    signalPredecessors("SIGTERM");
+  };
+  const reopenAllLogs = () => {
+    reopenLog();
+    if (isMain()) signalPredecessors("SIGUSR1");
+  };
   const stop = (source: string) => {
+    stopPredecessors();
     upgrade.forwardStopToNewSupervisor();
     supervisor.stop(source);
   };
   const reload = () => {
-    if (config.configPath === undefined) return supervisor.hotRestartAll("signal");
+    if (config.configPath === undefined || supervisor.isSuperseded) return supervisor.hotRestartAll("signal");
     configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" }).catch((error) =>
       bug("reload on SIGHUP", error)
     );
   };
   // Install the handlers before the first epoch, or an early signal would kill epochd and Envoy. Never remove them, or
   // a late signal would change the exit code.
-  installSignalHandlers(createSignalHandlers(supervisor, reload, stop, log, reopenLog));
+  installSignalHandlers(createSignalHandlers(supervisor, reload, stop, log, reopenAllLogs));
   const apiTakeover = waitUntilAllLiveIfBaseIdShared(supervisor, config);
+  const { configPath } = config;
+  const supersession = new Supersession({
+    supervisor,
+    upgrade,
+    serviceWatches: runningServices,
+    startApi: () =>
+      serveApi(supervisor, configuration, observatory, runningServices.binaries, upgrade, log, apiTakeover),
+    watchConfig: () =>
+      configPath === undefined || !loaded.watchesFile
+        ? () => {}
+        : watchAndReloadConfigFile(configPath, configuration, (fact) => log.supervisor(fact), bug),
+  });
+  const listServiceConfigs = () => Object.values(configuration.running.config.services);
+  const released = Promise.withResolvers<0>();
+  const onFact = ({ kind }: { readonly kind: string }) => {
+    if (SUPERSESSION_FACTS.has(kind)) supersession.update().catch((error) => bug(`handling ${kind}`, error));
+    // Epochs that outlive their supervisor need not keep it running: the new supervisor adopts them.
+    const canLeave = () => listServiceConfigs().every(({ onSupervisorDeath }) => onSupervisorDeath === "serve");
+    if (kind === "upgrade_handed_over" && canLeave()) released.resolve(0);
+  };
+  supervisor.subscribe(({ fact }) => onFact(fact));
+  log.listeners.add(onFact);
   const ended = supervisor.run();
   runningServices.startWatches();
   let hasStopped = false;
   const deferredStartup = waitForFirstSpawn(supervisor, ended).then(async () => {
-    if (hasStopped) return undefined;
-    const close = config.configPath === undefined || !loaded.watchesFile
-      ? undefined
-      : watchAndReloadConfigFile(config.configPath, configuration, (fact) => log.supervisor(fact), bug);
-    const api = await serveApi(
-      supervisor,
-      configuration,
-      observatory,
-      runningServices.binaries,
-      upgrade,
-      log,
-      apiTakeover,
-    );
-    useApi = (next) => api?.updateClientCertificateRoles(next);
+    if (hasStopped) return;
+    await supersession.start();
     await configuration.recordInitialConfig();
-    return { close: () => close?.(), api };
   });
   try {
-    const code = await ended;
+    const code = await Promise.race([ended, released.promise]);
     await upgrade.handOverOrTerminateSuccessor(supervisor.isFullyTakenOver);
+    // Envoy was asked to quit. After a failure, by contrast, an old supervisor serves again.
+    if (code === 0 && !arePredecessorsStopping && !supervisor.isSuperseded) stopPredecessors();
+    const drainTimeMs = Math.max(0, ...listServiceConfigs().map(({ drainTimeMs }) => drainTimeMs));
+    if (arePredecessorsStopping) await waitForPredecessorsToExit(drainTimeMs + PREDECESSOR_EXIT_MARGIN_MS);
     return code;
   } finally {
     hasStopped = true;
     const last = [
-      deferredStartup.then((begun) => (begun?.close(), begun?.api?.close())),
+      supersession.close(),
+      deferredStartup,
       runningServices.releaseWatchesAndReadyMarkers(),
       observatory.close(),
     ];

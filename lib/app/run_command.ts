@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { copyBootstrapIfPiped } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { removeDefaultPaths } from "../adapters/files/default_paths.ts";
-import { createPredecessorAliveCheck } from "../adapters/peers/successor_supervisor.ts";
+import { findRunningPredecessor } from "../adapters/peers/predecessor_supervisors.ts";
 import { resolveFromStartDirectory } from "../base/start_directory.ts";
 import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";
@@ -49,7 +49,7 @@ export async function replacePipeWithCopy<Flags extends FlagValues>(
   const variable = flagToEnvVarName("envoy-config");
   const path = flags["envoy-config"] ?? Deno.env.get(variable);
   if (typeof path !== "string" || path === "") return { kind: "ok", flags };
-  const isUpgradeSuccessor = createPredecessorAliveCheck() !== undefined;
+  const isUpgradeSuccessor = findRunningPredecessor() !== undefined;
   const copy = await copyBootstrapIfPiped(resolveFromStartDirectory(path), { isUpgradeSuccessor });
   switch (copy.kind) {
     case "not_a_pipe":

@@ -1,5 +1,6 @@
 import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrapes.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
+import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { type SlotSelection, watchSlotFile } from "../adapters/peers/slot_file.ts";
 import { createHiddenStatsLogger } from "../adapters/stats/hidden_stats_log.ts";
@@ -41,6 +42,9 @@ const NO_EPOCH: EnvoyScrape = { kind: "unavailable", problem: "no epoch is servi
 export class Services implements RunningServices {
   readonly #entries = new Map<string, ServiceEntry>();
   readonly #checks = new EnvoyChecks({ cacheSize: 1_024 });
+  readonly #relayFailures = new Map<string, number>();
+  /** The services whose serving epoch resets streams when it drains, with the drain time that was warned about. */
+  readonly #warnedDrainTimes = new Map<string, number>();
   readonly binaries: ServiceBinaries;
 
   constructor(
@@ -134,7 +138,7 @@ export class Services implements RunningServices {
    * binary shortly after LIVE, so that hashing does not delay the start.
    */
   #subscribeToEpochChanges(name: string, service: Service, adapters: ServiceAdapters): void {
-    const { closeBinaries, shownDigest, envoyMetrics, staleCount, onHandoffStart } = adapters;
+    const { closeBinaries, shownDigest, envoyMetrics } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
     const logHiddenStats = createHiddenStatsLogger(name, (fact) => log.supervisor(fact));
@@ -150,17 +154,15 @@ export class Services implements RunningServices {
       if (subject !== name) return;
       if (fact.kind === "ended") {
         envoyMetrics.close();
-        staleCount.close();
         return unsubscribe();
       }
       if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.loadPeerOffsetsAndConnect();
-      if (fact.kind === "handoff_began" && service.newest !== undefined) onHandoffStart(service.newest);
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.onEpochLive(service.newest);
         this.#entries.get(name)?.scrapes.onEpochLive();
-        staleCount.openAdminConnection(service.newest);
         void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
+        this.#warnIfDrainResetsStreams(name, service.newest);
       }
       supervisor.options.clock.after(HASH_AFTER_MS, () => {
         const digest = service.newest?.plan.binaryDigest;
@@ -172,6 +174,18 @@ export class Services implements RunningServices {
         });
       });
     });
+  }
+
+  /** Warns unless the previous epoch had the same problem. */
+  #warnIfDrainResetsStreams(service: string, { number, version, plan }: Epoch): void {
+    const { drainTimeMs = 0, bootstrapPath } = plan;
+    const envoyArgs = this.#entries.get(service)?.config.envoyArgs ?? [];
+    if (!resetsStreamsInDrain({ version, drainTimeMs, bootstrapPath, envoyArgs })) {
+      this.#warnedDrainTimes.delete(service);
+    } else if (this.#warnedDrainTimes.get(service) !== drainTimeMs) {
+      this.#warnedDrainTimes.set(service, drainTimeMs);
+      this.log.supervisor({ kind: "drain_resets_streams", service, epoch: number, drainTimeMs, fix: STREAM_RESET_FIX });
+    }
   }
 
   #onActiveContainerChange(name: string, service: Service, selection: SlotSelection): void {
@@ -186,13 +200,18 @@ export class Services implements RunningServices {
     for (const { watches } of this.#entries.values()) watches.start();
   }
 
+  /** Stops the file watches of every service. */
+  stopWatches(): void {
+    for (const { watches } of this.#entries.values()) watches.close();
+  }
+
   /**
    * Releases the file watches, fleet gates and binary stores at exit, and removes the readiness files. Does not stop
    * any Envoy.
    */
   async releaseWatchesAndReadyMarkers(): Promise<void> {
     const all = [...this.#entries.values()];
-    for (const { watches } of all) watches.close();
+    this.stopWatches();
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
     await Promise.all([
@@ -231,16 +250,20 @@ export class Services implements RunningServices {
     return (await entry.adapters.stats.queryConnections(newest.plan.admin, newest.pid))?.active;
   }
 
-  /** Returns the connection counts of the serving and the draining epoch, or undefined if they are unavailable. */
+  /** Returns the connection counts of the serving and the draining epochs, or undefined if they are unavailable. */
   async connectionCount(name: string): Promise<ConnectionCount | undefined> {
     const entry = this.#entries.get(name);
     if (entry === undefined) return undefined;
-    const { newest, hasParent, predecessor } = entry.service;
-    return newest && await entry.adapters.countConnections(newest, hasParent, predecessor);
+    const { newest } = entry.service;
+    return newest && await entry.adapters.countConnections(newest, entry.service.status().draining);
   }
 
   async scrapeEnvoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
     return await this.#entries.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
+  }
+
+  countRelayFailures(name: string): number {
+    return this.#relayFailures.get(name) ?? 0;
   }
 
   getStateDir(name: string): string | undefined {
@@ -289,7 +312,10 @@ export class Services implements RunningServices {
       config,
       this.#chooseConcurrency(config),
       self,
-      (fact) => this.log.supervisor(fact),
+      (fact) => {
+        if (fact.kind === "relay_failed") this.#relayFailures.set(name, this.countRelayFailures(name) + 1);
+        this.log.supervisor(fact);
+      },
       this.#checks,
     );
   }

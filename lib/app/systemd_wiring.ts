@@ -12,7 +12,7 @@ export function connectToSystemd(
   supervisor: Supervisor,
   getUpgradeStatus: () => UpgradeStatus | undefined,
   emit: (fact: SupervisorFact) => void,
-  isOldSupervisorRunning: (() => boolean) | undefined,
+  isMain: () => boolean,
 ): SystemdNotifier | undefined {
   const address = Deno.env.get("NOTIFY_SOCKET") ?? "";
   if (address === "") return undefined;
@@ -32,7 +32,7 @@ export function connectToSystemd(
     checkEventQueues: (seen) => supervisor.whenQueuesProcessed(seen),
     onError: problem,
     pid: Deno.pid,
-    isMain: () => isOldSupervisorRunning?.() !== true,
+    isMain,
     watchdogMs,
   });
 }

@@ -1,6 +1,8 @@
+import { existsSync } from "node:fs";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { checkExecutableAndReadVersion } from "../adapters/peers/epochd_check.ts";
 import { verifyEpochdSignature } from "../adapters/peers/epochd_signature.ts";
+import { findRunningPredecessor } from "../adapters/peers/predecessor_supervisors.ts";
 import { inspectUpgradeEnvironment, startSuccessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
 import { parseSocketLocation, supervisorSocketPath } from "../config/api_socket.ts";
 import { isInPod } from "../config/core_settings.ts";
@@ -16,6 +18,15 @@ import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const STATUS_TIMEOUT_MS = 2_000;
 
+/**
+ * Whether an upgrade started this supervisor and the old one is still the main process. The old supervisor removes its
+ * API socket when it has handed over.
+ */
+export function isAwaitingHandover(apiSocket: string): boolean {
+  const pid = findRunningPredecessor();
+  return pid !== undefined && existsSync(supervisorSocketPath(parseSocketLocation(apiSocket), pid, 0));
+}
+
 /** Creates the controller for `epochd upgrade`, connected to this process's services, configuration and API socket. */
 export function createSelfUpgradeController(
   supervisor: Supervisor,
@@ -30,7 +41,10 @@ export function createSelfUpgradeController(
     log: emit,
     status: () => supervisor.status(),
     services: () => running().services,
-    readEnvironment: () => inspectUpgradeEnvironment(isInPod()),
+    readEnvironment: async () => ({
+      ...await inspectUpgradeEnvironment(isInPod()),
+      isAwaitingHandover: isAwaitingHandover(running().apiSocket),
+    }),
     checkConfiguration: async () =>
       await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),

@@ -45,7 +45,7 @@ export function addConfigChangeOptions(command: Command, withPersist: boolean): 
 /** Converts a command's flags into the parameters of a configuration change request. */
 export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): ConfigChangeParams {
   return {
-    wait: wait === undefined ? "accepted" : wait === true ? "drained" : wait,
+    wait: wait === undefined ? "accepted" : wait === true ? "live" : wait,
     dryRun: dryRun === true,
     force: force === true,
     persist,
@@ -66,7 +66,7 @@ export function printConfigChangeResult(
 /** Returns the --wait option, with `text` as its help. */
 export function waitOption(
   text =
-    "wait until the new epoch is serving (live), the old epoch has exited (drained, the default), or the --verdict-window check is complete (verdict)",
+    "wait until the new epoch is serving (live, the default), the old epoch has exited (drained), or the --verdict-window check is complete (verdict)",
 ): Option {
   return new Option("--wait [UNTIL]", text).argParser(parseWaitTarget);
 }

@@ -78,7 +78,7 @@ export async function addCommands(
           all: options.all === true,
           reason: options.reason,
           service: options.service,
-          wait: options.wait === true ? "drained" : options.wait,
+          wait: options.wait === true ? "live" : options.wait,
         }, terminal),
       );
     });
@@ -88,9 +88,9 @@ export async function addCommands(
     (await import("./commands/takeover_command.ts")).defineTakeoverCommand(takeover, terminal, setExitCode);
   }
 
-  const drain = program.command("drain").description("terminate the draining epoch early");
-  if (isCommandNeeded("drain")) {
-    (await import("./commands/drain_command.ts")).defineDrainCommand(drain, terminal, setExitCode);
+  const terminate = program.command("terminate").description("terminate a draining epoch and close its connections");
+  if (isCommandNeeded("terminate")) {
+    (await import("./commands/terminate_command.ts")).defineTerminateCommand(terminate, terminal, setExitCode);
   }
 
   const reload = program.command("reload").description("reload epochd.yaml and hot restart every service");
@@ -164,11 +164,11 @@ no supervisor is running.`;
 const restartExamples = `
 Examples:
   epochd restart                  request a hot restart and return immediately
-  epochd restart --wait           wait until the old epoch has exited
-  epochd restart --wait=live      wait until the new epoch is serving
+  epochd restart --wait           wait until the new epoch is serving
+  epochd restart --wait=drained   wait until the old epoch has exited, which can take parent_shutdown_time
   epochd restart --wait=verdict   wait until the new epoch's error rate is checked (--verdict-window)
   epochd restart --service edge --json
-  epochd restart --all --wait     restart every service and wait until all old epochs have exited
+  epochd restart --all --wait     restart every service and wait until all new epochs are serving
   epochd restart --drained --dry-run    print how many connections a drained restart would close
 
 Exit codes: 0 success, 1 refused, a bad verdict or no supervisor, 2 usage error.`;

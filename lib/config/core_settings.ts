@@ -31,7 +31,6 @@ export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settin
       minRequests: config.verdictMinRequests,
       maxErrorRatio: config.verdictMaxErrorRatio.percent / 100,
       slowRequestMs: config.verdictSlowRequestMs,
-      interruptDrain: config.verdictInterruptDrain,
     },
     whenSuperseded: config.whenSuperseded ?? (inPod ? "wait" : "exit"),
     slot: slot === undefined ? undefined : { name: slot, failover: config.slotFailover === "on" },

@@ -10,16 +10,13 @@ import type { Settings } from "./model/settings.ts";
 import type { State } from "./model/state.ts";
 import { type PhaseChange, type Step, StepBuilder } from "./model/step_builder.ts";
 import { isEventStillRelevant } from "./envoys/stale_events.ts";
-import { killPredecessorAtDrainDeadline, onThirdGenerationOverdue, reapDrainingEnvoy } from "./drain/draining.ts";
 import {
-  beginForcedEndOfDrain,
-  onRemainingConnections,
-  onStandInFailed,
-  queryRemainingConnections,
-  terminatePredecessorOnceStandInIsReady,
-} from "./drain/emptying.ts";
-import { successorOfPredecessor } from "./envoys/running.ts";
-import { dropObsoletePeerEpoch, handlePeerEpochExitOrDrainTimeout } from "./drain/peer_epoch.ts";
+  cutDrainingEpoch,
+  findEpochToTerminate,
+  onDrainingEpochsObserved,
+  pollDrainingEpochs,
+  reapDrainingEpoch,
+} from "./drain/draining.ts";
 import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
@@ -30,10 +27,16 @@ import {
 } from "./probation/judgement.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
-import { enterHandingOver, enterSuperseded, handleHandingOver, handleSuperseded } from "./peers/handing_over.ts";
+import {
+  enterHandingOver,
+  enterSuperseded,
+  exitSupersededOnceDrained,
+  handleHandingOver,
+  handleSuperseded,
+} from "./peers/handing_over.ts";
 import { refreshReadyMarker, updateReadiness } from "./status/readiness.ts";
 import { beginFirstStart, handleEventInStartingPhase, handleRestartBackoff } from "./lifecycle/starting.ts";
-import { handleEventDuringHandoff, inferLiveFromParentExit } from "./handoff/replacing.ts";
+import { handleEventDuringHandoff } from "./handoff/replacing.ts";
 import { forwardPendingLogReopenSignal, handleServing } from "./serving/serving.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
@@ -50,17 +53,10 @@ import {
   releaseUnneededFleetLock,
 } from "./gate/gate.ts";
 import {
-  onStandInEvent,
-  onStandInTimer,
-  startStandInIfParentExitedEarly,
-  stopUnneededStandIn,
-} from "./drain/stand_in.ts";
-import {
+  continueShutdownOnceDrained,
   enterStopping,
   handleEventDuringShutdown,
-  onPredecessorExited,
   onStopRequested,
-  onThirdGenerationExited,
 } from "./lifecycle/shutdown.ts";
 import {
   doWatchedFilesMatchCurrentPlan,
@@ -80,17 +76,13 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // Cleanup comes first, because whatever is left over would block the next handoff. The first step must see the
   // `serving` phase, which `startQueuedHandoffIfUnblocked` may leave again in the same step.
   dropTakeoverRequestIfAlreadyServing,
-  // Forget a peer's draining epoch once it is obsolete, since it blocks handoffs.
-  dropObsoletePeerEpoch,
-  // The stand-in process that responds in place of a dead Envoy may hold the hot restart socket that the next epoch
-  // must bind.
-  stopUnneededStandIn,
+  exitSupersededOnceDrained,
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   commitOrRevertBinarySymlinks,
   // An error rate check that was just disabled must not start a rollback, or keep holding the fleet lock.
   closeObsoleteErrorRateCheck,
 
-  // The only step that can change the phase. All that follow must see the phase that it chose.
+  // The last step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoffIfUnblocked,
 
   // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
@@ -153,8 +145,12 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onSettingsChanged(b);
     case "stop":
       return onStopRequested(b, event.source);
-    case "finish_drain":
-      return beginForcedEndOfDrain(b);
+    case "terminate_requested": {
+      const found = findEpochToTerminate(b.state, event.epoch);
+      return "number" in found ? cutDrainingEpoch(b, found, "request") : undefined;
+    }
+    case "udp_listeners":
+      return b.set({ hasUdpListeners: event.isPresent });
     case "reopen_logs":
       return b.set({ reopenWanted: true });
     case "handoff_lock":
@@ -168,53 +164,24 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onLinksWritten(b);
     case "published":
       return onPeerFilesWriteResult(b, event.problem);
-    case "peers_observed":
-      handlePeerEpochExitOrDrainTimeout(b, event.sentAtMs, event.observation);
-      return dispatchToPhase(b, event);
     case "timer":
       return onTimer(b, event, event.name);
     case "child_exited":
-      return onChildExited(b, event);
-    case "held":
-      return onRemainingConnections(b, event);
+      if (!reapDrainingEpoch(b, event.attempt, event.exit)) return dispatchToPhase(b, event);
+      // Measure the memory again, which a handoff may be waiting for.
+      if (b.state.isMemoryShort) pollDrainingEpochs(b);
+      return continueShutdownOnceDrained(b);
+    case "draining_observed":
+      onDrainingEpochsObserved(b, event);
+      dispatchToPhase(b, event);
+      return continueShutdownOnceDrained(b);
     case "traffic":
       onTrafficSample(b, event);
       if (withdrawVerdictIfRollbackDidNotHelp(b)) recheckWatchedFiles(b);
       return issueVerdictIfDue(b);
-    case "stand_in_ready":
-      return terminatePredecessorOnceStandInIsReady(b);
-    case "stand_in_began":
-    case "stand_in_ended": {
-      const { standIn } = b.state.envoys;
-      onStandInEvent(b, event);
-      if (event.kind === "stand_in_ended") onStandInFailed(b, standIn, event.end);
-      return dispatchToPhase(b, event);
-    }
     default:
       return dispatchToPhase(b, event);
   }
-}
-
-/** Handles an Envoy's exit. Draining Envoys are reaped here in any phase; other exits go to the phase's handler. */
-function onChildExited(b: StepBuilder, event: Extract<Event, { kind: "child_exited" }>): void {
-  const { attempt, exit } = event;
-  inferLiveFromParentExit(b, attempt, exit);
-  const { predecessor } = b.state.envoys;
-  const role = reapDrainingEnvoy(b, attempt, exit);
-  if (role === undefined) return dispatchToPhase(b, event);
-  const { phase } = b.state;
-  if (role === "third_generation") return onThirdGenerationExited(b);
-  const successor = successorOfPredecessor(phase);
-  if (predecessor !== undefined && successor !== undefined) {
-    startStandInIfParentExitedEarly(
-      b,
-      predecessor.epoch.number,
-      successor.epoch,
-      exit,
-      successor.mayHaveTerminatedParent,
-    );
-  }
-  if (phase.kind === "stopping") return onPredecessorExited(b, phase);
 }
 
 function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
@@ -223,7 +190,6 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
     case "debounce_max":
       return onDebounceElapsed(b);
     case "jitter":
-    case "min_gap":
       return clearQueuedTriggersWaitReason(b);
     case "gate":
       return onGateBackoffElapsed(b);
@@ -237,16 +203,10 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
       return queueRetry(b);
     case "trial":
       return b.set({ trial: undefined });
-    case "predecessor":
-      return killPredecessorAtDrainDeadline(b);
-    case "third_generation":
-      return onThirdGenerationOverdue(b);
-    case "held":
-      return queryRemainingConnections(b);
+    case "drain_poll":
+      return pollDrainingEpochs(b);
     case "traffic":
       return queryTraffic(b);
-    case "stand_in":
-      return onStandInTimer(b);
     default:
       return dispatchToPhase(b, event);
   }
@@ -293,7 +253,7 @@ function enterPhase(b: StepBuilder, change: PhaseChange): void {
     case "stand_by":
       return enterStandingBy(b, change);
     case "supersede":
-      return enterSuperseded(b, change.epoch, change.exit, undefined, false);
+      return enterSuperseded(b, change);
   }
 }
 

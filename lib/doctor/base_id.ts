@@ -6,13 +6,9 @@
 
 import {
   findSocketOwnerPids,
-  getSocketFilePath,
-  getSocketPathPrefix,
   type HotRestartSocket,
   readHotRestartSockets,
 } from "../adapters/envoy/hot_restart_sockets.ts";
-import { filterBoundSocketFiles } from "../adapters/system/unix_socket_names.ts";
-import { chooseHotRestartSockets } from "../settings/service_config.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { describeError } from "../base/errors.ts";
 
@@ -22,18 +18,15 @@ export async function checkBaseId(
 ): Promise<CheckResult> {
   let sockets: readonly HotRestartSocket[];
   try {
-    sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, path: getSocketPathPrefix(stateDir) });
+    sockets = await readHotRestartSockets(baseId, { procDir: `${root}/proc`, stateDir });
   } catch (error) {
     return unknown(`cannot read /proc/net/unix: ${describeError(error)}`);
   }
-  const indexes = listHotRestartSocketIndexes(sockets);
-  const own = new Set((supervisor?.epochs ?? []).map(({ epoch }) => epoch % 3));
-  const otherIndexes = indexes.filter((socketIndex) => !own.has(socketIndex));
-  if (otherIndexes.length > 0) {
-    const pids = await findSocketOwnerPids(
-      sockets.filter(({ socketIndex }) => otherIndexes.includes(socketIndex)),
-      `${root}/proc`,
-    );
+  const ofPeers = (supervisor?.draining ?? []).filter(({ pid }) => pid === undefined).map(({ epoch }) => epoch);
+  const known = [...(supervisor?.epochs ?? []).map(({ epoch }) => epoch), ...ofPeers];
+  const others = sockets.filter(({ epoch }) => epoch === undefined || !known.includes(epoch));
+  if (others.length > 0) {
+    const pids = await findSocketOwnerPids(others, `${root}/proc`);
     const owner = pids.length > 0
       ? `process ${pids.map((pid) => describeProcess(root, pid)).join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
@@ -45,39 +38,21 @@ export async function checkBaseId(
     );
   }
   if (supervisor === undefined) return ok(`base id ${baseId} is free`);
-  const missing = supervisor.epochs.filter(({ role, epoch }) => role === "newest" && !indexes.includes(epoch % 3));
+  const missing = supervisor.epochs.filter(({ role, epoch }) =>
+    role === "newest" && !sockets.some((one) => one.epoch === epoch)
+  );
   if (missing.length > 0) {
     return fail(
       `epoch ${missing[0]!.epoch} is serving, but its hot restart sockets are not visible`,
       "run doctor in Envoy's network namespace; if it already is, Envoy was started without hot restart",
     );
   }
-  const epochs = supervisor.epochs.map(({ epoch }) => epoch).join(" and ");
-  return ok(`base id ${baseId} is held by this supervisor's epoch ${epochs}`);
-}
-
-/**
- * Reports whether the hot restart sockets are private files or abstract sockets, and warns if that differs from the
- * configuration.
- */
-export function checkHotRestartSocketKind({ config, serving }: CheckedService): CheckResult {
-  const { baseId, stateDir } = config;
-  const configured = chooseHotRestartSockets(config);
-  const actual = serving === undefined
-    ? configured
-    : filterBoundSocketFiles([getSocketFilePath(getSocketPathPrefix(stateDir), baseId, "parent", serving.epoch)])
-        .length > 0
-    ? "files"
-    : "abstract";
-  const found = actual === "files"
-    ? `socket files in ${stateDir}, not accessible to other users`
-    : "abstract sockets: any process in this network namespace can use them to terminate Envoy or take its listen sockets";
-  if (actual === configured) return ok(found);
-  const where = serving === undefined ? "" : `epoch ${serving.epoch} inherited `;
-  return warn(
-    `${where}${found}; configured: ${configured}`,
-    "run `epochd restart --drained` to switch; it closes the open connections",
-  );
+  const own = supervisor.epochs.map(({ epoch }) => epoch);
+  const holders = [
+    ...(own.length === 0 ? [] : [`this supervisor's epoch ${own.join(" and ")}`]),
+    ...(ofPeers.length === 0 ? [] : [`another supervisor's draining epoch ${ofPeers.join(" and ")}`]),
+  ];
+  return ok(`base id ${baseId} is ${holders.length === 0 ? "free" : `held by ${holders.join(", and by ")}`}`);
 }
 
 /** Checks that epochd and Envoy share a network namespace, which a hot restart requires. */
@@ -109,10 +84,6 @@ export function checkNetworkNamespace(
   }
   if (own !== theirs) return unknown(`doctor runs in network namespace ${own}, but epochd and Envoy are in ${theirs}`);
   return ok(`epochd and Envoy share network namespace ${own}`);
-}
-
-function listHotRestartSocketIndexes(sockets: readonly HotRestartSocket[]): readonly number[] {
-  return [...new Set(sockets.filter(({ udp }) => !udp).map(({ socketIndex }) => socketIndex))].sort();
 }
 
 function readNetworkNamespace(root: string, process: string): string | undefined {

@@ -7,10 +7,11 @@
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { readEnvoyVersion } from "../adapters/envoy/restricted_admin.ts";
 import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
+import { MAX_SAFE_DRAIN_TIME_MS, resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";
 import { formatDuration } from "../base/duration.ts";
-import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";
+import { extractEnvoyReleaseNumber, isEnvoyAtLeast } from "../core/model/epoch.ts";
 import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown, warn } from "./check.ts";
 import {
   asJsonObject,
@@ -40,9 +41,27 @@ export async function checkUdpListenersAndFetchTimeouts(
     ? undefined
     : serving?.identity?.version ?? await readEnvoyVersion(await resolveEnvoyBinary(config));
   return [
-    { check: "udp", ...checkUdpListeners(bootstraps, raw, version, config.parentShutdownTimeMs) },
+    { check: "udp", ...checkUdpListeners(bootstraps, raw, version, config.udpParentShutdownTimeMs) },
     { check: "control_plane", ...checkFetchTimeouts(bootstraps, config.liveTimeoutMs) },
   ];
+}
+
+/** Checks that neither the serving Envoy nor the next one would reset WebSocket streams with this `drain_time`. */
+export async function checkStreamsSurviveDrain({ config, serving }: CheckedService): Promise<CheckResult> {
+  const { drainTimeMs, envoyConfig: bootstrapPath, envoyArgs } = config;
+  const setting = `drain_time ${formatDuration(drainTimeMs)}`;
+  const survive = ok(`WebSocket and CONNECT streams survive ${setting}`);
+  if (drainTimeMs <= MAX_SAFE_DRAIN_TIME_MS) return survive;
+  const versions = [serving?.identity?.version, await readEnvoyVersion(await resolveEnvoyBinary(config))]
+    .filter((version) => version !== undefined);
+  if (versions.length === 0) {
+    return unknown(`Envoy 1.40 and later reset WebSocket streams with ${setting}, and the version is unknown`);
+  }
+  const affected = versions.find((version) => resetsStreamsInDrain({ version, drainTimeMs, bootstrapPath, envoyArgs }));
+  return affected === undefined ? survive : warn(
+    `Envoy ${extractEnvoyReleaseNumber(affected)} resets WebSocket and CONNECT streams in the last third of ${setting}`,
+    STREAM_RESET_FIX,
+  );
 }
 
 async function resolveEnvoyBinary(config: CheckedService["config"]): Promise<string> {
@@ -92,12 +111,13 @@ function checkUdpListeners(
     getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
   );
   const caveat = dynamic ? "; listeners from a control plane were not checked" : "";
+  const limit = `; only one epoch can drain, and it runs for ${formatDuration(parentShutdownTimeMs)}`;
   if (nonQuicListeners.length === 0) {
     const quic = listStaticListeners(bootstraps).filter(isUdpListener).length;
     return ok(
       quic === 0
         ? `no UDP listener${caveat}`
-        : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${caveat}`,
+        : `${quic} HTTP/3 listener${quic === 1 ? "" : "s"}, not interrupted by a handoff${limit}${caveat}`,
     );
   }
   const summary = `UDP without QUIC: ${nonQuicListeners.map(describeListener).join(", ")}`;
@@ -107,19 +127,15 @@ function checkUdpListeners(
     );
   }
   const shown = extractEnvoyReleaseNumber(version);
-  if (hasLosslessUdpHandoff(shown)) return ok(`${summary}: Envoy ${shown} serves it through a handoff${caveat}`);
+  if (isEnvoyAtLeast(shown, ...FIRST_LOSSLESS_UDP_VERSION)) {
+    return ok(`${summary}: Envoy ${shown} serves it through a handoff${limit}${caveat}`);
+  }
   return fail(
     `${summary}: with Envoy ${shown} as the predecessor, clients get no responses from LIVE until the predecessor exits (parent_shutdown_time ${
       formatDuration(parentShutdownTimeMs)
     })${caveat}`,
     "upgrade to Envoy 1.40 (the handoff to it still has the gap), or serve UDP from an Envoy that is not hot restarted",
   );
-}
-
-function hasLosslessUdpHandoff(version: string): boolean {
-  const [major = 0, minor = 0] = version.split(".").map(Number);
-  return major > FIRST_LOSSLESS_UDP_VERSION[0] ||
-    (major === FIRST_LOSSLESS_UDP_VERSION[0] && minor >= FIRST_LOSSLESS_UDP_VERSION[1]);
 }
 
 function isUdpListener(listener: JsonObject): boolean {

@@ -28,6 +28,7 @@ export interface CheckedService {
   readonly supervisor?: {
     readonly pid: number;
     readonly epochs: readonly EpochStatus[];
+    readonly draining?: ServiceStatus["draining"];
     readonly loaded?: ServiceStatus["loaded"];
   };
   readonly serving?: ServingEnvoy;
@@ -44,12 +45,6 @@ export function tryReadText(path: string): string | undefined {
   } catch {
     return undefined;
   }
-}
-
-/** Formats a size as `512 MiB` or `1.5 GiB`. */
-export function formatBytes(bytes: number): string {
-  const mebi = bytes / 1_048_576;
-  return mebi >= 1024 ? `${(mebi / 1024).toFixed(1)} GiB` : `${mebi.toFixed(0)} MiB`;
 }
 
 /** The result of one `epochd doctor` check. */

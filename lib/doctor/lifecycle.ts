@@ -13,7 +13,7 @@ import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../na
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
  */
 export function checkDrainAndShutdownTimeouts({ config, inPod }: CheckedService): readonly CheckResult[] {
-  const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs, preDrainDelayMs, minGapMs } = config;
+  const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs, preDrainDelayMs } = config;
   const times = {
     drain_time: drainTimeMs,
     parent_shutdown_time: parentShutdownTimeMs,
@@ -33,12 +33,6 @@ export function checkDrainAndShutdownTimeouts({ config, inPod }: CheckedService)
       `set --grace-period to the pod's terminationGracePeriodSeconds, more than ${
         formatDuration(minGracePeriodMs(times))
       }`,
-    ));
-  }
-  if (minGapMs === 0) {
-    findings.push(warn(
-      "min_gap is 0: a second handoff during a drain terminates the draining epoch immediately and drops its connections",
-      "set min_gap to parent_shutdown_time, unless this is intended",
     ));
   }
   if (findings.length > 0) return findings;

@@ -1,5 +1,6 @@
 import { listCgroupAncestors } from "../adapters/system/cpus.ts";
-import { type CheckedService, type CheckResult, fail, formatBytes, ok, tryReadText, unknown, warn } from "./check.ts";
+import { formatBytes } from "../observe/format.ts";
+import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 
 /**
  * Doctor warns if two Envoys would use more than this fraction of the memory limit, since a load spike could then

@@ -3,7 +3,7 @@ import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { BinaryDigests } from "../adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
-import { getSocketPathPrefix, readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
+import { readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
 import { getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
@@ -36,7 +36,7 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       checks: new EnvoyChecks(),
       checkBindable: (addresses, executable) =>
         checkAddressesBindable(addresses, {
-          sockets: () => readHotRestartSockets(config.baseId, { path: getSocketPathPrefix(config.stateDir) }),
+          sockets: () => readHotRestartSockets(config.baseId, { stateDir: config.stateDir }),
           executable,
         }),
     });

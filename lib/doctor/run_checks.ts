@@ -5,8 +5,8 @@
  */
 
 import { checkAdmin, checkRejectedXdsUpdates } from "./admin.ts";
-import { checkBaseId, checkHotRestartSocketKind, checkNetworkNamespace } from "./base_id.ts";
-import { checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
+import { checkBaseId, checkNetworkNamespace } from "./base_id.ts";
+import { checkStreamsSurviveDrain, checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
 import { checkListenerPortsAreFixed } from "./listener_ports.ts";
@@ -15,7 +15,7 @@ import { checkMemoryFitsTwoEnvoys } from "./memory.ts";
 import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
-import { checkStandInHelperInstalled } from "./stand_in.ts";
+import { checkRelayInstalled } from "./relay.ts";
 import { checkDrainAndShutdownTimeouts, checkEnvoyOutlivesSupervisorIfConfigured } from "./lifecycle.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
@@ -28,14 +28,14 @@ const checks: Readonly<Record<string, Check>> = {
   shared_memory: checkShmDir,
   segment: checkSharedMemorySegment,
   base_id: checkBaseId,
-  hot_restart_sockets: checkHotRestartSocketKind,
   network_namespace: checkNetworkNamespace,
   admin: checkAdmin,
   updates: checkRejectedXdsUpdates,
   statistics: checkHiddenStats,
   supervisor_death: checkEnvoyOutlivesSupervisorIfConfigured,
-  stand_in: () => checkStandInHelperInstalled(),
+  relay: () => checkRelayInstalled(),
   timing: checkDrainAndShutdownTimeouts,
+  websockets: checkStreamsSurviveDrain,
   workers: checkWorkerCount,
   threads: checkPidLimitFitsTwoEnvoys,
   memory: checkMemoryFitsTwoEnvoys,

@@ -66,6 +66,8 @@ export type SlotStatus =
     readonly version?: string;
     /** True while a previous epoch is still draining. */
     readonly drains: boolean;
+    /** Set while an epoch of the pod's other container is draining. */
+    readonly isOtherSlotDraining?: true;
     readonly bootstrap: string;
     readonly liveForMs: number;
     readonly verdict: TrafficVerdict;
@@ -74,6 +76,8 @@ export type SlotStatus =
   | {
     readonly kind: "standby_began";
     readonly able: "yes" | "no" | "unknown";
+    /** Set while epochs that this container started are still draining. */
+    readonly isDraining?: true;
     readonly refusals: readonly RefusedChange[];
   }
   /** epochd is starting, shutting down or handing over to the pod's other Envoy container. */

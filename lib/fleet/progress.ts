@@ -109,13 +109,26 @@ function computeNextImageAction(pod: Pod, goal: Images, checks: CanaryChecks | u
     const verdict = status.kind === "serves" ? evaluateCanaryChecks(status, checks) : AT_TARGET;
     if (verdict.kind !== "there") return verdict;
   }
-  if (images[other] !== goal[other]) return planImagePullOrSwap(pod, other, goal[other]);
+  if (images[other] !== goal[other]) {
+    const next = planImagePullOrSwap(pod, other, goal[other]);
+    // kubelet restarts a container whose image changes, which would cut the connections of its draining epochs.
+    const wouldCut = next.kind === "act" && next.action.kind === "set_image" && isSlotDraining(pod, other);
+    return wouldCut ? { kind: "wait", for: `the epochs of slot ${other} to drain` } : next;
+  }
   const standby = checkStandbyContainerCanTakeOver(pod, other);
   if (standby !== undefined) return standby;
   if (images[serving] === goal[serving]) return AT_TARGET;
   return pod.activeSlot === other
     ? { kind: "wait", for: `slot ${other} to take over` }
     : { kind: "act", action: { kind: "activate", slot: other } };
+}
+
+/** Whether a container that does not serve still runs epochs. The serving one knows that even if it is unreachable. */
+function isSlotDraining({ slotStatuses }: Pod, slot: Slot): boolean {
+  const [own, serving] = [slotStatuses[slot], slotStatuses[otherSlot(slot)]];
+  return (own?.kind === "standby_began" && own.isDraining === true) ||
+    (own?.kind === "busy" && (own.phase === "handing_over" || own.phase === "superseded")) ||
+    (serving?.kind === "serves" && serving.isOtherSlotDraining === true);
 }
 
 /**

@@ -29,7 +29,9 @@ export const specSchema = z.object({
   ),
   wave: nodeCount("how many nodes change concurrently after the canary nodes").default("25%"),
   hold: duration("how long a node must serve with a change before it counts as updated").default("1m"),
-  deadline: duration("timeout for updating one node, including hold and verdict; the rollout stops if it expires")
+  deadline: duration(
+    "timeout for updating one node, including hold, verdict and drain; the rollout stops if it expires",
+  )
     .default("15m"),
   paused: z.boolean().default(false).describe("start no more nodes; nodes in progress finish"),
   abort: z.boolean().default(false).describe("start no more nodes; nodes in progress roll back"),

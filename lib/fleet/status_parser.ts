@@ -10,6 +10,8 @@ import type { RefusedChange, SlotStatus, TrafficVerdict } from "./model.ts";
 
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const MAX_TEXT_LENGTH = 500;
+/** More than the highest `max_draining_epochs`, plus the epochs that are starting, serving or being terminated. */
+const MAX_EPOCHS = 200;
 
 /** Free text is truncated rather than rejected, because it quotes Envoy's error messages. */
 const text = z.string().transform((value) => value.slice(0, MAX_TEXT_LENGTH).toWellFormed().replace(/\p{Cc}/gu, " "));
@@ -25,7 +27,9 @@ const serviceSchema = z.object({
     version: word.optional(),
     bootstrapDigest: word,
     liveForMs: z.number().min(0).max(CENTURY_MS).optional(),
-  })).max(100),
+  })).max(MAX_EPOCHS),
+  /** An entry has no pid if another supervisor started the epoch. */
+  draining: z.array(z.object({ pid: z.number().optional() })).max(MAX_EPOCHS).default([]),
   verdict: z.object({ outcome: word, why: text.optional(), back: z.object({ kind: word }).optional() }).optional(),
   refused: z.array(z.object({
     refusal: z.object({ name: word, detail: text }),
@@ -66,11 +70,16 @@ function parseService(value: unknown): SlotStatus {
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-function toContainerStatus({ phase, step, note = "", epochs, verdict, refused }: Service): SlotStatus {
+function toContainerStatus({ phase, step, note = "", epochs, draining, verdict, refused }: Service): SlotStatus {
   const refusals = refused.filter(({ isCurrent }) => isCurrent !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
-    return { kind: "standby_began", able, refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals };
+    return {
+      kind: "standby_began",
+      able,
+      ...(epochs.length > 0 ? { isDraining: true } : {}),
+      refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals,
+    };
   }
   const newest = epochs.find(({ role }) => role === "newest");
   const isServing = phase === "serving" || phase === "replacing";
@@ -79,7 +88,8 @@ function toContainerStatus({ phase, step, note = "", epochs, verdict, refused }:
     kind: "serves",
     epoch: newest.epoch,
     version: newest.version,
-    drains: epochs.length > 1 || step === "predecessor_drains",
+    drains: draining.length > 0,
+    ...(draining.some(({ pid }) => pid === undefined) ? { isOtherSlotDraining: true } : {}),
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
     verdict: toErrorRateVerdict(verdict),

@@ -18,7 +18,7 @@ const STAGING_DIRECTORY = /\.next-(\d{1,10})$/;
  * Files that epochd expects next to its executable, and that are therefore linked into the staging directory. The
  * library may be absent if the system provides it.
  */
-const COMPANION_FILES = ["libgcc_s.so.1", "epochd-stand-in"];
+const COMPANION_FILES = ["libgcc_s.so.1", "epochd-relay"];
 
 /**
  * Returns the installed path for a running executable, even if the file has been deleted or is still in the staging

@@ -1,5 +1,5 @@
 /**
- * Formats durations, digests and counts for log messages and command output.
+ * Formats durations, sizes, digests and counts for log messages and command output.
  *
  * @module
  */
@@ -13,6 +13,12 @@ export function formatDuration(ms: number): string {
   const [hours, minutes, rest] = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60, seconds % 60];
   if (hours >= 48) return `${Math.floor(hours / 24)}d${hours % 24}h`;
   return hours > 0 ? `${hours}h${minutes}m` : `${minutes}m${rest}s`;
+}
+
+/** Formats a size as `512 MiB` or `1.5 GiB`. */
+export function formatBytes(bytes: number): string {
+  const mebi = bytes / 1_048_576;
+  return mebi >= 1024 ? `${(mebi / 1024).toFixed(1)} GiB` : `${mebi.toFixed(0)} MiB`;
 }
 
 /** Returns the first 12 characters of a digest. */

@@ -1,4 +1,4 @@
-import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
+import type { ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
 import type { HandoffRecord } from "./handoff_history/handoff_tracker.ts";
 import { HandoffHistory } from "./handoff_history/handoff_history.ts";
@@ -17,6 +17,7 @@ export interface TelemetryOptions {
   readonly control: ObservedServices;
   readonly pid: number;
   readonly droppedLogLines: () => number;
+  readonly relayFailures: (service: string) => number;
   readonly getStateDir: (service: string) => string | undefined;
   /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
@@ -42,11 +43,7 @@ const CONNECTION_COUNT_AGE_MS = 1_000;
  */
 export class Telemetry implements TelemetrySource {
   readonly #history: HandoffHistory;
-  /** Services whose draining predecessor belongs to another supervisor. */
-  readonly #peerHandoffs = new Set<string>();
   readonly #earlyRequests: ApiRequest[] = [];
-  /** Connections closed at the end of a drain since startup, by service. */
-  readonly #connectionsCut = new Map<string, number>();
   #exporter: Promise<OtlpExporter> | undefined;
   #metrics: Metrics | undefined;
   #loading: Promise<Metrics> | undefined;
@@ -58,29 +55,24 @@ export class Telemetry implements TelemetrySource {
     const {
       pid,
       getStateDir,
-      connectionCount,
       onHistoryError,
       control,
       otel,
       onTraceError,
     } = options;
     const onWritten = (entry: HandoffRecord) => {
-      this.#addToForciblyClosedConnectionsTotal(entry);
       if (typeof otel === "object") void this.#exportTrace(otel, entry);
     };
     this.#history = new HandoffHistory({
       pid,
       getDirectory: getStateDir,
-      connectionCount,
+      getDrainingEpochs: (service) => control.status().services[service]?.draining ?? [],
       onError: onHistoryError,
       onWritten,
     });
     if (typeof otel === "string") onTraceError?.(otel);
     control.subscribe((record) => {
       this.#history.observe(record);
-      const { kind } = record.fact;
-      if (kind === "predecessor_found") this.#peerHandoffs.add(record.service);
-      else if (kind.startsWith("peer_")) this.#peerHandoffs.delete(record.service);
       if (record.seq === LOAD_METRICS_AFTER) void this.#lazyLoadMetricsModule();
     });
   }
@@ -125,28 +117,6 @@ export class Telemetry implements TelemetrySource {
     await (await this.#exporter)?.flushWithoutRetry();
   }
 
-  /** Counts the connections that were still open when a completed handoff terminated the predecessor. */
-  #addToForciblyClosedConnectionsTotal({ service, outcome, connectionsAtEnd = 0 }: HandoffRecord): void {
-    if (outcome === "done") {
-      this.#connectionsCut.set(service, (this.#connectionsCut.get(service) ?? 0) + connectionsAtEnd);
-    }
-  }
-
-  /**
-   * Returns the predecessor's connection count by service, and omits a service whose count is unknown. Queries Envoy
-   * only if some service has a draining predecessor.
-   */
-  async #countDrainingConnections(): Promise<Readonly<Record<string, number>>> {
-    const { services } = this.options.control.status();
-    const names = Object.keys(services);
-    const drains = (name: string) => this.#peerHandoffs.has(name) || services[name]!.epochs.some(isPredecessor);
-    const counts = names.some(drains) ? await this.connections() : {};
-    return Object.fromEntries(names.flatMap((name) => {
-      const count = drains(name) ? counts[name]?.draining : 0;
-      return count === undefined ? [] : [[name, count]];
-    }));
-  }
-
   async #exportTrace(otel: OtelSettings, entry: HandoffRecord): Promise<void> {
     this.#exporter ??= import("./tracing/otlp.ts").then(({ OtlpExporter }) =>
       new OtlpExporter({ ...otel, onError: (problem) => this.options.onTraceError?.(problem) })
@@ -156,33 +126,26 @@ export class Telemetry implements TelemetrySource {
 
   async #countConnections(): Promise<Readonly<Record<string, ConnectionCount>>> {
     const services = Object.entries(this.options.control.status().services);
-    const found = await Promise.all(services.map(async ([name, { epochs }]) => {
+    const found = await Promise.all(services.map(async ([name, { draining: epochs }]) => {
       const connectionCount = await this.options.connectionCount(name).catch(() => undefined);
       if (connectionCount === undefined) return [];
       const { active, draining } = connectionCount;
-      // Envoy still reports a connection count for a parent that has exited. Ignore that stale value.
-      const drains = this.#peerHandoffs.has(name) || epochs.some(isPredecessor);
-      return [[name, { active, ...(drains && draining !== undefined ? { draining } : {}) }] as const];
+      return [[name, { active, ...(epochs.length > 0 && draining !== undefined ? { draining } : {}) }] as const];
     }));
     return Object.fromEntries(found.flat());
   }
 
   #lazyLoadMetricsModule(): Promise<Metrics> {
     return this.#loading ??= import("./metrics/metrics.ts").then(({ Metrics }) => {
-      const { control, droppedLogLines } = this.options;
+      const { control, droppedLogLines, relayFailures } = this.options;
       const metrics = new Metrics({
         status: () => control.status().services,
         droppedLogLines,
-        connectionsCut: () => this.#connectionsCut,
-        connectionsDraining: () => this.#countDrainingConnections(),
+        relayFailures,
       });
       control.subscribe(metrics.observe, 0);
       for (const request of this.#earlyRequests.splice(0)) metrics.countApiRequest(request);
       return this.#metrics = metrics;
     });
   }
-}
-
-function isPredecessor({ role }: EpochStatus): boolean {
-  return role === "predecessor";
 }

@@ -18,7 +18,7 @@ export interface ConnectionCount {
   /** Total over all running epochs. It may lack those of a predecessor whose count is unknown. */
   readonly active: number;
   /**
-   * How many of `active` belong to the predecessor, as of Envoy's last stats flush. Absent if no epoch is draining or
+   * How many of `active` belong to the draining epochs, as of their last poll. Absent if no epoch is draining or
    * the number is unknown.
    */
   readonly draining?: number;

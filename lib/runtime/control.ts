@@ -37,6 +37,8 @@ export interface RestartOptions {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly gated?: boolean;
+  /** Set if the restart restores an earlier configuration. */
+  readonly isConfigRollback?: boolean;
   /** In a pod with two Envoy containers (slots), make this standby container take over from the one that is serving. */
   readonly takeover?: boolean;
 }
@@ -52,11 +54,8 @@ export interface Control {
     source: TriggerSource,
     options: RestartOptions,
   ): { readonly request: string } | undefined;
-  /**
-   * Terminates the draining epoch, closing its connections. Returns that epoch or a refusal, or undefined if the
-   * service does not exist.
-   */
-  finishDrain(service: string): { readonly epoch: number } | { readonly refusal: Refusal } | undefined;
+  /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
+  terminateDrainingEpoch(service: string, epoch: number): Refusal | undefined;
   /** Releases this node's fleet lock. Returns false if the service does not exist. */
   releaseFleetLock(service: string): boolean;
   /**

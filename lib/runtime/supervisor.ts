@@ -1,3 +1,4 @@
+import { type Refusal, refusal } from "../core/model/refusal.ts";
 import type { EventData, TriggerSource } from "../core/model/event.ts";
 import type { ExitCode, Fact } from "../core/model/fact.ts";
 import type { StreamedFact } from "../observe/log/supervisor_fact.ts";
@@ -33,6 +34,8 @@ interface ServiceEntry {
   isRemoved: boolean;
   /** Another supervisor has taken over this service and may be about to take over the others. */
   wasTakenOver: boolean;
+  /** Like `wasTakenOver`, but also with `when_superseded: wait`. */
+  isSuperseded: boolean;
   code: ExitCode | undefined;
 }
 
@@ -72,12 +75,17 @@ export class Supervisor implements Control {
       wasLive: false,
       isRemoved: false,
       wasTakenOver: false,
+      isSuperseded: false,
       code: undefined,
     };
     const record = (fact: Fact) => {
       if (fact.kind === "epoch_live") member.wasLive = true;
-      if (fact.kind === "superseded") member.wasTakenOver = fact.policy === "exit";
-      if (fact.kind === "successor_vanished") member.wasTakenOver = false;
+      if (fact.kind === "superseded") {
+        member.wasTakenOver = fact.policy === "exit";
+        member.isSuperseded = fact.policy !== "stand_by";
+      } else if (fact.kind === "successor_vanished" || fact.kind === "epoch_spawned") {
+        member.wasTakenOver = member.isSuperseded = false;
+      }
       this.#bufferAndBroadcastFact(options.name, fact);
     };
     const service = new Service({
@@ -172,13 +180,17 @@ export class Supervisor implements Control {
       ...(drained ? { drained } : {}),
       ...(takeover ? { takeover } : {}),
       ...(gated ? { isGated: true } : {}),
+      ...(options.isConfigRollback ? { isConfigRollback: true } : {}),
     };
     service.submit({ kind: "trigger", trigger: { ...trigger, ...how } });
     return { request };
   }
 
-  finishDrain(name: string) {
-    return this.#members.get(name)?.service.finishDrain();
+  terminateDrainingEpoch(name: string, epoch: number): Refusal | undefined {
+    const service = this.#members.get(name)?.service;
+    return service === undefined
+      ? refusal("not_terminated", `no service ${name}`)
+      : service.terminateDrainingEpoch(epoch);
   }
 
   releaseFleetLock(name: string): boolean {
@@ -187,11 +199,19 @@ export class Supervisor implements Control {
     return service !== undefined;
   }
 
-  /** Whether other supervisors have taken over every service that was LIVE here. */
+  /** Whether other supervisors run every service that was LIVE here. A slot on standby does not count. */
+  get isSuperseded(): boolean {
+    return this.#isTrueOfLiveServices(({ isSuperseded }) => isSuperseded);
+  }
+
+  /** Whether this supervisor is superseded, and exits once its epochs have drained. */
   get isFullyTakenOver(): boolean {
+    return this.#isTrueOfLiveServices(({ wasTakenOver }) => wasTakenOver);
+  }
+
+  #isTrueOfLiveServices(predicate: (member: ServiceEntry) => boolean): boolean {
     const members = [...this.#members.values()];
-    return members.some(({ wasTakenOver }) => wasTakenOver) &&
-      members.every(({ wasTakenOver, wasLive }) => wasTakenOver || !wasLive);
+    return members.some(predicate) && members.every((member) => predicate(member) || !member.wasLive);
   }
 
   /** Calls back once every service has processed the events that are currently queued. */

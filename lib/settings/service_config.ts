@@ -16,7 +16,37 @@ export type ServiceConfig =
   & {
     readonly [K in keyof ServiceFields as PropertyName<K, ServiceFields[K]>]: PropertyValue<ServiceFields[K]>;
   }
-  & { readonly stateDir: string };
+  & { readonly stateDir: string }
+  & ParentShutdownTimes;
+
+/** How long a predecessor may drain: without UDP listeners, and with them. */
+export interface ParentShutdownTimes {
+  readonly parentShutdownTimeMs: number;
+  readonly udpParentShutdownTimeMs: number;
+}
+
+/** Time that a shutdown needs after the drain on a busy node, for Envoy to exit and the next pod to become Ready. */
+export const STOP_MARGIN_MS = 5_000;
+/** Envoy's own default. */
+const DEFAULT_PARENT_SHUTDOWN_MS = 900_000;
+/** Shorter, because the predecessor runs for all of this time and forwards the packets of every new UDP flow. */
+const DEFAULT_UDP_PARENT_SHUTDOWN_MS = 45_000;
+
+/** Returns `parent_shutdown_time`, or else its defaults: longer than `drain_time`, and within `grace_period`. */
+export function resolveParentShutdownTimes(
+  { parent_shutdown_time: given, drain_time, grace_period }: {
+    readonly parent_shutdown_time?: number;
+    readonly drain_time: number;
+    readonly grace_period: number;
+  },
+): ParentShutdownTimes {
+  const limitMs = grace_period === 0 ? Infinity : Math.ceil((grace_period - STOP_MARGIN_MS) / 1000) * 1000 - 1000;
+  const fit = (defaultMs: number) => given ?? Math.max(drain_time + 1000, Math.min(defaultMs, limitMs));
+  return {
+    parentShutdownTimeMs: fit(DEFAULT_PARENT_SHUTDOWN_MS),
+    udpParentShutdownTimeMs: fit(DEFAULT_UDP_PARENT_SHUTDOWN_MS),
+  };
+}
 
 const propertyNames: ReadonlyMap<string, string> = new Map(
   serviceFieldDescriptions.map(({ key, unit }) => [
@@ -32,9 +62,8 @@ export function toServiceConfig(name: string, given: ServiceFields): ServiceConf
   const cross_pod = given.cross_pod || given.on_supervisor_death === "serve" || given.slot !== undefined;
   const fields: ServiceFields = { ...given, cross_pod, state_dir: resolveStateDir(name, given) };
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(
-    entries.map(([key, value]) => [propertyNames.get(key)!, value]),
-  ) as unknown as ServiceConfig;
+  const config = Object.fromEntries(entries.map(([key, value]) => [propertyNames.get(key)!, value]));
+  return { ...config, ...resolveParentShutdownTimes(given) } as unknown as ServiceConfig;
 }
 
 /**
@@ -43,20 +72,4 @@ export function toServiceConfig(name: string, given: ServiceFields): ServiceConf
  */
 export function resolveStateDir(name: string, fields: ServiceFields, defaultDir = defaultStateDir): string {
   return fields.state_dir ?? (name === defaultServiceName ? defaultDir : `${defaultDir}-${name}`);
-}
-
-/**
- * Maximum length of a directory for hot restart sockets. A socket path may have 107 bytes, and Envoy appends up to 38
- * (`/envoy_udp_parent_` and 20 digits).
- */
-export const MAX_SOCKET_DIR_BYTES = 69;
-
-/** Returns the kind of hot restart sockets for a new epoch 0. Every later epoch uses its predecessor's kind. */
-export function chooseHotRestartSockets({ hotRestartSockets, stateDir }: ServiceConfig): "files" | "abstract" {
-  return hotRestartSockets ?? (canHoldSocketFiles(stateDir) ? "files" : "abstract");
-}
-
-/** Whether the directory's path is short enough for Envoy's hot restart socket files. */
-export function canHoldSocketFiles(directory: string): boolean {
-  return new TextEncoder().encode(directory).length <= MAX_SOCKET_DIR_BYTES;
 }

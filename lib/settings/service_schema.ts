@@ -70,9 +70,10 @@ export const serviceFields = {
     defaultText: "the number of CPUs available to epochd",
   }),
   drain_time: defineField(
-    z.prefault(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true }), "30s"),
+    z.prefault(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true }), "15s"),
     {
-      description: "Time during which the old epoch drains its connections after a hot restart",
+      description:
+        "Time during which the old epoch asks HTTP clients to reconnect after a hot restart, and the longest drain at a stop. Above 15s, Envoy 1.40 resets WebSockets",
       group: "Hot restart",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
@@ -80,22 +81,23 @@ export const serviceFields = {
     },
   ),
   parent_shutdown_time: defineField(
-    z.prefault(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true }), "45s"),
+    z.optional(duration({ minMs: 1000, minReason: WHOLE_SECONDS_REASON, wholeSeconds: true })),
     {
       description:
-        "Time after the new epoch becomes LIVE at which the old epoch is terminated and its remaining connections are closed",
+        "Time after the new epoch becomes LIVE at which the old epoch is terminated even if it still has connections",
       group: "Hot restart",
       lifecycle: "hot-restart",
       placeholder: "DURATION",
       unit: "ms",
+      defaultText: "15m, or 45s with UDP listeners, shortened to fit into --grace-period",
     },
   ),
-  drain: defineField(z.prefault(oneOf("full_time", "until_empty"), "full_time"), {
+  max_draining_epochs: defineField(z.prefault(integer(1, 100), 3), {
     description:
-      "When the old epoch is terminated: at --parent-shutdown-time (full_time), or earlier if it has no connections left (until_empty)",
+      "Maximum number of epochs that drain at the same time. At the limit, a change waits until the oldest has had its --drain-time, and then terminates it",
     group: "Hot restart",
     lifecycle: "dynamic",
-    placeholder: "RULE",
+    placeholder: "NUMBER",
   }),
   watch_config: defineField(z.prefault(boolean(), true), {
     description: "Hot restart when the content of the bootstrap (--envoy-config) changes",
@@ -208,15 +210,6 @@ export const serviceFields = {
     staticReason: "it determined how the serving epoch was started",
     placeholder: "POLICY",
   }),
-  hot_restart_sockets: defineField(z.optional(oneOf("files", "abstract")), {
-    description:
-      "Type of Envoy's hot restart sockets: files in the state directory, which other users cannot access, or abstract sockets, which every process in the network namespace can access",
-    group: "Hot restart",
-    lifecycle: "static",
-    staticReason: "all epochs of a hot restart chain must use the same type of socket",
-    placeholder: "KIND",
-    defaultText: "files, or abstract if the state directory's path is too long",
-  }),
   jitter: defineField(z.prefault(duration(), "0s"), {
     description:
       "Maximum random delay before a hot restart that is triggered by a change to the bootstrap, the binary or epochd.yaml",
@@ -323,22 +316,6 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  min_gap: defineField(
-    z.prefault(
-      z.union([z.literal("parent_shutdown_time"), duration()], {
-        error: "expected `parent_shutdown_time` or a duration such as 10s",
-      }),
-      "parent_shutdown_time",
-    ),
-    {
-      description:
-        "Minimum interval between hot restarts. With 0, a third epoch can terminate the first while it drains, which closes its connections",
-      group: "Hot restart",
-      lifecycle: "dynamic",
-      placeholder: "DURATION",
-      unit: "ms",
-    },
-  ),
   control_plane_wait: defineField(z.prefault(duration(), "30s"), {
     description: "Maximum time that a hot restart waits for an unreachable control plane",
     group: "Hot restart",
@@ -444,12 +421,6 @@ export const serviceFields = {
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
-  }),
-  verdict_interrupt_drain: defineField(z.prefault(boolean(), false), {
-    description:
-      "After a bad verdict, roll back even if an older epoch is still draining, which closes that epoch's connections",
-    group: "Rollback",
-    lifecycle: "dynamic",
   }),
   retry_limit: defineField(z.prefault(integer(0, 100), 3), {
     description:

@@ -65,6 +65,7 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   const epochd = await startWithBinaryStore(here, {
     program: machine.program("epochd"),
     envoyPath: path,
+    parentShutdownTimeMs: SLOW.timeoutMs,
     extraArguments: EMULATION_FLAGS,
   });
   const traffic = here.startTraffic({ requestsPerSecond: 20 });
@@ -73,6 +74,9 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   here.editBootstrap({ generation: "second" });
   await waitForHandoffDone(epochd, 2);
 
+  // This stream keeps the predecessor running until it is killed.
+  await using streams = here.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
+  await streams.hold({ chunks: Infinity }).opened;
   // Append bytes to get a binary with a different digest. The loader ignores data after the ELF image.
   const pushed = here.directory.at("pushed");
   Deno.copyFileSync(machine.envoy, pushed);
@@ -82,10 +86,9 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   assert.equal(code, 0, stderr);
   assert.ok(readBinaryStoreSymlink(here, "current"));
 
-  // Kill the predecessor. epochd-stand-in must then respond in its place, or the serving epoch would abort.
+  // Kill the predecessor. The serving epoch must not notice.
   const { pid } = findEvents(epochd, "epoch_spawned").find(({ epoch }) => epoch === 2)!;
   Deno.kill(Number(pid), "SIGKILL");
-  await epochd.waitForEvent("stand_in_began", undefined, SLOW);
   await waitForHandoffDone(epochd, 3);
   const info = await serverInfo(here.admin);
   assert.deepEqual([info.epoch, info.state], [3, "LIVE"]);

@@ -6,34 +6,37 @@
 import assert from "node:assert/strict";
 import { spawnPythonAsOtherUser } from "../support/system/other_user.ts";
 import { hotRestartSocketNumber } from "../support/envoy/base_ids.ts";
-import { until, within } from "../support/until.ts";
-import { assertNoFailures, createFixture, waitForHandoff } from "../integration/fixture.ts";
+import { listRelays } from "../support/envoy/relays.ts";
+import { ensureLauncherBuilt } from "../../tools/native/launcher.ts";
+import { until } from "../support/until.ts";
+import { assertNoFailures, createFixture, findEvents, waitForHandoff } from "../integration/fixture.ts";
 
 const listSocketNumbers = (baseId: number) =>
   [0, 1, 2].map((socketIndex) => String(hotRestartSocketNumber(baseId, socketIndex)));
 
-/** Python script that sends a PassListenSocket and a Terminate request to every hot restart socket of the base id. */
+/**
+ * Python script that sends PassListenSocket, Terminate and a signal number to every abstract socket of the base id and to
+ * each given file, with every type of socket. It prints the results for the files.
+ */
 const SEND_REQUESTS_SCRIPT = `
-port, numbers = sys.argv[1], sys.argv[2:]
-def say(name, body):
-  s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-  s.bind("")
-  s.settimeout(1)
-  s.sendto(struct.pack(">Q", len(body)) + body, name)
-for line in open("/proc/net/unix"):
-  fields = line.split()
-  if len(fields) < 8 or fields[7].rstrip("@").rsplit("_", 1)[-1] not in numbers:
-    continue
-  shown = fields[7].rstrip("@")
-  name = fields[7].replace("@", "\\0") if shown.startswith("@") else fields[7]
-  url = ("tcp://127.0.0.1:" + port).encode()
-  pass_listen_socket = bytes([0x0a, len(url) + 2, 0x0a, len(url)]) + url
-  for body in (pass_listen_socket, bytes([0x0a, 2, 0x2a, 0])):
-    try:
-      say(name, body)
-      print(shown, "took it")
-    except OSError as error:
-      print(shown, error.strerror)
+port, numbers, files = sys.argv[1], sys.argv[2:5], sys.argv[5:]
+shown = [line.split()[-1] for line in open("/proc/net/unix")]
+abstract = [name.replace("@", "\\0") for name in shown if name[0] == "@" and name.rstrip("@").rsplit("_", 1)[-1] in numbers]
+url = ("tcp://127.0.0.1:" + port).encode()
+requests = [bytes([0x0a, len(url) + 4, 0x0a, len(url) + 2, 0x0a, len(url)]) + url, bytes([0x0a, 2, 0x2a, 0])]
+for name in abstract + files:
+  results = set()
+  for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM, socket.SOCK_SEQPACKET):
+    for message in [struct.pack(">Q", len(body)) + body for body in requests] + [bytes([9])]:
+      with socket.socket(socket.AF_UNIX, kind | socket.SOCK_NONBLOCK) as s:
+        try:
+          s.connect(name)
+          s.send(message)
+          results.add("sent")
+        except OSError as error:
+          results.add(error.strerror)
+  if name in files:
+    print("result:", *results)
 print("over")
 `;
 
@@ -52,58 +55,46 @@ print("took", len(held))
 time.sleep(600)
 `;
 
-Deno.test(
-  "another user cannot terminate Envoy, steal its listen socket or block a handoff through the hot restart sockets",
-  {
+const MODES = {
+  "by default": [],
+  "with --cross-pod": ["--cross-pod"],
+  "with --slot": ["--cross-pod", "--slot", "a"],
+  "with --on-supervisor-death serve": ["--on-supervisor-death", "serve"],
+};
+
+for (const [mode, extraArguments] of Object.entries(MODES)) {
+  Deno.test(`another user cannot terminate Envoy, steal its listen socket or block a handoff ${mode}`, {
     // Needs root to switch users: Envoy's own user is allowed to do all of this.
     ignore: Deno.uid() !== 0,
-  },
-  async () => {
+  }, async () => {
     await using fixture = createFixture();
-    const epochd = await fixture.start();
-    const traffic = fixture.startTraffic();
-    const { port } = fixture.listener;
+    const epochd = await fixture.start({
+      extraArguments,
+      environment: { EPOCHD_LAUNCHER: await ensureLauncherBuilt() },
+    });
+    // The sockets must be private even if the directories above them are not.
+    for (const path of [fixture.directory.path, fixture.directory.at("run"), epochd.stateDir]) {
+      Deno.chmodSync(path, 0o755);
+    }
+    const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
+    const numbers = listSocketNumbers(epochd.baseId);
+    const { directory } = await until("epoch 0 has a relay", () => listRelays(epochd.baseId)[0]);
+    const files = [...Deno.readDirSync(directory)].map(({ name }) => `${directory}/${name}`);
+    assert.equal(files.length, 11, "Envoy has four sockets, and its relay seven");
     await using attacker = spawnPythonAsOtherUser(SEND_REQUESTS_SCRIPT, [
-      String(port),
-      ...listSocketNumbers(epochd.baseId),
+      `${fixture.listener.port}`,
+      ...numbers,
+      ...files,
     ]);
-    await until("the attacker has sent its requests", () => attacker.output().includes("over"));
-    const results = attacker.output().split("\n").filter((line) => line.startsWith(epochd.stateDir));
-    assert.equal(results.length, 8, attacker.output());
-    for (const line of results) assert.match(line, /Permission denied$/);
-    await using squatter = spawnPythonAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
+    await until("the attacker has finished", () => /over|ended/.test(attacker.output()));
+    assert.deepEqual(attacker.output().match(/^result: .*/gm), files.map(() => "result: Permission denied"));
+    // Only the name that reserves the base id is taken.
+    await using squatter = spawnPythonAsOtherUser(SQUAT_NAMES_SCRIPT, numbers);
     await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     assert.match(squatter.output(), /took 11/);
-    // Three handoffs use all three socket indexes and return to the first.
-    for (let at = 1; at <= 3; at++) {
-      epochd.signal("SIGHUP");
-      await waitForHandoff(epochd, at, "done");
-    }
-    assertNoFailures(await traffic.stop());
-  },
-);
-
-Deno.test("with abstract sockets the attacks succeed, and the failure names the process that holds the socket name", async () => {
-  await using fixture = createFixture();
-  const abstract = ["--hot-restart-sockets", "abstract"];
-  // Disable retries: a retried Envoy could start without a parent and replace the one that the attack terminates.
-  const epochd = await fixture.start({ extraArguments: [...abstract, "--retry-limit", "0"] });
-  {
-    await using squatter = spawnPythonAsOtherUser(SQUAT_NAMES_SCRIPT, listSocketNumbers(epochd.baseId));
-    await until("the attacker has bound the socket names", () => /took \d+/.test(squatter.output()));
     epochd.signal("SIGHUP");
-    const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
-    assert.equal(refusal, "child_died");
-    assert.match(
-      String(detail),
-      /exit code 1: process \d+ has bound its hot restart socket envoy_domain_socket_(child|parent)_\d+$/,
-    );
-  }
-  await using attacker = spawnPythonAsOtherUser(SEND_REQUESTS_SCRIPT, [
-    String(fixture.listener.port),
-    ...listSocketNumbers(epochd.baseId),
-  ]);
-  await until("the attacker has sent its requests", () => attacker.output().includes("over"));
-  await epochd.waitForEvent("serving_epoch_died");
-  assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
-});
+    await waitForHandoff(epochd, 1, "done");
+    assert.deepEqual(findEvents(epochd, "handoff_failed", "relay_failed", "serving_epoch_died"), []);
+    assertNoFailures(await traffic.stop());
+  });
+}

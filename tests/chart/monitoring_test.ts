@@ -72,8 +72,7 @@ function findUnknownMetrics(expr: string): readonly string[] {
   const { registry } = new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,
-    connectionsCut: () => new Map(),
-    connectionsDraining: () => Promise.resolve({}),
+    relayFailures: () => 0,
   });
   const described = [registry, new OperatorMetrics().registry]
     .flatMap((one) => one.getMetricsAsArray()) as unknown as readonly MetricDescription[];

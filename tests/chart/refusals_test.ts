@@ -124,7 +124,7 @@ const cases: readonly Case[] = [
   },
   {
     name: "a drain_time equal to parent_shutdown_time",
-    set: ["settings.drain_time=15s"],
+    set: ["settings.parent_shutdown_time=15s"],
     message:
       "settings.drain_time 15s: must be less than settings.parent_shutdown_time (15s), or the old Envoy is shut down before it has drained",
   },
@@ -141,10 +141,16 @@ const cases: readonly Case[] = [
       "settings.parent_shutdown_time 0.5m20s: must be less than terminationGracePeriodSeconds (55) minus 5 s, or kubelet kills a predecessor that still drains",
   },
   {
+    name: "a drain_time too long for the grace period",
+    set: ["terminationGracePeriodSeconds=20"],
+    message:
+      "settings.drain_time 15s: must be less than terminationGracePeriodSeconds (20) minus 5 s, or kubelet kills Envoy while it drains",
+  },
+  {
     name: "a pre_drain_delay too long for the grace period",
     set: ["settings.pre_drain_delay=45s"],
     message:
-      "settings.pre_drain_delay 45s: must be less than terminationGracePeriodSeconds (60) minus settings.drain_time (10s) minus 5 s",
+      "settings.pre_drain_delay 45s: must be less than terminationGracePeriodSeconds (60) minus settings.drain_time (15s) minus 5 s",
   },
   {
     name: "a misspelt setting",

@@ -7,8 +7,12 @@
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { version } from "../../lib/base/version.ts";
+import { programFiles } from "../../lib/install/manifest.ts";
 import { compile, distDir } from "../../tools/compile.ts";
 import { envoyPath } from "../../tools/toolchain.ts";
+import { freeBaseId } from "../support/envoy/base_ids.ts";
+import { LoggedProcess } from "../support/logged_process.ts";
+import { within } from "../support/until.ts";
 
 interface CommandOutput {
   readonly code: number;
@@ -23,6 +27,10 @@ const ENTER = [
   'PATH="$PATH:/usr/sbin:/sbin"',
   'mount --bind "$0" "$0"',
   'mount -t proc proc "$0/proc"',
+  'mount -t tmpfs none "$0/dev"',
+  'ln -s /proc/self/fd "$0/dev/fd"',
+  'mkdir -m 1777 "$0/dev/shm"',
+  'for name in null urandom; do touch "$0/dev/$name" && mount --bind "/dev/$name" "$0/dev/$name"; done',
   'mount -o remount,bind,ro "$0"',
   'exec chroot "$0" "$@"',
 ].join(" && ");
@@ -48,6 +56,25 @@ Deno.test({
         assert.deepEqual({ code, stderr }, { code: 0, stderr: "" });
         assert.match(stdout, /^epochd [^\n]*\n$/);
         assert.equal(stdout.split(" ")[1], version);
+      });
+
+      await t.step("epochd hot restarts Envoy through epochd-relay", async () => {
+        await Deno.writeTextFile(join(root, "envoy.yaml"), "admin: {address: {pipe: {path: /dev/shm/admin}}}");
+        const epochd = new LoggedProcess([
+          "unshare",
+          ...["--mount", "sh", "-c", ENTER, root, "/opt/epochd/epochd", "run", "--log-format", "json"],
+          ...["--envoy-path", "/usr/local/bin/envoy", "--envoy-config", "/envoy.yaml"],
+          ...["--base-id", String(freeBaseId()), "--concurrency", "1"],
+        ], { name: "epochd" });
+        try {
+          await epochd.waitForEvent("epoch_live");
+          epochd.signal("SIGHUP");
+          await epochd.waitForEvent("handoff_done");
+        } finally {
+          epochd.signal("SIGTERM");
+          await within("epochd's exit", epochd.exit);
+        }
+        assert.deepEqual(epochd.log.events.filter(({ event }) => event === "relay_failed"), []);
       });
 
       for (const name of ["epochd-probe", "epochd-probe-portable"]) {
@@ -92,11 +119,11 @@ async function populateChroot(root: string): Promise<void> {
   const files: [from: string, to: string][] = [
     ...libraries.map((path): [string, string] => [path, path]),
     [envoyPath(), "/usr/local/bin/envoy"],
-    ...["epochd", "epochd-probe", "epochd-probe-portable", "epochd-launch", "libgcc_s.so.1"].map((
+    ...[...programFiles, "epochd-probe-portable"].map((
       name,
     ): [string, string] => [join(distDir, name), `/opt/epochd/${name}`]),
   ];
-  await Deno.mkdir(join(root, "proc"));
+  for (const name of ["proc", "dev"]) await Deno.mkdir(join(root, name));
   for (const [from, to] of files) {
     await Deno.mkdir(join(root, dirname(to)), { recursive: true });
     await Deno.copyFile(from, join(root, to));

@@ -4,7 +4,7 @@ import { generateEmbeddedLibraryModule, written } from "../../tools/native/prelo
 import { preloadEnv, writeLibrary } from "../../lib/native/preload/preload.ts";
 import { tempDir } from "../support/tempdir.ts";
 
-Deno.test("lib/native/preload/library.ts matches death_signal.c built with the pinned compiler", async () => {
+Deno.test("lib/native/preload/library.ts matches last_message.c built with the pinned compiler", async () => {
   assert.equal(
     Deno.readTextFileSync(written),
     await generateEmbeddedLibraryModule(),
@@ -21,7 +21,7 @@ Deno.test("the preload library loads into an Envoy launcher without libc, such a
   await using dir = tempDir();
   const source = dir.write("launcher.c", `void _start(void) { __asm__ volatile("${MACHINE.exitWith7}"); }\n`);
   const library = writeLibrary([dir.path], "")!;
-  const env = preloadEnv(library, { lastMessage: dir.at("said"), followsSupervisor: true });
+  const env = preloadEnv(library, dir.at("said"));
   const target = ["cc", "-target", `${Deno.build.arch}-linux-gnu`, "-mcpu=baseline", "-nostdlib", "-fPIE", "-pie"];
   // The linker produces a dynamic executable only if it is given a library; --as-needed then drops the dependency.
   const dynamic = ["-dynamic", `-Wl,--dynamic-linker=${MACHINE.loader}`, "-Wl,--as-needed", library];

@@ -48,6 +48,8 @@ export interface UpgradeFixture extends AsyncDisposable {
   upgrade(to: string, ...args: string[]): Promise<CommandResult>;
   /** Returns the pids of this fixture's running supervisors. */
   findSupervisors(): number[];
+  /** Waits until the old supervisors have drained their epochs and exited. */
+  waitForOneSupervisor(): Promise<unknown>;
   /** Sends SIGTERM to every supervisor and waits for them to exit. */
   stop(): Promise<void>;
 }
@@ -65,7 +67,7 @@ export async function fetchStatus(epochd: Epochd): Promise<Status> {
 }
 
 /** Files in the install directory before an upgrade. */
-export const INSTALLED: readonly string[] = ["epochd", "epochd-launch", LIBRARY];
+export const INSTALLED: readonly string[] = ["epochd", "epochd-launch", "epochd-relay", LIBRARY];
 
 export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = {}): Promise<UpgradeFixture> {
   await compile();
@@ -75,7 +77,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     await Deno.mkdir(directory.at(dir));
     await Deno.copyFile(join(distDir, LIBRARY), directory.at(dir, LIBRARY));
   }
-  for (const name of ["epochd", "epochd-launch"]) await Deno.copyFile(join(distDir, name), directory.at("bin", name));
+  for (const name of INSTALLED) await Deno.copyFile(join(distDir, name), directory.at("bin", name));
   await copyEpochdWithPatchedVersion(other);
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
@@ -88,7 +90,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
   const apiSocket = directory.at("run/api.sock");
   const findSupervisors = () => processesWithArgument("--api-socket", apiSocket).filter(isRunningSupervisor);
   const stop = async () => {
-    for (const pid of findSupervisors()) Deno.kill(pid, "SIGTERM");
+    for (const pid of findSupervisors()) signalIfRunning(pid, "SIGTERM");
     await until("every supervisor has exited", () => findSupervisors().length === 0);
   };
   return {
@@ -99,6 +101,7 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     bootstrapPath,
     editBootstrap: edit,
     findSupervisors,
+    waitForOneSupervisor: () => until("one supervisor is left", () => findSupervisors().length === 1),
     stop,
     async start(options = {}) {
       const epochd = startEpochd({
@@ -130,13 +133,21 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     async [Symbol.asyncDispose]() {
       for (const traffic of traffics) await traffic.stop();
       await stop().catch(() => {
-        for (const pid of findSupervisors()) Deno.kill(pid, "SIGKILL");
+        for (const pid of findSupervisors()) signalIfRunning(pid, "SIGKILL");
       });
       for (const epochd of started) await epochd[Symbol.asyncDispose]();
       await upstream[Symbol.asyncDispose]();
       await directory[Symbol.asyncDispose]();
     },
   };
+}
+
+function signalIfRunning(pid: number, signal: Deno.Signal): void {
+  try {
+    Deno.kill(pid, signal);
+  } catch {
+    // An old supervisor exits by itself once its epochs have drained.
+  }
 }
 
 /**

@@ -4,7 +4,6 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { version } from "../../lib/base/version.ts";
 import { assertNoFailures } from "../integration/fixture.ts";
 import type { BootstrapOptions } from "../support/envoy/bootstrap.ts";
 import { freePort } from "../support/ports.ts";
@@ -74,64 +73,31 @@ Deno.test("with --on-supervisor-death serve, killing the new supervisor while it
   await fixture.stop();
 });
 
-Deno.test("if the new supervisor is killed after taking over, the old one resumes and its streams complete", async () => {
+Deno.test("if the new supervisor is killed after the upgrade, an old one that still drains serves again", async () => {
   await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
-  const traffic = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const held = traffic.hold({ chunks: 60, everyMs: 50 });
+  const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
+  const held = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity });
   await held.opened;
-  const old = await fetchStatus(epochd);
-  const command = fixture.upgrade(fixture.other);
-  const taken = await epochd.waitForEvent("upgrade_taken_over");
-  Deno.kill(taken.pid as number, "SIGKILL");
-  // The old supervisor either sees the successor's sockets disappear or, if they came and went between two polls,
-  // notices that its own admin is gone.
-  const NOTICED = ["successor_vanished", "admin_lost"];
-  await until(
-    "the old supervisor has noticed the kill",
-    () => epochd.log.events.some(({ event }) => NOTICED.includes(event)),
-  );
-  const { code, stderr } = await within("the upgrade command to exit", command);
-  assert.equal(code, 1);
-  assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL\n$/);
-  assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 60 });
-  const fetchServiceStatus = async () => (await fetchStatus(epochd)).services.envoy!;
-  await until(
-    "the old supervisor is serving",
-    async () => (await fetchServiceStatus()).phase === "serving" && (await fetchServiceStatus()).ready,
-  );
-  assert.deepEqual([(await fetchStatus(epochd)).pid, fixture.findSupervisors()], [old.pid, [old.pid]]);
-  const { stdout } = await new Deno.Command(fixture.installed, { args: ["--version"] }).output();
-  assert.equal(new TextDecoder().decode(stdout).split(" ")[1], version);
-  await fixture.stop();
-});
-
-// A LIVE Envoy has made its predecessor close the listen sockets, and it dies with its supervisor. No process holds the
-// sockets until the old supervisor has started another Envoy (docs/limitations.md). Once the relay keeps copies of the
-// sockets, remove "refused" from this list.
-const FAILURES_AFTER_LIVE = ["refused", "reset", "closed_early"];
-
-Deno.test("after the new supervisor is killed at LIVE, the old one accepts connections again", async () => {
-  await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
-  const during = fixture.startTraffic();
-  const command = fixture.upgrade(fixture.other);
-  const { pid } = await epochd.waitForEvent("upgrade_began");
-  await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
+  const { code, stdout, stderr } = await fixture.upgrade(fixture.other, "--json");
+  assert.equal(code, 0, stderr);
   const since = epochd.log.nextEventIndex();
-  Deno.kill(pid as number, "SIGKILL");
-  assert.equal((await within("the upgrade command to exit", command)).code, 1);
-  await epochd.waitForEvent("epoch_live", undefined, { since });
-  const { failuresByKind } = await during.stop();
-  assert.deepEqual(Object.keys(failuresByKind).filter((kind) => !FAILURES_AFTER_LIVE.includes(kind)), []);
+  Deno.kill(JSON.parse(stdout).to.pid, "SIGKILL");
+  for (const event of ["upgrade_failed", "api_listening", "epoch_live"]) {
+    await epochd.waitForEvent(event, undefined, { since });
+  }
+  assert.equal((await held.finish()).kind, "complete");
+  const { pid, services: { envoy } } = await fetchStatus(epochd);
+  assert.deepEqual([pid, envoy!.phase, fixture.findSupervisors()], [epochd.pid, "serving", [epochd.pid]]);
   const afterwards = fixture.startTraffic();
   await until("100 requests", () => afterwards.snapshot().requests >= 100);
   assertNoFailures(await afterwards.stop());
+  await fixture.stop();
 });
 
 Deno.test("the upgrade completes if the old supervisor is killed while its epochs drain", async () => {
   await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
+  await fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity }).opened;
   const command = fixture.upgrade(fixture.other, "--json");
   const { pid } = await epochd.waitForEvent("upgrade_taken_over");
   epochd.signal("SIGKILL");
@@ -153,7 +119,7 @@ Deno.test("if the upgrade command is killed, the new supervisor serves and later
     stdout: "null",
     stderr: "null",
   }).spawn();
-  await epochd.waitForEvent("upgrade_taken_over");
+  await epochd.waitForEvent("upgrade_began");
   child.kill("SIGKILL");
   await child.status;
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
@@ -162,6 +128,7 @@ Deno.test("if the upgrade command is killed, the new supervisor serves and later
   const { code, stderr } = await fixture.upgrade(fixture.other, "--json");
   assert.equal(code, 0, stderr);
   assert.equal((await fetchStatus(epochd)).executable, fixture.installed);
+  await fixture.waitForOneSupervisor();
   // The previous upgrade could not delete its temporary copy of epochd, which was still running. This upgrade deletes
   // it.
   const third = await fixture.upgrade(fixture.previous);
@@ -174,9 +141,12 @@ Deno.test("if the upgrade command is killed, the new supervisor serves and later
 
 Deno.test("SIGTERM to the old supervisor during an upgrade makes both supervisors exit with 0", async () => {
   await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
+  await using controlPlane = startBlackHole(freePort());
+  fixture.editBootstrap(blockOnControlPlane(controlPlane));
+  const since = epochd.log.nextEventIndex();
   const command = fixture.upgrade(fixture.other);
-  await epochd.waitForEvent("upgrade_taken_over");
+  await epochd.waitForEvent("epoch_spawned", undefined, { since });
   epochd.signal("SIGTERM");
   assert.equal((await within("the old supervisor's exit", epochd.exit)).code, 0);
   assert.deepEqual(fixture.findSupervisors(), []);

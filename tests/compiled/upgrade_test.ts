@@ -10,16 +10,25 @@ import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { freePorts } from "../support/ports.ts";
+import { listRelays } from "../support/envoy/relays.ts";
+import { freePort, freePorts } from "../support/ports.ts";
+import { isAlive } from "../support/system/procfs.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
+import { startBlackHole } from "../support/xds/xds.ts";
 import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./upgrade_fixture.ts";
 
-Deno.test("four upgrades and downgrades in a row drop no request and update the installed binary", async () => {
+const LONG_DRAIN_MS = 600_000;
+
+Deno.test("four upgrades and downgrades in a row update the installed binary, and neither wait for a stream nor cut it", async () => {
   await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start({
+    parentShutdownTimeMs: LONG_DRAIN_MS,
+    extraArguments: ["--cross-pod", "--max-draining-epochs", "5"],
+  });
   const traffic = fixture.startTraffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
+  const streams = [];
   let before = await fetchStatus(epochd);
   assert.deepEqual([before.version, before.executable], [version, fixture.installed]);
   for (
@@ -30,7 +39,8 @@ Deno.test("four upgrades and downgrades in a row drop no request and update the 
       [fixture.previous, version],
     ] as const
   ) {
-    const held = traffic.hold({ chunks: 40, everyMs: 50 });
+    const held = traffic.hold({ chunks: Infinity });
+    streams.push(held);
     await held.opened;
     const { code, stdout, stderr } = await fixture.upgrade(to, "--json");
     assert.equal(code, 0, stderr);
@@ -43,10 +53,15 @@ Deno.test("four upgrades and downgrades in a row drop no request and update the 
     ]);
     const now = await fetchStatus(epochd);
     assert.deepEqual([now.pid, now.version, now.executable], [result.to.pid, expected, fixture.installed]);
-    assert.deepEqual(fixture.findSupervisors(), [now.pid]);
-    assert.deepEqual(await within("the stream to finish", held.outcome), { kind: "complete", chunks: 40 });
     before = now;
   }
+  // The staging directory that the supervisor started from is gone by now, and the new epoch needs a relay.
+  const restarted = await epochd.command("restart", "--wait");
+  assert.equal(restarted.code, 0, restarted.stderr);
+  assert.equal(fixture.findSupervisors().length, 5);
+  for (const stream of streams) assert.equal((await stream.finish()).kind, "complete");
+  await fixture.waitForOneSupervisor();
+  assert.deepEqual(epochd.log.events.filter(({ event }) => event === "relay_failed" || event === "bug"), []);
   assert.equal((await within("the first supervisor's exit", epochd.exit)).code, 0);
   const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
@@ -61,7 +76,9 @@ Deno.test("upgrade --no-install runs the new binary in place, and upgrading to i
   const first = await fixture.upgrade(fixture.other, "--no-install");
   assert.equal(first.code, 0, first.stderr);
   const [, to, from] =
-    /done: epochd (\S+) \(pid \d+\) is serving, (\S+) \(pid \d+\) has exited\n$/.exec(first.stdout) ?? [];
+    /done: epochd (\S+) \(pid \d+\) is serving, (\S+) \(pid \d+\) exits once its epochs have drained\n$/.exec(
+      first.stdout,
+    ) ?? [];
   assert.deepEqual([to, from], [OTHER_VERSION, version]);
   assert.equal((await fetchStatus(epochd)).executable, fixture.other);
   const second = await fixture.upgrade(fixture.other);
@@ -119,7 +136,7 @@ Deno.test("a service that fails to start under the new supervisor stays with the
   });
   const again = await fixture.upgrade(fixture.other);
   assert.equal(again.code, 0, again.stderr);
-  await until("one supervisor is left", () => fixture.findSupervisors().length === 1);
+  await fixture.waitForOneSupervisor();
   const now = await fetchStatus(epochd);
   assert.deepEqual([now.version, now.services.a!.phase, now.services.b!.phase], [OTHER_VERSION, "serving", "serving"]);
   for (const traffic of traffics) assertNoFailures(await traffic.stop());
@@ -137,30 +154,71 @@ Deno.test("of two concurrent upgrades, one succeeds and the other is refused as 
     both.find(({ code }) => code !== 0)!.stderr,
     /refused \(busy\): another upgrade .* wait for it to finish\n$/,
   );
-  assert.equal(fixture.findSupervisors().length, 1);
+  await fixture.waitForOneSupervisor();
   const left = [...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort();
   assert.deepEqual(left, [...INSTALLED, "epochd.previous"].sort());
   assertNoFailures(await traffic.stop());
   await fixture.stop();
 });
 
-Deno.test("the new supervisor refuses another upgrade until the old one has exited", async () => {
+Deno.test("the new supervisor refuses another upgrade until the old one has handed over", async () => {
   await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start({ parentShutdownTimeMs: 8_000 });
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
+  // The new Envoy waits for this control plane, so that the old supervisor is paused before it can hand over.
+  await using controlPlane = startBlackHole(freePort());
+  fixture.editBootstrap({ xds: { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 3_000 } });
   const first = fixture.upgrade(fixture.other);
-  const { pid } = await epochd.waitForEvent("upgrade_taken_over");
-  // Pause the old supervisor, so that it cannot exit before the second `epochd upgrade` has been refused.
+  const { pid } = await epochd.waitForEvent("upgrade_began");
   epochd.signal("SIGSTOP");
   try {
-    await until("the API socket leads to the new supervisor", async () => (await fetchStatus(epochd)).pid === pid);
+    await until(
+      "the API socket leads to the new supervisor",
+      () => Deno.readLinkSync(epochd.apiSocket).includes(`-${pid}.`),
+    );
     const { code, stderr } = await fixture.upgrade(fixture.other, "--dry-run");
     assert.equal(code, 1);
-    assert.match(stderr, /refused \(busy\): another upgrade is still draining the previous supervisor/);
+    assert.match(stderr, /refused \(busy\): another upgrade is still taking over from the previous supervisor/);
   } finally {
     epochd.signal("SIGCONT");
   }
   await first;
   await until("an upgrade is possible", async () => (await fixture.upgrade(fixture.other, "--dry-run")).code === 0);
+});
+
+Deno.test("an old supervisor that still drains releases its port, ignores changes and stops with the new one", async () => {
+  await using fixture = await createUpgradeFixture();
+  const [baseId, metricsPort] = [freeBaseId(), freePort()];
+  const configure = (more: object) => {
+    const envoy = {
+      ...{ envoy_path: envoyPath(), envoy_config: fixture.bootstrapPath, state_dir: fixture.directory.at("state") },
+      ...{ base_id: baseId, concurrency: 1, cross_pod: true, drain_time: "2s", ...more },
+    };
+    const metrics = { listen: `127.0.0.1:${metricsPort}` };
+    return fixture.directory.write("epochd.yaml", JSON.stringify({ services: { envoy }, metrics }));
+  };
+  const epochd = await fixture.start({ configPath: configure({}), baseId, extraArguments: [] });
+  const held = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity });
+  await held.opened;
+  const { code, stderr } = await fixture.upgrade(fixture.other);
+  assert.equal(code, 0, stderr);
+  await until("the new supervisor serves the metrics", async () => {
+    const text = await fetch(`http://127.0.0.1:${metricsPort}/metrics`).then((response) => response.text(), () => "");
+    return text.includes(`version="${OTHER_VERSION}"`);
+  });
+
+  const since = epochd.log.nextEventIndex();
+  epochd.signal("SIGHUP");
+  configure({ drain_time: "1s" });
+  await epochd.waitForEvent("handoff_done", undefined, { since });
+  const count = (name: string) => epochd.log.events.slice(since).filter(({ event }) => event === name).length;
+  assert.deepEqual([count("config_applied"), count("epoch_spawned")], [1, 1]);
+
+  const { pid } = await fetchStatus(epochd);
+  assert.equal(fixture.findSupervisors().length, 2);
+  Deno.kill(pid, "SIGTERM");
+  await until("the new supervisor has exited", () => !isAlive(pid));
+  assert.deepEqual([fixture.findSupervisors(), listRelays(baseId)], [[], []]);
+  assert.equal((await epochd.waitForEvent("drain_cut", ({ epoch }) => epoch === 0)).why, "stop");
 });
 
 Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort it", async () => {
@@ -177,7 +235,7 @@ Deno.test("repeated SIGHUPs during an upgrade drop no request and do not abort i
     clearInterval(storm);
   }
   assert.equal((await fetchStatus(epochd)).version, OTHER_VERSION);
-  assert.equal(fixture.findSupervisors().length, 1);
+  await fixture.waitForOneSupervisor();
   assertNoFailures(await traffic.stop());
   await fixture.stop();
 });

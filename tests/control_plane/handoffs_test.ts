@@ -19,7 +19,7 @@ const skipReason = hasOpenssl ? await buildControlPlaneOrSkipReason() : "openssl
 const [LISTENERS, CLUSTERS] = [200, 1_000];
 const RUN = {
   drainTimeMs: 1_000,
-  parentShutdownTimeMs: 3_000,
+  parentShutdownTimeMs: 30_000,
   // Lower Envoy's log level, or it would log a line for each listener and cluster.
   extraArguments: ["--envoy-arg", "-l", "--envoy-arg", "error", "--control-plane-wait", "3m", "--live-timeout", "3m"],
 };

@@ -51,7 +51,7 @@ type Process = Pick<AsEnvoy, "log" | "exit" | "apiSocket" | "signal"> & AsyncDis
 const TIMEOUT_MS = 90_000;
 /** Two workers, so that a listener with `enable_reuse_port` has several sockets on any machine. */
 const CONCURRENCY = 2;
-/** On an overloaded machine, 2 s can pass before epochd has had a response from the successor's admin interface. */
+/** A predecessor with a UDP listener runs for this long, even if it is empty. */
 const PARENT_SHUTDOWN_TIME_S = 3;
 const IS_AVAILABLE = { certificate: hasOpenssl, ipv6: canListenOnIpv6() };
 
@@ -115,7 +115,7 @@ async function assertServesAndHandsOver(command: Command, row: Row, response: st
   await using epochd = start(command, sandbox);
   const handOver = async () => {
     const force = row.needsForceBecause === undefined ? [] : ["--force"];
-    const args = ["restart", "--wait", "--json", ...force, "--api-socket", epochd.apiSocket];
+    const args = ["restart", "--wait=drained", "--json", ...force, "--api-socket", epochd.apiSocket];
     const { code, stdout, stderr } = await runEpochd(args, undefined, TIMEOUT_MS);
     assert.equal(code, 0, `${stdout}${stderr}`);
     assert.equal(JSON.parse(stdout).outcome, "drained", stdout);

@@ -47,7 +47,7 @@ Deno.test({
     const own = directory.at("contour");
     Deno.mkdirSync(own);
     await copyFile(`${await program.getSourceDir()}/examples/render/contour.yaml`, `${own}/contour.yaml`);
-    // Shorten the times, because each handoff waits for the previous old Envoy to exit, which takes 45 s by default.
+    // Shorten the times, because the test waits for old epochs to exit.
     const times = { EPOCHD_DRAIN_TIME: "4s", EPOCHD_PARENT_SHUTDOWN_TIME: "6s" };
     const env = Object.entries(times).map(([name, value]) => ({ name, value }));
     const install = async (file: string, containers: readonly unknown[]) => {

@@ -58,7 +58,7 @@ Deno.test({
     envoyDeployment.container = { image: ENVOY };
     const [container] = envoyDeployment.patch.value.spec.template.spec.containers;
     for (const probe of ["readinessProbe", "livenessProbe"]) container[probe] = SLOW_PROBE;
-    // This also sets --drain-time-s. Keep it short, because each handoff waits for the previous old Envoy to exit.
+    // This also sets --drain-time-s. Keep it short, because the test waits for the pod to stop.
     proxy.spec.shutdown = { drainTimeout: "8s" };
     await cluster.apply(proxy, NAMESPACE);
     const api = "gateway.networking.k8s.io/v1";

@@ -52,11 +52,6 @@ Deno.test({
     const here = directory.at("compose");
     await cp(`${projectDir}/deploy/compose`, here, { recursive: true });
     await symlink(envoyPath("1.39.3"), `${here}/envoy-1.39.3`);
-    // Shorten the times, because each handoff waits for the previous old Envoy to exit, which takes 45 s by default.
-    directory.write(
-      "compose/compose.override.yaml",
-      "services: {envoy: {environment: {EPOCHD_DRAIN_TIME: 1s, EPOCHD_PARENT_SHUTDOWN_TIME: 2s}}}\n",
-    );
     const plugin = `${docker.configDir}/cli-plugins/docker-compose`;
     Deno.mkdirSync(`${docker.configDir}/cli-plugins`, { recursive: true });
     Deno.writeTextFileSync(plugin, PLUGIN, { mode: 0o755 });

@@ -109,7 +109,7 @@ Deno.test("an admin is added even if the state directory's path is too long for 
   await using fixture = createFixture({ bootstrap: { adminPort: undefined } });
   const epochd = await fixture.start({
     ...SHORT_DRAIN,
-    extraArguments: ["--state-dir", fixture.directory.at("s".repeat(110)), "--hot-restart-sockets", "abstract"],
+    extraArguments: ["--state-dir", fixture.directory.at("s".repeat(110))],
   });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1, "done");

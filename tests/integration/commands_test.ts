@@ -1,27 +1,31 @@
 /**
- * Tests `epochd status` and `epochd restart` against a running supervisor.
+ * Tests `epochd status`, `epochd restart` and `epochd terminate` against a running supervisor.
  *
  * @module
  */
 import assert from "node:assert/strict";
-import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
+import { holdStream } from "../support/traffic/held_stream.ts";
 import { until } from "../support/until.ts";
-import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
-
-await ensureStandInExecutableBuilt();
+import { assertStreamCompletes, createFixture, findEnvoyLogLines, findEvents, waitForHandoff } from "./fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
-/** Keeps the predecessor draining for the whole test, however long the CLI commands take to start. */
-const LONG_DRAIN = { parentShutdownTimeMs: 50_000 };
+/** Keeps a predecessor with a stream draining for the whole test, however long the CLI commands take to start. */
+const LONG_DRAIN = { parentShutdownTimeMs: 600_000 };
 
 Deno.test("status lists the serving and the draining epoch, as text and as JSON", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start(LONG_DRAIN);
+  const stream = holdStream({ target: fixture.listener });
+  await stream.opened;
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  const { code, stdout, stderr } = await epochd.command("status");
+  const { code, stdout, stderr } = await until("the draining epoch has been polled", async () => {
+    const result = await epochd.command("status");
+    return result.stdout.includes("has not reported") ? undefined : result;
+  });
+  assert.match(stdout, /^ {2}epoch 0 +\S.* +1 +\d+ MiB +in \d+m\d+s +1 connection in use$/m);
   assert.deepEqual([code, stderr], [0, ""]);
   assert.match(stdout, new RegExp(`^epochd \\S+, pid ${epochd.pid}, up `));
   assert.match(stdout, /^envoy: serving \(predecessor_drains\), ready, 1 handoff$/m);
@@ -40,12 +44,19 @@ Deno.test("status lists the serving and the draining epoch, as text and as JSON"
     { epoch: 1, role: "newest", pid: pids[1], version: "1.40.0" },
     { epoch: 0, role: "predecessor", pid: pids[0], version: "1.40.0" },
   ]);
+  const [draining] = services.envoy.draining;
+  assert.deepEqual([draining.epoch, draining.pid, Math.round((draining.drainingForMs + draining.endsInMs) / 1000)], [
+    0,
+    pids[0],
+    600,
+  ]);
+  stream.abandon();
 });
 
-Deno.test("restart --wait prints each phase in order and returns when the old epoch has exited", async () => {
+Deno.test("restart --wait=drained prints each phase in order and returns when the old epoch has exited", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start(SHORT_DRAIN);
-  const { code, stdout, stderr } = await epochd.command("restart", "--wait");
+  const epochd = await fixture.start(LONG_DRAIN);
+  const { code, stdout, stderr } = await epochd.command("restart", "--wait=drained");
   assert.deepEqual([code, stderr], [0, ""]);
   const expected = [
     /hot restart requested \(API request\)/,
@@ -54,6 +65,7 @@ Deno.test("restart --wait prints each phase in order and returns when the old ep
     /epoch 1 started with pid \d+/,
     /epoch 1 is LIVE/,
     /epoch 1 is serving after .*, epoch 0 is draining/,
+    /draining epoch 0 has no connections left/,
     /handoff 1 completed: epoch 0 exited/,
     /^done: epoch 1 is serving, epoch 0 has exited$/,
   ];
@@ -66,23 +78,32 @@ Deno.test("restart --wait prints each phase in order and returns when the old ep
   assert.equal(epochd.envoyPids().length, 1);
 });
 
-Deno.test("restart --wait=live returns while the old epoch drains, and later restarts are queued", async () => {
+Deno.test("restart --wait returns while the old epoch drains, and terminate ends the epoch that it names", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start(LONG_DRAIN);
-  const live = await epochd.command("restart", "--wait=live");
-  assert.equal(live.code, 0, live.stderr);
-  assert.match(live.stdout, /^done: epoch 1 is LIVE after .*, epoch 0 is draining$/m);
-  assert.deepEqual(findEvents(epochd, "handoff_done"), []);
-  // This restart is queued, because the first handoff's predecessor is still draining.
-  const second = epochd.command("restart", "--wait", "live", "--json");
-  await epochd.waitForEvent("trigger_deferred");
-  const result = await epochd.command("restart");
-  assert.equal(result.code, 0);
-  assert.match(result.stdout, /^queued: service envoy, request \S+: epoch 0 is draining, starts in about \S+ m?s\n$/);
-  assert.equal((await epochd.command("drain", "--finish")).code, 0);
-  const { service, outcome, from, to } = JSON.parse((await second).stdout);
-  assert.deepEqual({ service, outcome, from, to }, { service: "envoy", outcome: "live", from: 1, to: 2 });
-  assert.deepEqual(findEvents(epochd, "handoff_began").map((event) => event.handoff), [1, 2]);
+  const streams = [];
+  for (const from of [0, 1]) {
+    streams.push(holdStream({ target: fixture.listener }));
+    await streams[from]!.opened;
+    const { code, stdout, stderr } = await epochd.command("restart", "--wait");
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, new RegExp(`^done: epoch ${from + 1} is LIVE after .*, epoch ${from} is draining$`, "m"));
+    await until(
+      "only the new epoch accepts",
+      () => findEnvoyLogLines(epochd, from).some((line) => /closing and draining/.test(line)),
+    );
+  }
+  const serving = await epochd.command("terminate", "2");
+  assert.deepEqual([serving.code, serving.stderr], [
+    1,
+    "error: refused (not_terminated): epoch 2 is not draining: expected one of 1, 0\n",
+  ]);
+  const { code, stdout } = await epochd.command("terminate", "1");
+  assert.deepEqual([code, stdout], [0, "service envoy: terminating epoch 1\n"]);
+  await waitForHandoff(epochd, 2, "done");
+  assert.deepEqual(findEvents(epochd, "drain_cut").map(({ epoch, why }) => [epoch, why]), [[1, "request"]]);
+  assert.equal((await streams[1]!.outcome).kind, "broken");
+  await assertStreamCompletes(streams[0]!);
 });
 
 Deno.test("restart --wait exits with 1 and the reason when preflight fails, and the next valid restart succeeds", async () => {
@@ -162,10 +183,11 @@ Deno.test("commands exit with 1 and an error if the supervisor or the service do
   assert.match(unknown.stderr, /no service nginx, expected one of: envoy/);
 });
 
-Deno.test("restart --wait still succeeds if the supervisor is stopped while the old epoch drains", async () => {
+Deno.test("restart --wait=drained still succeeds if the supervisor is stopped while the old epoch drains", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start();
-  const waiting = epochd.command("restart", "--wait");
+  const epochd = await fixture.start({ ...LONG_DRAIN, drainTimeMs: 1_000 });
+  await holdStream({ target: fixture.listener }).opened;
+  const waiting = epochd.command("restart", "--wait=drained");
   await waitForHandoff(epochd, 1);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);

@@ -9,12 +9,12 @@ import { serverInfo } from "../support/envoy/admin.ts";
 import { freeBaseId } from "../support/envoy/base_ids.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
-import { argvOf, environmentOf } from "../support/system/procfs.ts";
+import { environmentOf } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
 import {
+  assertExitedCleanly,
   assertNoFailures,
   assertStreamCompletes,
-  assertTerminatedBySuccessors,
   createFixture,
   findEvents,
   installByRename,
@@ -23,7 +23,7 @@ import {
   waitForHandoff,
 } from "./fixture.ts";
 
-const DIST = { program: "dist", drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 } as const;
+const DIST = { program: "dist", drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 } as const;
 
 Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new binary drop no request", async () => {
   await compile();
@@ -52,7 +52,6 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   assert.deepEqual([info.epoch, info.version, info.concurrency], [4, "1.40.0", 2]);
   const [pid = 0] = epochd.envoyPids();
   assert.equal(environmentOf(pid).RESTART_EPOCH, "4");
-  assert.ok(argvOf(pid).includes("--skip-hot-restart-on-no-parent"));
   const status = await epochd.command("status");
   assert.match(status.stdout, /^envoy: serving, ready, 4 handoffs$/m);
   const report = await traffic.stop();
@@ -61,7 +60,7 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), changes.map(([source]) => source));
-  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
+  assertExitedCleanly(epochd, [0, 1, 2, 3]);
   const gone = await runReadinessProbe(epochd, [], "dist");
   assert.equal(gone.code, 1);
 });

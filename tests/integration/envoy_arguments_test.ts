@@ -33,11 +33,9 @@ Deno.test("every epoch gets the same --concurrency, and its own RESTART_EPOCH in
     assert.deepEqual(findFlagValues(argv, "--concurrency"), ["3"]);
     assert.deepEqual(findFlagValues(argv, "--restart-epoch"), [String(epoch)]);
     assert.deepEqual(findFlagValues(argv, "--base-id"), [String(epochd.baseId)]);
-    assert.deepEqual([findFlagValues(argv, "--drain-time-s"), findFlagValues(argv, "--parent-shutdown-time-s")], [
-      ["1"],
-      ["2"],
-    ]);
-    assert.equal(argv.includes("--skip-hot-restart-on-no-parent"), epoch > 0);
+    assert.deepEqual(findFlagValues(argv, "--drain-time-s"), ["1"]);
+    // Without UDP listeners, a successor merges statistics for one more flush interval, which is at most 300 s.
+    assert.deepEqual(findFlagValues(argv, "--parent-shutdown-time-s"), [epoch === 0 ? "2" : "302"]);
     const { RESTART_EPOCH, MARK } = environmentOf(pid);
     assert.deepEqual({ RESTART_EPOCH, MARK }, { RESTART_EPOCH: String(epoch), MARK: "from-outside" });
     const info = await serverInfo(fixture.admin);
@@ -59,9 +57,11 @@ Deno.test("the default concurrency follows epochd's CPU affinity", async () => {
     const [chosen] = findEvents(epochd, "concurrency_chosen");
     if (expected === "one") assert.equal(chosen?.concurrency, 1);
     else assert.ok(Number(chosen?.concurrency) >= 1 && Number(chosen?.concurrency) <= navigator.hardwareConcurrency);
-    epochd.signal("SIGHUP");
-    await waitForHandoff(epochd, 1);
     for (const epoch of [0, 1]) {
+      if (epoch > 0) {
+        epochd.signal("SIGHUP");
+        await waitForHandoff(epochd, epoch);
+      }
       assert.deepEqual(findFlagValues(argvOf(findEpochPid(epochd, epoch)), "--concurrency"), [
         String(chosen?.concurrency),
       ]);

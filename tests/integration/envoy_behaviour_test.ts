@@ -1,5 +1,6 @@
 /**
- * Verifies, for each Envoy version and without epochd, the hot restart behaviour that epochd relies on.
+ * Verifies, for each Envoy version and without epochd, the hot restart behaviour that epochd relies on or that its
+ * relay protects against.
  *
  * @module
  */
@@ -193,7 +194,7 @@ Deno.test("every Envoy version: a draining parent exits immediately with 0 on SI
   }));
 });
 
-Deno.test("every Envoy version: binds four hot restart sockets, child socket first, unlike a stand-in", async () => {
+Deno.test("every Envoy version: binds four hot restart sockets, child socket first", async () => {
   await Promise.all(ENVOY_VERSIONS.map(async (version) => {
     await using scratch = tempDir();
     const [listenPort, adminPort] = freePorts(2) as [number, number];

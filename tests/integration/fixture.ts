@@ -103,32 +103,19 @@ export async function assertStreamCompletes(held: HeldStream): Promise<void> {
   assert.equal(outcome.kind, "complete", JSON.stringify(outcome));
 }
 
-export function findEvents(epochd: Epochd, ...names: string[]): LogEvent[] {
+export function findEvents(epochd: Pick<Epochd, "log">, ...names: string[]): LogEvent[] {
   return epochd.log.events.filter(({ event }) => names.includes(event));
 }
 
-/**
- * Asserts that exactly the given predecessor epochs exited, each with code 0 on its successor's Terminate request and
- * without a signal from epochd.
- */
-export function assertTerminatedBySuccessors(epochd: Epochd, predecessors: readonly number[]): void {
+/** Asserts that exactly the given predecessor epochs exited, each with code 0 and without needing SIGKILL. */
+export function assertExitedCleanly(epochd: Pick<Epochd, "log">, predecessors: readonly number[]): void {
   assert.deepEqual(findEvents(epochd, "epoch_ending").filter(({ role }) => role === "predecessor"), []);
   const ended = findEvents(epochd, "epoch_exited").filter(({ role }) => role === "predecessor");
   assert.deepEqual(
-    ended.map(({ epoch, exitCode, exitSignal }) => ({ epoch, exitCode, exitSignal })),
+    ended.map(({ epoch, exitCode, exitSignal }) => ({ epoch: Number(epoch), exitCode, exitSignal }))
+      .sort((one, other) => one.epoch - other.epoch),
     predecessors.map((epoch) => ({ epoch, exitCode: 0, exitSignal: undefined })),
   );
-  for (const epoch of predecessors) {
-    const matches = findEnvoyLogLines(epochd, epoch).map((line) =>
-      /shutting down due to child|caught (?:ENVOY_)?SIG(?:TERM|INT)/.exec(line)?.[0]
-    );
-    const words = matches.filter((word) => word !== undefined);
-    assert.deepEqual(
-      words,
-      ["shutting down due to child", "caught ENVOY_SIGTERM"],
-      `epoch ${epoch} was terminated by an outside signal`,
-    );
-  }
 }
 
 /** Returns the log lines of an epoch's main thread, whose id is the pid. Requires Envoy's default log format. */

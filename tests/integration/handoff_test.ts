@@ -4,27 +4,28 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
+import { envoyPath } from "../support/envoy/envoys.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { isAlive } from "../support/system/procfs.ts";
 import { until, within } from "../support/until.ts";
+import { createBlockingEnvoy } from "./faults/support/envoy_wrappers.ts";
 import {
+  assertExitedCleanly,
   assertNoFailures,
   assertStreamCompletes,
-  assertTerminatedBySuccessors,
   createFixture,
-  findEnvoyLogLines,
   findEvents,
   makeAccessLogBootstrapEdit,
   waitForHandoff,
 } from "./fixture.ts";
 
-await ensureStandInExecutableBuilt();
+/** Long enough that no deadline cuts a held stream on a busy machine. */
+const NO_DEADLINE = { parentShutdownTimeMs: 300_000 };
 
 Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an open stream", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start(NO_DEADLINE);
   const traffic = fixture.startTraffic();
   for (const number of [1, 2]) {
     const held = traffic.hold();
@@ -42,12 +43,14 @@ Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an op
   assert.deepEqual(report.epochs, [0, 1, 2]);
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assertTerminatedBySuccessors(epochd, [0, 1]);
+  assertExitedCleanly(epochd, [0, 1]);
 });
 
 Deno.test("SIGHUPs during a handoff are queued and coalesced into one more handoff", async () => {
+  await using stack = new AsyncDisposableStack();
+  const envoy = createBlockingEnvoy(stack, envoyPath());
   await using fixture = createFixture();
-  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+  const epochd = await fixture.start({ ...NO_DEADLINE, drainTimeMs: 1_000, envoyPath: envoy.path });
   const traffic = fixture.startTraffic();
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
@@ -55,13 +58,14 @@ Deno.test("SIGHUPs during a handoff are queued and coalesced into one more hando
     epochd.signal("SIGHUP");
     await until(`signal ${i} is received`, () => findEvents(epochd, "signal_received").length === i + 1);
   }
-  await waitForHandoff(epochd, 2, "done");
+  envoy.releaseAll();
+  for (const number of [1, 2]) await waitForHandoff(epochd, number, "done");
   assertNoFailures(await traffic.stop());
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ from, to }) => [from, to]), [[0, 1], [1, 2]]);
   assert.equal(findEvents(epochd, "trigger_coalesced").length, 2);
-  assertTerminatedBySuccessors(epochd, [0, 1]);
+  assertExitedCleanly(epochd, [0, 1]);
 });
 
 for (const signal of ["SIGTERM", "SIGINT"] as const) {
@@ -104,31 +108,29 @@ Deno.test("shutdown cuts an open stream when the drain time ends or on a second 
   }
 });
 
-Deno.test("SIGTERM during a handoff lets the predecessor finish before it drains the serving epoch", async () => {
+Deno.test("SIGTERM after a handoff drains the predecessor and the serving epoch at the same time", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start({ ...NO_DEADLINE, drainTimeMs: 60_000 });
   const traffic = fixture.startTraffic();
   const held = traffic.hold();
   await held.opened;
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
   epochd.signal("SIGTERM");
-  await assertStreamCompletes(held);
   await epochd.waitForEvent("drain_began");
+  await assertStreamCompletes(held);
   assertNoFailures(await traffic.stop());
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assertTerminatedBySuccessors(epochd, [0]);
-  // The serving epoch must exit last, because its exit would also terminate the predecessor.
-  const exits = findEvents(epochd, "epoch_exited").map(({ epoch }) => epoch);
-  assert.deepEqual(exits, [0, 1]);
+  assertExitedCleanly(epochd, [0]);
+  assert.deepEqual(findEvents(epochd, "drain_cut"), []);
 });
 
-Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async () => {
+Deno.test("SIGUSR1 makes every epoch reopen its access log", async () => {
   await using fixture = createFixture();
   const logPath = fixture.directory.at("access.log");
   fixture.editBootstrap({ change: makeAccessLogBootstrapEdit({ path: logPath }) });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
-  const epochd = await fixture.start({ parentShutdownTimeMs: 60_000, extraArguments: flags });
+  const epochd = await fixture.start({ ...NO_DEADLINE, extraArguments: flags });
   const rotate = async (rotation: number) => {
     await fetchOnce(fixture.listener, { path: `/direct/before-${rotation}` });
     await until("the access log is written", () => Deno.readTextFileSync(logPath).includes(`before-${rotation}`));
@@ -144,21 +146,13 @@ Deno.test("SIGUSR1 makes only the serving epoch reopen its access log", async ()
   };
   assert.deepEqual(await rotate(1), [0]);
   const traffic = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  await traffic.hold().opened;
+  const held = traffic.hold();
+  await held.opened;
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  assert.deepEqual(await rotate(2), [1]);
-  assert.deepEqual(findEvents(epochd, "handoff_done"), [], "the predecessor must still be draining");
-  assert.equal((await epochd.command("drain", "--finish")).code, 0);
-  await waitForHandoff(epochd, 1, "done");
-  // Envoy logs each SIGUSR1 once, so this shows that the predecessor did not get the second one.
-  assert.deepEqual(
-    [0, 1].map((epoch) => findEnvoyLogLines(epochd, epoch).filter((line) => /SIGUSR1/.test(line)).length),
-    [
-      1,
-      1,
-    ],
-  );
+  assert.deepEqual(await rotate(2), [1, 0]);
+  await assertStreamCompletes(held);
+  await until("the predecessor logs to the new file", () => Deno.readTextFileSync(logPath).includes("/stream"));
 });
 
 Deno.test("epochd exits with 1 and removes the ready marker when the serving epoch dies", async () => {

@@ -104,16 +104,16 @@ Deno.test("a UDP listener makes the connection count unknown only if its statist
   }
 });
 
-Deno.test("with reject_all, until_empty counts the predecessor's connection and terminates it when empty", async () => {
+Deno.test("with reject_all, a draining epoch's connection is counted, and the epoch exits when it is empty", async () => {
   await using fixture = createFixture({ bootstrap: { change: REJECT_ALL } });
-  const epochd = await fixture.start({ ...LONG_DRAIN, extraArguments: ["--drain", "until_empty"] });
+  const epochd = await fixture.start(LONG_DRAIN);
   {
     using _connection = await openConnection(fixture.listener.port);
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, 1);
     await until("status shows what holds the predecessor", async () => {
-      const { drain } = (await epochd.status() as Json).services.envoy;
-      return drain?.heldBy === "connections" && drain.connections === 1;
+      const { draining } = (await epochd.status() as Json).services.envoy;
+      return draining[0]?.connections === 1;
     });
     assert.deepEqual(await fetchConnections(epochd), { active: 1, draining: 1 });
     assert.match(await fetchFromApi(epochd, "/metrics"), /^epochd_connections_draining\{.*\} 1$/m);

@@ -1,32 +1,29 @@
 /**
- * Tests hot restart sockets that are files in the state directory: how they coexist with Envoys that use abstract
- * sockets, and what happens when they are deleted.
+ * Tests the private socket directories: how they coexist with Envoys that use abstract sockets, where they are, and what
+ * happens when one is deleted or epochd-relay is missing.
  *
  * @module
  */
 import assert from "node:assert/strict";
+import { basename, dirname } from "node:path";
+import { ensureRelayExecutableBuilt } from "../../tools/native/relay.ts";
+import { existsSync } from "node:fs";
+import { listRelays } from "../support/envoy/relays.ts";
 import { bootstrapText } from "../support/envoy/bootstrap.ts";
-import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
+import { startEpochd } from "../support/epochd.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { freePorts } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
-import { assertNoFailures, createFixture, type Fixture, waitForHandoff } from "./fixture.ts";
+import { assertNoFailures, createFixture, findEvents, type Fixture, waitForHandoff } from "./fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-/** Starts a second supervisor with the same base id and state directory, but its own API socket and ready marker. */
-function startSecondSupervisor(fixture: Fixture, options: Partial<EpochdOptions>) {
-  const { baseId, stateDir } = fixture.started[0]!;
+/** Starts a second supervisor with the same base id, but its own API socket and ready marker. */
+function startSecondSupervisor(fixture: Fixture, extraArguments: readonly string[]) {
+  const { baseId } = fixture.started[0]!;
   const [listenPort, adminPort] = freePorts(2) as [number, number];
   const bootstrapPath = fixture.directory.write("other.yaml", bootstrapText({ listenPort, adminPort }));
-  const { extraArguments = [], ...more } = options;
-  return startEpochd({
-    envoyPath: envoyPath(),
-    bootstrapPath,
-    baseId,
-    extraArguments: ["--state-dir", stateDir, ...extraArguments],
-    ...more,
-  });
+  return startEpochd({ envoyPath: envoyPath(), bootstrapPath, baseId, extraArguments });
 }
 
 Deno.test("neither a plain Envoy nor a second epochd can take a base id that is in use", async () => {
@@ -42,9 +39,8 @@ Deno.test("neither a plain Envoy nor a second epochd can take a base id that is 
     "the plain Envoy has logged the bind error",
     () => /unable to bind domain socket.*errno=98/.test(bare.log()),
   );
-  const others = [{}, { extraArguments: ["--hot-restart-sockets", "abstract"] }];
-  await Promise.all(others.map(async (options) => {
-    const other = startSecondSupervisor(fixture, options);
+  await Promise.all([["--state-dir", epochd.stateDir], []].map(async (extraArguments) => {
+    const other = startSecondSupervisor(fixture, extraArguments);
     const { code } = await within("the second epochd's exit", other.exit);
     assert.deepEqual([code, /base_id_held/.test(other.log.tail())], [3, true], other.log.tail());
   }));
@@ -53,20 +49,57 @@ Deno.test("neither a plain Envoy nor a second epochd can take a base id that is 
   assertNoFailures(await traffic.stop());
 });
 
-Deno.test("after the socket files are deleted, a handoff fails with that reason and restart --drained recreates them", async () => {
+Deno.test("after the socket directory is deleted, a handoff fails with that reason and restart --drained recreates it", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--retry-limit", "0"] });
   const traffic = fixture.startTraffic();
-  for (const { name, isFile, isDirectory } of Deno.readDirSync(epochd.stateDir)) {
-    if (!isFile && !isDirectory) Deno.removeSync(`${epochd.stateDir}/${name}`);
-  }
+  Deno.removeSync(`${epochd.stateDir}/sockets-${epochd.baseId}`, { recursive: true });
   epochd.signal("SIGHUP");
   const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
-  assert.equal(refusal, "child_died");
-  assert.match(String(detail), /envoy_parent_\d+, the hot restart socket of its predecessor, was removed$/);
+  assert.equal(refusal, "spawn_failed");
+  assert.match(String(detail), /the socket directory of epoch 0, was removed; run `epochd restart --drained`$/);
   assertNoFailures(await traffic.stop());
   const drained = await epochd.command("restart", "--drained", "--wait");
   assert.equal(drained.code, 0, drained.stderr);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 3);
+});
+
+Deno.test("with a state directory too long for socket paths, the sockets are in /dev/shm until epochd exits", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ extraArguments: ["--state-dir", fixture.directory.at("x".repeat(100))] });
+  const root = `/dev/shm/epochd_sockets_${epochd.baseId}`;
+  const traffic = fixture.startTraffic();
+  epochd.signal("SIGHUP");
+  await waitForHandoff(epochd, 1, "done");
+  assertNoFailures(await traffic.stop());
+  await until("only epoch 1 has a relay", () => listRelays(epochd.baseId).length === 1);
+  assert.deepEqual(listRelays(epochd.baseId).map(({ directory }) => dirname(directory)), [root]);
+  assert.deepEqual([[...Deno.readDirSync(root)].length, Deno.statSync(root).mode! & 0o777], [1, 0o700]);
+  epochd.signal("SIGTERM");
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
+  assert.equal(existsSync(root), false);
+  await until("no relay is left", () => listRelays(epochd.baseId).length === 0);
+});
+
+Deno.test("without epochd-relay, Envoy starts and serves, and handoffs are refused until it is installed", async () => {
+  await using fixture = createFixture();
+  const built = await ensureRelayExecutableBuilt();
+  const expected = fixture.directory.at("tools/cache/relay", basename(built));
+  const epochd = await fixture.start({
+    program: "source",
+    environment: { TOOLS_DIR: fixture.directory.at("tools") },
+    extraArguments: ["--retry-limit", "0"],
+  });
+  const traffic = fixture.startTraffic();
+  epochd.signal("SIGHUP");
+  const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
+  assert.equal(refusal, "spawn_failed");
+  assert.ok(String(detail).includes(expected), String(detail));
+  assert.deepEqual(findEvents(epochd, "relay_failed").map(({ epoch }) => epoch), [0]);
+  Deno.mkdirSync(dirname(expected), { recursive: true });
+  Deno.symlinkSync(built, expected);
+  epochd.signal("SIGHUP");
+  await waitForHandoff(epochd, 2, "done");
+  assertNoFailures(await traffic.stop());
 });

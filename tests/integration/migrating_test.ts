@@ -4,44 +4,104 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { freeBaseId } from "../support/envoy/base_ids.ts";
-import { writeBootstrap } from "../support/envoy/bootstrap.ts";
+import { freeBaseId, listHotRestartSockets, readSharedMemoryFlags } from "../support/envoy/base_ids.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
-import { startEpochd } from "../support/epochd.ts";
-import { freePorts } from "../support/ports.ts";
-import { tempDir } from "../support/tempdir.ts";
-import { startTraffic } from "../support/traffic/traffic.ts";
-import { startUpstream } from "../support/traffic/upstream.ts";
+import { listRelays } from "../support/envoy/relays.ts";
+import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
+import { freePort } from "../support/ports.ts";
+import { until, within } from "../support/until.ts";
+import { startBlackHole } from "../support/xds/xds.ts";
+import {
+  assertNoFailures,
+  assertStreamCompletes,
+  createFixture,
+  findEvents,
+  type Fixture,
+  waitForHandoff,
+} from "./fixture.ts";
+import { startGoSupervisor } from "./pods/support/go_supervisor.ts";
 
-Deno.test("epochd takes over from an Envoy started by hot-restarter.py without failing a request", async () => {
-  await using directory = tempDir();
-  const [adminPort, listenPort, upstreamPort] = freePorts(3) as [number, number, number];
-  const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), { adminPort, listenPort, upstreamPort });
-  const baseId = freeBaseId();
-  await using _upstream = startUpstream(upstreamPort);
-  // Start Envoy directly, as hot-restarter.py would.
-  await using envoy = spawnEnvoy({ bootstrapPath, baseId, version: "1.39.3" });
-  await envoy.untilLive({ port: adminPort });
+/** hot-restarter.py does no more than this: it starts Envoy with the next epoch, and leaves the rest to Envoy. */
+async function startForeignEnvoy({ bootstrapPath, admin }: Fixture, baseId: number, epoch: number) {
+  const envoy = spawnEnvoy({ bootstrapPath, baseId, epoch, version: "1.39.3", drainTimeS: 1, parentShutdownTimeS: 2 });
+  await envoy.untilLive(admin);
+  return envoy;
+}
 
-  await using traffic = startTraffic({ port: listenPort, requestsPerSecond: 300 });
-  const held = traffic.hold();
-  await held.opened;
-  await using epochd = startEpochd({
-    envoyPath: envoyPath(),
-    bootstrapPath,
-    baseId,
-    directory,
-    extraArguments: ["--cross-pod"],
+function startTakeover({ bootstrapPath, directory }: Fixture, baseId: number, options: Partial<EpochdOptions> = {}) {
+  const own = { baseId, directory, parentShutdownTimeMs: 600_000, extraArguments: ["--cross-pod"] };
+  return startEpochd({ envoyPath: envoyPath(), bootstrapPath, ...own, ...options });
+}
+
+/** Each returns the Envoy that epochd takes over from. */
+const SUPERVISORS = {
+  "a plain Envoy": async (fixture: Fixture, baseId: number, cleanup: AsyncDisposableStack) =>
+    cleanup.use(await startForeignEnvoy(fixture, baseId, 0)),
+  "hot-restarter.py after a hot restart": async (fixture: Fixture, baseId: number, cleanup: AsyncDisposableStack) => {
+    const first = cleanup.use(await startForeignEnvoy(fixture, baseId, 0));
+    const second = cleanup.use(await startForeignEnvoy(fixture, baseId, 1));
+    await within("the exit of epoch 0", first.exit);
+    return second;
+  },
+  "the Go supervisor": async (fixture: Fixture, baseId: number, cleanup: AsyncDisposableStack) => {
+    const { bootstrapPath, directory, admin } = fixture;
+    assert.ok("port" in admin);
+    const options = { bootstrapPath, baseId, stateDir: directory.at("run/state"), adminPort: admin.port };
+    return cleanup.use(await startGoSupervisor(options)).envoy;
+  },
+};
+
+for (const [name, start] of Object.entries(SUPERVISORS)) {
+  Deno.test(`epochd takes over from ${name} without failing a request, and leaves only private sockets`, async () => {
+    await using fixture = createFixture();
+    const baseId = freeBaseId();
+    await using cleanup = new AsyncDisposableStack();
+    const foreign = await start(fixture, baseId, cleanup);
+    const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
+    const held = traffic.hold();
+    await held.opened;
+    await using epochd = startTakeover(fixture, baseId);
+    // A failed test must not leave the foreign Envoy running while epochd is disposed.
+    await using _foreignFirst = cleanup.move();
+    await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === foreign.epoch + 1);
+    // The stream outlasts another handoff, at which Envoy itself would terminate the foreign epoch.
+    epochd.signal("SIGHUP");
+    await waitForHandoff(epochd, 1, "done");
+    await assertStreamCompletes(held);
+    assert.equal((await within("the foreign Envoy's exit", foreign.exit)).code, 0);
+    await until("epochd is ready", () => findEvents(epochd, "ready_changed").at(-1)?.ready === true);
+    await until("only the reserved name is abstract", () => listHotRestartSockets(baseId).length === 1);
+    assert.match(listHotRestartSockets(baseId)[0]!, /^envoy_domain_socket_child_/);
+    assert.deepEqual(listRelays(baseId).map(({ epoch }) => epoch), [foreign.epoch + 2]);
+    assert.deepEqual(findEvents(epochd, "drain_cut", "relay_failed"), []);
+    assertNoFailures(await traffic.stop());
   });
-  await epochd.waitForEvent("epoch_live", (event) => event.epoch === 1);
-  assert.equal((await held.finish()).kind, "complete");
-  assert.equal((await envoy.exit).code, 0);
-  await epochd.waitForEvent("ready_changed", (event) => event.ready === true);
+}
 
-  // After the takeover, hot restarts work as usual.
-  epochd.signal("SIGHUP");
-  await epochd.waitForEvent("handoff_done");
-  const report = await traffic.stop();
-  assert.equal(report.failed, 0, JSON.stringify(report.failures));
-  assert.deepEqual(report.epochs, [0, 1, 2]);
+Deno.test("after a failed takeover, the other supervisor can still hot restart its Envoy", async () => {
+  await using fixture = createFixture();
+  await using controlPlane = startBlackHole(freePort());
+  const baseId = freeBaseId();
+  await using first = await startForeignEnvoy(fixture, baseId, 0);
+  const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
+  // This Envoy attaches to its parent, and never becomes LIVE.
+  const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 600_000 } as const;
+  const bootstrapPath = fixture.editBootstrap({ xds }, fixture.directory.at("stuck.yaml"));
+  // Not disposed, which would kill every Envoy on the base id.
+  const epochd = startTakeover(fixture, baseId, {
+    bootstrapPath,
+    extraArguments: ["--cross-pod", "--live-timeout", "3s"],
+  });
+  try {
+    await epochd.waitForEvent("epoch_exited");
+    await until("the INITIALIZING flag is clear", () => readSharedMemoryFlags(baseId) === 0n);
+  } finally {
+    epochd.signal("SIGTERM");
+    await within("epochd's exit", epochd.exit);
+  }
+  await until("only the foreign Envoy's sockets are left", () => listHotRestartSockets(baseId).length === 4);
+  assert.deepEqual(listRelays(baseId), []);
+  await using _second = await startForeignEnvoy(fixture, baseId, 1);
+  assert.equal((await within("the exit of epoch 0", first.exit)).code, 0);
+  assertNoFailures(await traffic.stop());
 });

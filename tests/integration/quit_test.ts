@@ -15,9 +15,10 @@ import { createFixture, findEvents, type Fixture } from "./fixture.ts";
 /** Brings a serving drop-in into the situation in which Envoy is asked to quit. */
 const SITUATIONS: Readonly<Record<string, (launched: AsEnvoy, fixture: Fixture) => Promise<unknown>>> = {
   "while one epoch serves": () => Promise.resolve(),
-  "during a drain": (launched) => {
+  "during a drain": async (launched, fixture) => {
+    await fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold().opened;
     launched.signal("SIGHUP");
-    return launched.log.waitFor("handoff_live");
+    await launched.log.waitFor("handoff_live");
   },
   "while the successor waits for its control plane": (launched, fixture) => {
     fixture.editBootstrap({ xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 0 } });

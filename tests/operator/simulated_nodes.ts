@@ -216,7 +216,7 @@ function toServiceStatus(reading: Exclude<SlotStatus, { kind: "silent" }>): unkn
   }));
   if (reading.kind === "standby_began") {
     const step = { yes: "able", no: "unable", unknown: "checking" }[reading.able];
-    return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], refused };
+    return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], draining: [], refused };
   }
   if (reading.kind === "busy") return { phase: reading.phase, epochs: [], refused };
   const { epoch, bootstrap: bootstrapDigest, liveForMs, verdict } = reading;

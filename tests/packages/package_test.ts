@@ -75,7 +75,10 @@ for (const packager of PACKAGERS) {
       const first = await here.show("MainPID");
 
       const traffic = startTraffic({ port: listenPort });
+      const held = traffic.hold({ chunks: Infinity });
+      await held.opened;
       await mustRun(here, ...install, `/packages/${OTHER_VERSION}.${packager}`);
+      assert.equal((await held.finish()).kind, "complete");
       await until(
         "only the new epochd's epoch is running",
         async () => await here.show("StatusText") === "epoch 1 (Envoy 1.40.0) serving",
@@ -89,7 +92,7 @@ for (const packager of PACKAGERS) {
 
       await mustRun(here, "sh", "-c", "echo mine >/etc/epochd/mine");
       await mustRun(here, ...remove);
-      assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);
+      assert.deepEqual(["epochd", "envoy", "epochd-relay"].flatMap(here.pids), []);
       const left = (await mustRun(here, "find", "/mnt/upper", "-path", "*epochd*", "-not", "-type", "c")).trim().split(
         "\n",
       );
@@ -107,7 +110,7 @@ for (const packager of PACKAGERS) {
   });
 }
 
-const TIMES = ["drain_time: 2s", "parent_shutdown_time: 4s", "concurrency: 1"].join("\\n    ");
+const TIMES = ["drain_time: 2s", "concurrency: 1"].join("\\n    ");
 
 async function mustRun(here: SystemdInstance, ...command: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await here.run(...command);

@@ -22,7 +22,7 @@ function testUnlessSkipped(name: string, run: () => Promise<void>): void {
 
 testUnlessSkipped("the status page shows epochs, connections, a drain and a refusal as they happen", async () => {
   await using here = createFixture();
-  const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 60_000 });
+  const epochd = await here.start({ drainTimeMs: 4_000, parentShutdownTimeMs: 600_000 });
   using forward = forwardPortToSocket(epochd.apiSocket);
   await using browser = await openBrowser();
   const text = () => browser.evaluate<string>("document.body.innerText");
@@ -39,12 +39,11 @@ testUnlessSkipped("the status page shows epochs, connections, a drain and a refu
   await untilPageShows(/\b1\s+connections/);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
-  await untilPageShows(/connections of draining epoch 0, which exits in \d/);
+  await untilPageShows(/1\s+connections of draining epoch 0\s+for .*, \d+ MiB, deadline in \d.*\s+1 connection in use/);
   if (screenshotDir !== undefined) await browser.screenshot(`${screenshotDir}/page-drain.png`, "dark");
   await untilPageShows(/envoy 0 → 1\s+in progress\s+SIGHUP/);
   here.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
-  // A change that is queued behind a drain is still validated immediately.
-  await epochd.waitForEvent("trigger_dropped");
+  await epochd.waitForEvent("handoff_failed");
   await untilPageShows(/Refused .* ago \(bootstrap_invalid\): .*no_such_field/);
   assert.ok(await browser.evaluate<number>("document.querySelectorAll('.track .drain').length") >= 1);
   if (screenshotDir !== undefined) {
@@ -53,9 +52,9 @@ testUnlessSkipped("the status page shows epochs, connections, a drain and a refu
   }
   // Finish the drain explicitly instead of by timeout, because a busy browser may take arbitrarily long for the steps
   // above.
-  assert.equal((await epochd.command("drain", "--finish")).code, 0);
+  assert.equal((await epochd.command("terminate", "0")).code, 0);
   await waitForHandoff(epochd, 1, "done");
-  await untilPageShows(/envoy 0 → 1\s+done\s+SIGHUP/);
+  await untilPageShows(/envoy 0 → 1\s+cut short\s+SIGHUP.*1, 1 cut \(request\)/s);
   await untilPageShows(/epoch 0 exited/);
   stream.abandon();
   assert.deepEqual(browser.errors, []);

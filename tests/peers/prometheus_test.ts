@@ -6,15 +6,12 @@
 import assert from "node:assert/strict";
 import { findCounterResets, increase, type Point, rate } from "../../bench/continuity/promql.ts";
 import { REQUESTS } from "../../bench/continuity/run.ts";
-import { ensureStandInExecutableBuilt } from "../../tools/native/stand_in.ts";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { debianProgram } from "../support/system/debian_program.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
 import { freePort } from "../support/ports.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
-
-await ensureStandInExecutableBuilt();
 
 const prometheus = debianProgram("prometheus");
 const { skipReason } = prometheus;
@@ -34,7 +31,6 @@ Deno.test(
     const metricsPort = freePort();
     const epochd = await here.start({
       drainTimeMs: 1_000,
-      // Keep the predecessor running long enough for epochd to read its counters, even on a busy machine.
       parentShutdownTimeMs: 60_000,
       extraArguments: ["--metrics-listen", `127.0.0.1:${metricsPort}`],
     });
@@ -48,10 +44,6 @@ Deno.test(
       });
       epochd.signal("SIGHUP");
       await waitForHandoff(epochd, number);
-      // This request returns only once epochd has carried the counters over to the new epoch.
-      await fetchOnce({ port: metricsPort }, { path: "/v1/services/envoy/envoy/metrics" });
-      assert.equal((await epochd.command("drain", "--finish")).code, 0);
-      await waitForHandoff(epochd, number, "done");
     }
     const samples = await until(
       "Prometheus has scraped both counter resets and a second of later samples",

@@ -45,8 +45,7 @@ testUnlessSkipped("promtool rejects a metric that breaks its naming rules", asyn
   const { text } = await new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,
-    connectionsCut: () => new Map(),
-    connectionsDraining: () => Promise.resolve({}),
+    relayFailures: () => 0,
   }).render();
   assert.equal(await runPromtoolCheck(text), "0");
   assert.match(await runPromtoolCheck(`${text}# TYPE epochd_bad counter\nepochd_bad 1\n`), /^3 .*epochd_bad/s);

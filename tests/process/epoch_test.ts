@@ -62,8 +62,7 @@ Deno.test("a successor that is not LIVE by live_timeout is killed, and the next 
   fixture.envoy.setBehaviour({});
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_done");
-  assert.deepEqual(fixture.envoy.recordsOf("signal", 0), []);
-  assert.equal(fixture.envoy.recordsOf("end", 0)[0]?.why, "terminated by the successor");
+  assert.deepEqual(fixture.envoy.recordsOf("signal", 0).map(({ signal }) => signal), ["SIGTERM"]);
   assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true]);
 });
 
@@ -102,19 +101,16 @@ Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", 
   assert.equal(died?.exitSignal, "SIGKILL");
 });
 
-Deno.test("a predecessor that ignores its successor's Terminate request is killed once it is overdue", async () => {
-  // The test pauses the predecessor with SIGSTOP, so that it cannot act on its successor's Terminate request.
-  await using fixture = createFakeEnvoyFixture();
-  const epochd = fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+Deno.test("a draining epoch that ignores SIGTERM delays no change, and is killed", async () => {
+  await using fixture = createFakeEnvoyFixture({ epochs: { 0: { connections: 3, ignoreTerm: true } } });
+  const epochd = fixture.start();
   await epochd.waitForEvent("epoch_live");
-  const [pid = 0] = epochd.envoyPids();
   epochd.signal("SIGHUP");
-  await epochd.waitForEvent("handoff_live");
-  Deno.kill(pid, "SIGSTOP");
-  const overdue = await epochd.waitForEvent("predecessor_overdue");
-  assert.equal(overdue.epoch, 0);
-  const done = await epochd.waitForEvent("epoch_exited", ({ role }) => role === "predecessor");
-  assert.equal(done.exitSignal, "SIGKILL");
+  const cut = await epochd.waitForEvent("drain_cut");
+  assert.deepEqual([cut.epoch, cut.why], [0, "deadline"]);
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
+  assert.deepEqual(findEvents(epochd, "trigger_deferred"), []);
+  const exited = await epochd.waitForEvent("epoch_exited", ({ epoch }) => epoch === 0);
+  assert.equal(exited.exitSignal, "SIGKILL");
 });

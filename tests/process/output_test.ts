@@ -55,8 +55,7 @@ for (const [description, redirection] of Object.entries(OUTPUTS)) {
     const { code, signal } = await within("epochd's exit", epochd.exit);
     assert.deepEqual({ code, signal }, { code: 0, signal: null });
     assert.equal(fixture.envoy.recordsOf("end", 2)[0]?.code, 0);
-    const signalled = fixture.envoy.recordsOf("signal").filter(({ epoch }) => epoch < 2);
-    assert.deepEqual(signalled, [], "no predecessor may be signalled");
+    assert.deepEqual([0, 1].map((epoch) => fixture.envoy.recordsOf("end", epoch)[0]?.code), [0, 0]);
   });
 }
 

@@ -45,15 +45,22 @@ Deno.test("an edit is validated once during its debounce, and a newer edit cance
   assert.match(String(passed?.msg), / \(cached, validated while the change was queued\): bootstrap /);
 });
 
-Deno.test("an invalid edit that is queued behind a drain is refused immediately", async () => {
-  await using fixture = createFakeEnvoyFixture();
-  const epochd = fixture.start({ drainTimeMs: 20_000, parentShutdownTimeMs: 40_000 });
+Deno.test("an invalid edit that is queued at the limit of draining epochs is refused immediately", async () => {
+  await using fixture = createFakeEnvoyFixture({ connections: 1 });
+  const epochd = fixture.start({
+    drainTimeMs: 600_000,
+    parentShutdownTimeMs: 601_000,
+    extraArguments: ["--max-draining-epochs", "1", "--on-stop", "end"],
+  });
   await epochd.waitForEvent("epoch_live");
   await epochd.waitForEvent("watch_changed");
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live");
   const good = Deno.readTextFileSync(fixture.bootstrapPath);
-  fixture.envoy.setBehaviour({ validate: { code: 1, stderr: "yaml-cpp: end of sequence flow not found" } });
+  fixture.envoy.setBehaviour({
+    connections: 1,
+    validate: { code: 1, stderr: "yaml-cpp: end of sequence flow not found" },
+  });
   Deno.writeTextFileSync(fixture.bootstrapPath, "admin: {address: [\n");
   const dropped = await epochd.waitForEvent("trigger_dropped");
   assert.equal(dropped.refusal, "bootstrap_invalid");
@@ -62,7 +69,7 @@ Deno.test("an invalid edit that is queued behind a drain is refused immediately"
   assert.match(stdout, /refused .* ago: bootstrap_invalid/);
   assert.doesNotMatch(stdout, /waits|waited/);
   assert.deepEqual(findEvents(epochd, "handoff_began").length, 1);
-  fixture.envoy.setBehaviour({});
+  fixture.envoy.setBehaviour({ connections: 1 });
   Deno.writeTextFileSync(fixture.bootstrapPath, `${good}\n`);
   await epochd.waitForEvent("trigger_deferred");
 });

@@ -89,18 +89,30 @@ Deno.test("a SIGHUP before the first epoch is LIVE is queued", async () => {
   assert.deepEqual(order, ["signal_received", "epoch_live", "handoff_began", "epoch_live"]);
 });
 
-Deno.test("SIGUSR1 during a handoff is forwarded only to the new epoch", async () => {
-  await using fixture = createFakeEnvoyFixture({ epochs: { 1: { liveAfterMs: 500 } } });
-  const epochd = fixture.start();
+Deno.test("SIGUSR1 during a handoff is forwarded afterwards, to the new and every draining epoch", async () => {
+  await using fixture = createFakeEnvoyFixture({ connections: 1 });
+  const epochd = fixture.start({ parentShutdownTimeMs: 600_000 });
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
-  await fixture.envoy.untilRecord("admin_up", 1);
+  await epochd.waitForEvent("handoff_live");
+  const identity = { state: "INITIALIZING", version: "0/1.40.0/", command_line_options: { restart_epoch: 2 } };
+  fixture.envoy.setBehaviour({ connections: 1, epochs: { 2: { serverInfo: JSON.stringify(identity) } } });
+  epochd.signal("SIGHUP");
+  await fixture.envoy.untilRecord("admin_up", 2);
   epochd.signal("SIGUSR1");
-  await epochd.waitForEvent("logs_reopened", ({ epochs }) => String(epochs) === "1");
-  await epochd.waitForEvent("handoff_done");
-  assert.deepEqual(fixture.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`), [
+  await epochd.waitForEvent("signal_received", ({ signal }) => signal === "SIGUSR1");
+  fixture.envoy.setBehaviour({ connections: 1 });
+  assert.deepEqual((await epochd.waitForEvent("logs_reopened")).epochs, [2, 1, 0]);
+  const signals = await fixture.envoy.untilRecord("signal", undefined, 3);
+  assert.deepEqual(signals.map(({ epoch, signal }) => `${signal} to ${epoch}`).sort(), [
+    "SIGUSR1 to 0",
     "SIGUSR1 to 1",
+    "SIGUSR1 to 2",
   ]);
+  epochd.signal("SIGTERM");
+  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
+  const cuts = findEvents(epochd, "drain_cut").map(({ epoch, why }) => `${epoch} ${why}`);
+  assert.deepEqual(cuts.sort(), ["0 stop", "1 stop"]);
 });
 
 Deno.test("Ctrl-C (SIGINT to the process group) reaches only epochd, which shuts Envoy down normally", async () => {

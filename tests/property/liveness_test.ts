@@ -8,9 +8,15 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { Fact } from "../../lib/core/model/fact.ts";
-import { maxHandoffMs, maxStopMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
+import {
+  MAX_TERMINATION_MS,
+  maxHandoffMs,
+  maxStopMs,
+  maxTimeToSteadyStateMs,
+  RELAY_TIMEOUT_MS,
+} from "./world/time_limits.ts";
 import { property } from "./check.ts";
-import { anyScenario, runScenario, type Scenario, scenarioWithoutStops } from "./world/scenario.ts";
+import { anyScenario, runScenario, type Scenario, scenarioWithoutStops, withSeveralEpochs } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
 
 const SETTLE_MS = 60_000;
@@ -57,19 +63,18 @@ function isFatalCrash(fact: Fact): boolean {
   return fact.kind === "serving_epoch_died" && (fact.answer === "exit" || fact.answer === "budget_used_up");
 }
 
-property("a second stop waits only for the Envoys to be killed", anyScenario, { runs: 400 }, (scenario) => {
+property("a second stop waits only for the Envoys to be killed", withSeveralEpochs, { runs: 400 }, (scenario) => {
   const world = runScenario(scenario, 0);
   world.requestStop();
   world.runFor(50);
   world.requestStop();
-  // The child, the serving epoch and the predecessor may each need SIGTERM, SIGKILL and reaping, in sequence.
-  world.runFor(3 * 7_000);
+  world.runFor(MAX_TERMINATION_MS + RELAY_TIMEOUT_MS);
   assert.equal(world.state.phase.kind, "ended");
 });
 
 property(
   "handoffs are numbered consecutively and each has exactly one outcome",
-  anyScenario,
+  withSeveralEpochs,
   { runs: 500 },
   (scenario) => {
     const world = runThenStop(scenario);
@@ -83,8 +88,9 @@ property(
   },
 );
 
-property("a handoff succeeds or fails within its deadline", anyScenario, { runs: 400 }, (scenario) => {
-  const timeoutMs = maxHandoffMs(scenario.settings);
+property("a handoff succeeds or fails within its deadline", withSeveralEpochs, { runs: 400 }, (scenario) => {
+  // If memory is short, the draining epochs are terminated one after another.
+  const timeoutMs = maxHandoffMs(scenario.settings) + scenario.settings.maxDrainingEpochs * MAX_TERMINATION_MS;
   const began = new Map<number, number>();
   for (const { event, facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
@@ -123,7 +129,7 @@ property("every waiting state has a running timer or a pending query", anyScenar
   for (const { after, timers, pendingQueries, living, event } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;
     if (kind === "ended" || kind === "idle") continue;
-    const backgroundTimers = ["marker", "debounce", "debounce_max", "retry", "jitter", "min_gap"];
+    const backgroundTimers = ["marker", "debounce", "debounce_max", "retry", "jitter"];
     const running = [...timers].filter((name) => !backgroundTimers.includes(name));
     // This also holds while epochd waits for a signalled Envoy to exit, because the `kill` timer is running then.
     assert.ok(
@@ -137,16 +143,6 @@ property("the watchdog timer always runs while an epoch serves", anyScenario, { 
   for (const { after, timers } of runScenario(scenario, SETTLE_MS).trace) {
     const { kind } = after.phase;
     if (kind === "serving" || kind === "replacing") assert.ok(timers.has("watchdog"));
-  }
-});
-
-property("a draining predecessor always has a deadline timer", anyScenario, { runs: 400 }, (scenario) => {
-  for (
-    const { after: { phase, envoys: { predecessor, thirdGenerations } }, timers } of runScenario(scenario, SETTLE_MS)
-      .trace
-  ) {
-    if (predecessor !== undefined) assert.ok(timers.has("predecessor") || timers.has("kill"), phase.kind);
-    if (thirdGenerations.length > 0) assert.ok(timers.has("third_generation") || timers.has("kill"), phase.kind);
   }
 });
 

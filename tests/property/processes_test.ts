@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "./check.ts";
 import { maxStopMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
-import { anyScenario, onlySuccessorsFail, runScenario, type Scenario } from "./world/scenario.ts";
+import { anyScenario, onlySuccessorsFail, runScenario, type Scenario, withSeveralEpochs } from "./world/scenario.ts";
 import type { SupervisorSimulation } from "./world/world.ts";
 
 const SETTLE_MS = 60_000;
@@ -18,9 +18,14 @@ function assertNoViolations(world: SupervisorSimulation, ...rules: string[]): vo
   assert.deepEqual(world.violations.filter(({ rule }) => rules.includes(rule)), []);
 }
 
-property("an epoch with a running successor is never signalled", anyScenario, { runs: 600 }, (scenario) => {
-  assertNoViolations(runScenario(scenario, SETTLE_MS), "signalled_with_successor", "signal_to_no_envoy");
-});
+property(
+  "running epochs have unique numbers, and only one chain serves",
+  withSeveralEpochs,
+  { runs: 600 },
+  (scenario) => {
+    assertNoViolations(runScenario(scenario, SETTLE_MS), "duplicate_epoch", "two_chains", "signal_to_no_envoy");
+  },
+);
 
 property("every running timer is one that the current state allows", anyScenario, { runs: 300 }, (scenario) => {
   assertNoViolations(runScenario(scenario, SETTLE_MS), "stray_timer");
@@ -65,17 +70,6 @@ property(
   },
 );
 
-property("at most two Envoys run at once, or three if min_gap allows it", anyScenario, { runs: 400 }, (scenario) => {
-  const world = runScenario(scenario, SETTLE_MS);
-  const limit = scenario.settings.minGapMs === "parent_shutdown_time" ? 2 : 3;
-  for (const { living, event } of world.trace) {
-    // A stopped or deadlocked Envoy ignores its child's terminate request, so it remains until epochd kills it on a
-    // timeout.
-    const isFrozen = world.envoys.all.some((envoy) => living.has(envoy.attempt) && envoy.frozeAtMs !== undefined);
-    if (!isFrozen) assert.ok(living.size <= limit, `${living.size} Envoys are running at ${event.atMs} ms`);
-  }
-});
-
 property(
   "a new epoch's number is the serving epoch's plus one, even after a failure",
   anyScenario,
@@ -97,6 +91,8 @@ property("the numbers of the epochs that became LIVE have no gaps", anyScenario,
   let last: number | undefined;
   for (const { facts } of runScenario(scenario, SETTLE_MS).trace) {
     for (const fact of facts) {
+      // An epoch may become LIVE and die before epochd has seen it.
+      if (fact.kind === "handoff_live") last = fact.to;
       if (fact.kind !== "epoch_live") continue;
       const isNext = last === undefined ? fact.epoch === 0 : fact.epoch === last + 1;
       const isAgain = fact.epoch === 0 || fact.epoch === last;
@@ -108,29 +104,11 @@ property("the numbers of the epochs that became LIVE have no gaps", anyScenario,
 
 property("a failing successor never terminates the serving epoch", onlySuccessorsFail, { runs: 600 }, (scenario) => {
   const world = runScenario(scenario, SETTLE_MS);
-  const stops = world.trace.filter(({ facts }) =>
-    facts.some(({ kind }) => kind === "stop_requested" || kind === "serving_epoch_died")
-  );
-  const untilMs = stops[0]?.event.atMs ?? Infinity;
-  const mayDie = scenario.actions.some(({ action }) =>
-    action.kind === "edit" && action.behaviour === "dies_after_live"
-  );
-  const served = new Set(
-    world.trace.flatMap(({ after: { phase } }) => phase.kind === "serving" ? phase.epoch.attempt : []),
-  );
-  // Predecessors that epochd may terminate early: those without connections, and those whose drain the user finished.
-  const emptied = new Set(
-    world.trace.filter(({ facts }) =>
-      facts.some(({ kind }) => kind === "predecessor_empty" || kind === "drain_finished")
-    )
-      .flatMap(({ effects }) => effects.flatMap((effect) => effect.kind === "signal" ? [effect.attempt] : [])),
-  );
-  for (const { attempt, cause, endedAtMs = 0, epoch } of world.envoys.all) {
-    if (!served.has(attempt) || endedAtMs >= untilMs || cause === undefined || emptied.has(attempt)) continue;
-    assert.ok(
-      cause === "protocol" || cause === "content" || (cause === "orphaned" && mayDie),
-      `epoch ${epoch} exited at ${endedAtMs} ms, cause: ${cause}`,
-    );
+  for (const { wasLive, succeededAtMs, cause, endedAtMs, epoch, attempt } of world.envoys.all) {
+    const hasServed = wasLive &&
+      world.trace.some(({ after: { phase } }) => phase.kind === "serving" && phase.epoch.attempt === attempt);
+    if (!hasServed || succeededAtMs !== undefined || cause === undefined) continue;
+    assert.equal(cause, "content", `epoch ${epoch} exited at ${endedAtMs} ms`);
   }
 });
 
@@ -172,26 +150,6 @@ property(
       for (const effect of effects) {
         if (effect.kind === "spawn") assert.equal(refused.has(effect.plan.key), false, effect.plan.key);
       }
-    }
-  },
-);
-
-property(
-  "during a graceful stop, the serving epoch is not signalled before its predecessor has exited",
-  anyScenario,
-  { runs: 270 },
-  (scenario) => {
-    // Always drain, because `on_stop: end` terminates draining epochs too.
-    const settings = { ...scenario.settings, onStop: "drain" as const };
-    for (const { before, effects, event } of runThenStop({ ...scenario, settings }).trace) {
-      const { phase } = before;
-      if (phase.kind !== "stopping" || phase.times !== 1 || event.kind === "stop") continue;
-      const { newest } = phase;
-      const { predecessor } = before.envoys;
-      // epochd may signal the serving Envoy in the same transition that handles the exit of its draining parent.
-      const isReaped = event.kind === "child_exited" && event.attempt === predecessor?.epoch.attempt;
-      if (newest === undefined || predecessor === undefined || isReaped) continue;
-      assert.ok(!effects.some((effect) => effect.kind === "signal" && effect.attempt === newest.attempt));
     }
   },
 );

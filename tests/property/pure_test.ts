@@ -10,6 +10,7 @@ import { type Event, type EventData, TIMER_NAMES } from "../../lib/core/model/ev
 import type { Settings } from "../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
+import { runningEnvoys } from "../../lib/core/envoys/running.ts";
 import { deriveStatus } from "../../lib/core/status/view.ts";
 import { property } from "./check.ts";
 import { eventGenerators } from "./world/event_generators.ts";
@@ -33,12 +34,10 @@ property("transition is deterministic and does not mutate its input", anyScenari
 
 /** Asserts the invariants that hold in every state of the core. */
 function assertValidState(state: State): void {
-  const { phase, envoys: { predecessor } } = state;
+  const attempts = runningEnvoys(state).map(([{ attempt }]) => attempt);
   deriveStatus(state, 1_000_000);
   assert.ok(state.refused.length <= 16 && state.proven.length <= 2);
-  if (phase.kind === "serving" && predecessor) {
-    assert.notEqual(predecessor.epoch.attempt, phase.epoch.attempt);
-  }
+  assert.equal(new Set(attempts).size, attempts.length, "an Envoy has two roles");
   assertPlainData(state, "state");
 }
 

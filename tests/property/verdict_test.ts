@@ -7,9 +7,10 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import { ADMIN_TIMEOUT_MS, maxHandoffMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
+import { ADMIN_TIMEOUT_MS, maxDrainMs, maxHandoffMs, maxTimeToSteadyStateMs } from "./world/time_limits.ts";
 import { property } from "./check.ts";
 import { runScenario, type Scenario, verdictScenario } from "./world/scenario.ts";
+import { pendingRollback } from "../../lib/core/probation/judgement.ts";
 import type { Fact } from "../../lib/core/model/fact.ts";
 import type { Behaviour } from "./world/envoys.ts";
 import { SupervisorSimulation } from "./world/world.ts";
@@ -53,14 +54,23 @@ property(
   },
 );
 
+property("a rollback does not wait for draining epochs", verdictScenario, { runs: 60 }, (scenario) => {
+  for (const { after, event } of runScenario(scenario, 60_000).trace) {
+    const isDue = event.atMs >= (pendingRollback(after)?.notBeforeMs ?? Infinity);
+    const isHealthy = after.phase.kind === "serving" && after.phase.health.kind === "answering";
+    assert.ok(!isDue || !isHealthy, `the rollback has not begun at ${event.atMs} ms`);
+  }
+});
+
 /** An epoch that behaves so follows a good one; when that was LIVE and ended, and what was said when. */
-function judgedBeside({ seed, settings }: Scenario, behaviour: Behaviour) {
+function judgedBeside({ seed, settings, traffic }: Scenario, behaviour: Behaviour) {
   const world = new SupervisorSimulation(settings, seed);
+  Object.assign(world.envoys, traffic);
   // Between any two answers: no counter of an epoch beside a parent can be told from what that one has counted.
   world.responder.flushMs = 100;
   world.runFor(30_000);
   world.editFile("bootstrap", "b1", behaviour);
-  world.runFor(maxHandoffMs(settings) + 2 * (settings.verdict?.windowMs ?? 0));
+  world.runFor(maxHandoffMs(settings) + maxDrainMs(settings) + 2 * (settings.verdict?.windowMs ?? 0));
   const said = world.trace.flatMap(({ event: { atMs }, facts }) => facts.map((fact) => ({ atMs, fact })));
   const find = (kind: Fact["kind"]) => said.find(({ fact }) => fact.kind === kind)!;
   const judged = find("epoch_judged");

@@ -9,7 +9,7 @@ import type { TempDir } from "../support/tempdir.ts";
 
 const ENVOY = "/usr/local/bin/envoy";
 /**
- * Seconds from the start until the crash. By then the Envoy is LIVE and its predecessor, with four seconds to drain,
+ * Seconds from the start until the crash. By then the Envoy is LIVE and its predecessor, which holds a stream,
  * still runs.
  */
 const CRASHES_AFTER_S = 3;

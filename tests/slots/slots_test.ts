@@ -16,8 +16,9 @@ import { crashingImage, imageWithIncompatibleHotRestartVersion } from "./faulty_
 const NAME = "epochd";
 const UPGRADES = 10;
 const STREAMS = 4;
-/** Use a fixed drain time, so that the old epoch is still running during each step even if it has no connections. */
-const DRAIN = { "settings.drain": "full_time", "settings.parent_shutdown_time": "4s" };
+const DRAIN = { "settings.parent_shutdown_time": "6s" };
+/** Keeps an old epoch running until its parent shutdown time. */
+const LONG_STREAM = { chunks: 6_000, everyMs: 100 };
 
 /**
  * The points in an upgrade at which a container is killed, each with a function that advances the upgrade to that
@@ -76,6 +77,8 @@ await clusterTest(
       );
       await slots.setImage("b", "crashes");
       await slots.untilCanTakeOver("b");
+      await using flow = await slots.startTraffic();
+      await flow.holdStream(LONG_STREAM);
       await slots.setActiveSlot("b");
       await until(
         "slot b has tried to take over and failed",
@@ -120,6 +123,8 @@ await clusterTest(
           const to = otherSlot(from);
           const image = (await slots.fetchDesiredAndRunningImage(to)).runs.endsWith(":1.40.0") ? "1.39.3" : "1.40.0";
           await slots.setImage(to, image);
+          await using flow = await slots.startTraffic();
+          await flow.holdStream(LONG_STREAM);
           await reach(slots, to);
           await slots.killSlotEpochd(victim === "the serving slot" ? from : to);
           await slots.waitForServingAndStandby();

@@ -26,6 +26,8 @@ export interface EpochdOptions {
   /** The drain time defaults to 2 s and the parent shutdown time to 4 s, so that handoffs finish quickly. */
   readonly drainTimeMs?: number;
   readonly parentShutdownTimeMs?: number;
+  /** Omits the flags for these two times, so that epochd's own defaults apply. */
+  readonly usesDefaultTimes?: boolean;
   /** Extra command-line arguments. A flag given here overrides this helper's default for that flag. */
   readonly extraArguments?: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
@@ -113,8 +115,10 @@ export function startEpochd(options: EpochdOptions): Epochd {
         "--envoy-config": options.bootstrapPath,
         "--base-id": String(baseId),
         ...(options.concurrency === "default" ? {} : { "--concurrency": String(options.concurrency ?? 1) }),
-        "--drain-time": formatDuration(options.drainTimeMs ?? 2_000),
-        "--parent-shutdown-time": formatDuration(options.parentShutdownTimeMs ?? 4_000),
+        ...(options.usesDefaultTimes ? {} : {
+          "--drain-time": formatDuration(options.drainTimeMs ?? 2_000),
+          "--parent-shutdown-time": formatDuration(options.parentShutdownTimeMs ?? 4_000),
+        }),
         "--state-dir": stateDir,
         "--api-socket": apiSocket,
         "--ready-marker": readyMarker,

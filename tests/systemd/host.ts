@@ -139,16 +139,11 @@ async function writeHostFiles(
   if (envoyOutlivesEpochd) {
     await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
   }
-  // The 10 m parent shutdown time is never reached, because with until_empty the old Envoy exits once it is idle.
-  const [drain, parentShutdownTime] = envoyOutlivesEpochd
-    ? ["on_supervisor_death: serve", "4s"]
-    : ["drain: until_empty", "10m"];
-  const times =
-    `drain_time: 2s\n    parent_shutdown_time: ${parentShutdownTime}\n    concurrency: 1\n    watch_config: false`;
+  const settings = ["drain_time: 2s", "concurrency: 1", "watch_config: false"];
+  if (envoyOutlivesEpochd) settings.push("on_supervisor_death: serve");
   dir.write(
     "etc/epochd/epochd.yaml",
-    example.replace("base_id: 1", `base_id: ${baseId}`).replace("watch_binary: true", times)
-      .replace(/^( *)drain: until_empty$/m, `$1${drain}`),
+    example.replace("base_id: 1", `base_id: ${baseId}`).replace("watch_binary: true", settings.join("\n    ")),
   );
   dir.write("etc/envoy/envoy.yaml", bootstrapText(bootstrap));
 }

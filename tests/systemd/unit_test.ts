@@ -41,6 +41,8 @@ async function startHostWithUpstream(
 
 const EPOCHD = "/usr/local/bin/epochd";
 
+const listUnitPids = (host: Host) => ["epochd", "envoy", "epochd-relay", "epochd-launch"].flatMap(host.pids);
+
 /**
  * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
  * machine.
@@ -80,6 +82,12 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
   assert.equal(await here.show("ActiveState"), "active");
   Deno.writeTextFileSync(here.bootstrapPath, good);
 
+  // This stream keeps the first epochd draining until the unit is stopped.
+  await using held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
+  const oldest = held.hold({ chunks: Infinity });
+  let isOldestOpen = true;
+  void oldest.outcome.then(() => isOldestOpen = false);
+  await oldest.opened;
   const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
   for (const [to, epoch] of [[other, 2], [`${EPOCHD}.previous`, 3], [`${EPOCHD}.previous`, 4]] as const) {
     const before = await here.show("MainPID");
@@ -90,23 +98,24 @@ test("the unit starts, reloads, upgrades, rolls back and stops without a failed 
     assert.equal(await here.show("MainPID"), String(pid));
     await until(
       "the new epochd reports its status",
-      async () => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serving`,
+      async () => (await here.show("StatusText")).startsWith(`epoch ${epoch} (Envoy 1.40.0) serving`),
     );
-    assert.equal(here.pids("epochd").length, 1);
   }
+  await until("only the first and the last epochd are left", () => here.pids("epochd").length === 2);
+  assert.ok(isOldestOpen);
   assert.equal(await here.show("NRestarts"), "0");
   assertNoFailures(await traffic.stop());
 
   // If systemd did not treat the upgraded epochd as its child, it would kill it during the drain and break this stream.
-  const held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
   const stream = held.hold({ chunks: 10, everyMs: 50 });
   await stream.opened;
   const stopped = await here.run("systemctl", "stop", "epochd");
   assert.equal(stopped.code, 0, stopped.stderr);
   assert.deepEqual([await here.show("ActiveState"), await here.show("Result")], ["inactive", "success"]);
-  assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);
+  assert.deepEqual(listUnitPids(here), []);
   assert.deepEqual(await stream.outcome, { kind: "complete", chunks: 10 });
-  await held.stop();
+  // The first epochd ended its drain itself, before systemd would have killed it.
+  assert.match(here.log(), /"drain_cut".*"why":"stop"/);
 });
 
 test("systemd keeps retrying a failed start until it succeeds", async () => {
@@ -147,7 +156,6 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   const traffic = startTraffic({ port });
   const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
   // The new Envoy waits for this control plane, so the kill comes before LIVE however busy the machine is.
-  // upgrade_killed_test.ts covers a kill after LIVE, which refuses connections.
   await using controlPlane = startBlackHole(freePort());
   const xds = { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } as const;
   Deno.writeTextFileSync(here.bootstrapPath, bootstrapText({ ...ports, xds }));
@@ -177,7 +185,8 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
   const started = await here.run("systemctl", "start", "epochd");
   assert.equal(started.code, 0, started.stderr);
   const traffic = startTraffic({ port });
-  const isAlone = async (epoch: number) => await here.show("StatusText") === `epoch ${epoch} (Envoy 1.40.0) serving`;
+  const isServing = async (epoch: number) =>
+    (await here.show("StatusText")).startsWith(`epoch ${epoch} (Envoy 1.40.0) serving`);
   const main = () => here.pids("epochd").at(-1)!;
   for (const [signal, restarts, epoch] of [["SIGKILL", "1", 1], ["SIGSTOP", "2", 2]] as const) {
     if (signal === "SIGSTOP") await freezeEpochdAndShortenWatchdog(here, main());
@@ -185,23 +194,29 @@ test("with outlive.conf, no request fails when epochd is killed, hangs or is upg
     await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
       timeoutMs: 60_000,
     });
-    await until("the restarted epochd has taken over", () => isAlone(epoch));
+    await until("the restarted epochd has taken over", () => isServing(epoch));
   }
   const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
+  await using held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
+  const [finished, endless] = [held.hold({ chunks: Infinity }), held.hold({ chunks: Infinity })];
+  await Promise.all([finished.opened, endless.opened]);
   const { code, stderr } = await here.run(EPOCHD, "upgrade", "--to", other);
   assert.equal(code, 0, stderr);
-  await until("the upgrade has finished", () => isAlone(3));
+  await until("the old epochd has left its draining epoch to the new one", () => here.pids("epochd").length === 1);
+  await until("the upgrade has finished", () => isServing(3));
   // The reload must find epochd-launch, although the upgraded epochd was started from a copy in another directory.
   const reloaded = await here.run("systemctl", "reload", "epochd");
   assert.equal(reloaded.code, 0, reloaded.stderr);
-  await until("the reload has finished", () => isAlone(4));
+  await until("the reload has finished", () => isServing(4));
   Deno.kill(main(), "SIGKILL");
   await until("restarted", async () => await here.show("NRestarts") === "3");
-  await until("the restarted epochd has taken over", () => isAlone(5));
+  await until("the restarted epochd has taken over", () => isServing(5));
   assertNoFailures(await traffic.stop());
+  assert.equal((await finished.finish()).kind, "complete");
   assert.equal((await here.run("systemctl", "stop", "epochd")).code, 0);
   assert.equal(await here.show("ActiveState"), "inactive");
-  assert.deepEqual([here.pids("epochd"), here.pids("envoy")], [[], []]);
+  // The relay of an adopted epoch exits by itself, just after its Envoy.
+  await until("no process is left", () => listUnitPids(here).length === 0);
 });
 
 function isUpgradedEpochd(pid: number): boolean {

@@ -23,6 +23,7 @@ const SERVE = [
   "spawned 2",
   "+200 identity 2 0 LIVE",
   "marker ok",
+  "udp_listeners no",
 ];
 
 /**
@@ -35,6 +36,7 @@ const HANDOFF = [
   "+2 inventory FROM 1 2",
   "spawned NEXT",
   "+200 identity NEXT EPOCH LIVE",
+  "poll busy",
   "+3 inventory NEXT 1 2",
 ];
 
@@ -46,6 +48,7 @@ const HANDOFF = [
  *     serve                      shorthand for the first start; prints only the resulting state
  *     handoff FROM NEXT EPOCH    shorthand for a handoff up to LIVE; prints only the resulting state
  *     [+MS] fire TIMER           advances the clock to the timer's due time and fires it
+ *     poll OBSERVED...           shorthand for `fire drain_poll` and `polled`; prints only the output of the latter
  *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)
  *     50 times EVENT             repeats an event; prints only the last output
  */
@@ -90,7 +93,11 @@ class Player {
     this.#nowMs += Number(timed?.[1] ?? 0);
     const words = timed?.[2] ?? line;
     if (words.startsWith("fire ")) return this.#fireTimer(words.slice(5) as TimerName);
-    return this.#processEvent(parseEvent(words, this.#nowMs));
+    if (/^poll\b/.test(words)) {
+      this.#fireTimer("drain_poll");
+      return this.#runLine(words.replace("poll", "polled"));
+    }
+    return this.#processEvent(parseEvent(words, this.#nowMs, this.#state));
   }
 
   #fireTimer(name: TimerName): string[] {

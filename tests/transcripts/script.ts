@@ -4,17 +4,13 @@
  * @module
  */
 
+import type { ObservedEpoch } from "../../lib/core/model/draining.ts";
 import type { Exit, Plan } from "../../lib/core/model/epoch.ts";
-import type {
-  Content,
-  EventData,
-  Inventory,
-  ProcessCheckResult,
-  StandInEnd,
-  WatchedFile,
-} from "../../lib/core/model/event.ts";
+import type { Content, EventData, Inventory, ProcessCheckResult, WatchedFile } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
+import type { State } from "../../lib/core/model/state.ts";
+import { runningEnvoys } from "../../lib/core/envoys/running.ts";
 import type { TrafficCounters } from "../../lib/core/model/traffic.ts";
 import type { Subscription } from "../../lib/core/model/xds.ts";
 
@@ -44,20 +40,23 @@ export function launchPlanFromName(name: string): Plan {
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
  *     vitals ATTEMPT alive|dead [admin|traffic|nowhere]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
- *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW]      totals since the epoch started
- *     held ATTEMPT unseen | held ATTEMPT SOCKETS CONNECTIONS FLUSH [listens]      stand_in_ready ATTEMPT
- *     stands ATTEMPT                      stood ATTEMPT terminated|bound_over|name_taken|failed
+ *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW] [merging]      totals since the epoch started
+ *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
+ *     terminate EPOCH                     udp_listeners yes|no
  *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
- *     peers [slots=SLOT,SLOT] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [stands_in=EPOCH[:now]] [xds[=rejected]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
+ *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
  *     gate [held|kept] [SNAPSHOT]         the persisted gate record, read before the start
  *     taken_back DIGEST [SNAPSHOT]        a persisted rollback, and the bootstrap to start instead
  *     open [DIGEST] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
  *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
+ *
+ * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
+ * `polled` line every epoch is draining, and one without `cx` has not responded.
  */
-export function parseEvent(line: string, nowMs: number): EventData {
+export function parseEvent(line: string, nowMs: number, state: State): EventData {
   const [word = "", ...args] = line.split(" ");
   const attempt = Number(args[0]);
   const rest = (from: number) => args.slice(from).join(" ");
@@ -106,8 +105,10 @@ export function parseEvent(line: string, nowMs: number): EventData {
       return { kind: "stop", source: rest(0) };
     case "reopen":
       return { kind: "reopen_logs" };
-    case "finish":
-      return { kind: "finish_drain" };
+    case "terminate":
+      return { kind: "terminate_requested", epoch: Number(args[0]) };
+    case "udp_listeners":
+      return { kind: "udp_listeners", isPresent: args[0] === "yes" };
     case "passed":
       return {
         kind: "preflight_passed",
@@ -161,8 +162,11 @@ export function parseEvent(line: string, nowMs: number): EventData {
       const connections = args[1] === "none" ? undefined : { active: Number(args[1]), total: Number(args[2]) };
       return { kind: "connections", attempt, connections };
     }
-    case "traffic":
-      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic: parseTraffic(args.slice(1)) };
+    case "traffic": {
+      const traffic = parseTraffic(args.slice(1).filter((one) => one !== "merging"));
+      const isAlone = state.draining.length === 0 && !args.includes("merging");
+      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic, isAlone };
+    }
     case "vitals":
       return {
         kind: "vitals",
@@ -178,37 +182,18 @@ export function parseEvent(line: string, nowMs: number): EventData {
       const outcome = kind === "failed" ? { kind, detail: "permission denied" } : { kind };
       return { kind: "segment_repaired", attempt, outcome };
     }
-    case "held": {
-      const [sockets, connections, flush] = args.slice(1).map(Number);
-      if (args[1] === "unseen") return { kind: "held", attempt, held: undefined };
-      const [listens, isIdle] = [args[4] === "listens", args[4] === "idle"];
-      const held = {
-        listens,
-        sockets: sockets!,
-        connections: connections!,
-        flush: flush!,
-        ...(isIdle ? { isIdle } : {}),
-      };
-      return { kind: "held", attempt, held };
-    }
-    case "stand_in_ready":
-      return { kind: "stand_in_ready", attempt };
-    case "stands":
-      return { kind: "stand_in_began", attempt, pid: 1000 + attempt };
-    case "stood": {
-      const how = args[1] as StandInEnd["kind"];
-      return {
-        kind: "stand_in_ended",
-        attempt,
-        end: how === "failed" || how === "name_taken" ? { kind: how, problem: "SIGKILL" } : { kind: how },
-      };
+    case "polled": {
+      const words = args.filter((one) => one !== "short_of_memory");
+      const listed = words[0] === "busy" ? state.draining.map(({ number }) => `${number}:cx=1`) : words;
+      const epochs = listed.map((one) => parseObservedEpoch(`${one}:draining`, nowMs, state));
+      return { kind: "draining_observed", sentAtMs: nowMs, epochs, isMemoryShort: words.length < args.length };
     }
     case "lock":
       return { kind: "handoff_lock", attempt, taken: args[1] === "taken" };
     case "published":
       return { kind: "published", problem: args[0] === "ok" ? undefined : rest(0) };
     case "peers":
-      return { kind: "peers_observed", sentAtMs: nowMs, observation: parsePeerObservation(args) };
+      return { kind: "peers_observed", sentAtMs: nowMs, observation: parsePeerObservation(args, nowMs, state) };
     case "marker":
       return { kind: "marker", problem: args[0] === "ok" ? undefined : rest(0) };
     case "watch":
@@ -295,12 +280,33 @@ function parseTraffic([flush, all, bad, slow]: readonly string[]): TrafficCounte
   };
 }
 
+/** Parses one running Envoy. Who started it, and since when it drains, follow from what the core already knows. */
+function parseObservedEpoch(word: string, nowMs: number, state: State): ObservedEpoch {
+  const [first, ...flags] = word.split(":");
+  const number = Number(first);
+  const value = (name: string) => flags.find((flag) => flag.startsWith(`${name}=`))?.slice(name.length + 1);
+  const sinceMs = state.draining.find((one) => one.number === number)?.sinceMs ?? nowMs;
+  const [connections, busyConnections = connections] = value("cx")?.split("/").map(Number) ?? [];
+  return {
+    number,
+    drainingForMs: flags.includes("draining") ? nowMs - sinceMs : undefined,
+    sharesUdp: flags.includes("udp"),
+    isOwn: runningEnvoys(state).some(([envoy]) => envoy.number === number),
+    isForeign: flags.includes("foreign"),
+    usage: connections === undefined || busyConnections === undefined ? undefined : {
+      connections,
+      busyConnections,
+      memoryBytes: 14_000_000,
+      droppedUdpPackets: Number(value("dropped") ?? 0),
+      hasSupervisor: !flags.includes("orphan") && !flags.includes("foreign"),
+    },
+  };
+}
+
 /** Parses the arguments of a transcript's `peers` line into an observation of the other supervisors on the node. */
-function parsePeerObservation(args: readonly string[]): PeerObservation {
+function parsePeerObservation(args: readonly string[], nowMs: number, state: State): PeerObservation {
   const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
-  const [beat, owner, answers, slots, relieved] = ["beat", "owner", "answers", "slots", "stands_in"].map(value);
-  const relief = relieved === undefined ? {} : { standsInFor: parseInt(relieved), endsNow: relieved.endsWith(":now") };
-  const overdue = args.includes("overdue") && { isPredecessorOverdue: true };
+  const [beat, owner, answers, epochs] = ["beat", "owner", "answers", "epochs"].map(value);
   const rejections = value("xds") === undefined ? [] : [{ subscription: "http.ingress.rds.routes", acceptedAtMs: 1 }];
   const xds = args.some((word) => word.startsWith("xds"))
     ? { rejections, rejectedUpdates: rejections.length }
@@ -314,9 +320,9 @@ function parsePeerObservation(args: readonly string[]): PeerObservation {
     heartbeat: beat === undefined ? { kind: "none" } : { kind: "beat", epoch: Number(beat), ageMs: 400 },
     isOwnRecord: args.includes("mine"),
     ...(args.includes("succeeded") ? { hasSucceededUs: true } : {}),
-    socketIndexes: slots === undefined ? [] : slots.split(",").map(Number),
+    epochs: epochs?.split(",").map((one) => parseObservedEpoch(one, nowMs, state)) ?? [],
     ...(owner === undefined ? {} : {
-      owner: { ...OWNER, epoch: Number(epoch), ready: ready === "ready", ...relief, ...overdue, ...itsSlot, xds },
+      owner: { ...OWNER, epoch: Number(epoch), ready: ready === "ready", ...itsSlot, xds },
       sameBoot: true,
     }),
     ...(answers === undefined
@@ -363,9 +369,7 @@ const OWNER: Owner = {
   admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
   baseId: 7,
   concurrency: 2,
-  drainTimeMs: 30_000,
-  parentShutdownTimeMs: 45_000,
-  gracePeriodMs: 60_000,
+  drainTimeMs: 15_000,
   uid: 0,
   bootId: "boot",
   instance: "other",

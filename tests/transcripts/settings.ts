@@ -14,7 +14,7 @@ const defaultConfig = toServiceConfig(
 export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /**
- * Returns `base` with assignments such as `onCrash=restart minGapMs=0 slot=b verdict=60000[:slow250][:interrupt]`
+ * Returns `base` with assignments such as `onCrash=restart maxDrainingEpochs=1 slot=b verdict=60000[:slow250]`
  * applied. `slot=b` makes this epochd the pod's second Envoy container, and `slot=b:kubelet` also disables failover
  * between the containers.
  */
@@ -30,7 +30,6 @@ export function withSettingAssignments(words: readonly string[], base: Settings)
 }
 
 function parseTrafficCheckSettings(value: string): NonNullable<Settings["verdict"]> {
-  const interruptDrain = value.endsWith(":interrupt");
   const slowRequestMs = Number(/:slow(\d+)/.exec(value)?.[1] ?? 0);
-  return { windowMs: parseInt(value), minRequests: 100, maxErrorRatio: 0.02, slowRequestMs, interruptDrain };
+  return { windowMs: parseInt(value), minRequests: 100, maxErrorRatio: 0.02, slowRequestMs };
 }

@@ -14,7 +14,7 @@ const commands: Readonly<Record<string, string>> = {
   status: "epochd status --json",
   epochs: "epochd status",
   restart: "epochd restart --service edge --wait",
-  finishDrain: "epochd drain --finish",
+  terminateEpoch: "epochd terminate 3",
   getConfig: "epochd config get",
   putConfig: "curl -X PUT --json @new.json ..., see below",
   patchConfig: "epochd config set log.level=debug",

@@ -18,8 +18,7 @@ export function generateMetricsDoc(): string {
   const { registry } = new Metrics({
     status: () => ({}),
     droppedLogLines: () => 0,
-    connectionsCut: () => new Map(),
-    connectionsDraining: () => Promise.resolve({}),
+    relayFailures: () => 0,
   });
   const rows = buildMetricRows(registry);
   const [own, process] = [
@@ -52,8 +51,9 @@ Queries for alerts:
 | is a refused bootstrap or binary still configured? | \`epochd_refused_contents > 0\` |
 | did an Envoy die? | \`increase(epochd_newest_deaths_total[15m]) > 0\` |
 | how long does a handoff take? | \`histogram_quantile(0.99, sum by (le) (rate(epochd_handoff_seconds_bucket[1h])))\` |
-| did a drain cut connections? | \`increase(epochd_connections_cut_total[1h]) > 0\` |
+| did a drain cut connections? | \`increase(epochd_connections_cut_total[1h]) + increase(epochd_uncounted_cuts_total[1h]) > 0\` |
 | how many connections are still draining? | \`epochd_connections_draining\` |
+| which epochs will soon cut connections? | \`epochd_draining_epoch_connections > 0 and epochd_draining_epoch_deadline_seconds < 60\` |
 | do all hosts run the same bootstrap and binary? | \`count by (service, bootstrap_digest, executable_digest) (epochd_epoch_info)\` |
 | do drains last until the parent shutdown time? | \`histogram_quantile(0.5, sum by (le) (rate(epochd_drain_seconds_bucket[1d])))\` |
 | were connections refused? | \`increase(epochd_service_gap_seconds_count[1h]) > 0\` |

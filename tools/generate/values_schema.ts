@@ -174,7 +174,7 @@ function buildSettingsSchema(): Schema {
     const schema = (sections[section] as Readonly<Record<string, z.core.$ZodType>>)[field.key]!;
     properties[name] = { description: field.description, ...zodToJsonSchemaConstraints(schema) };
   }
-  return strictObject(properties, ["base_id", "drain_time", "parent_shutdown_time"]);
+  return strictObject(properties, ["base_id", "drain_time"]);
 }
 
 /** Converts a setting's input type to JSON Schema, keeping only the validation keywords. */

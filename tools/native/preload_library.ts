@@ -46,8 +46,7 @@ async function compileLibraryToBase64(arch: "x86_64" | "aarch64"): Promise<strin
   const output = await Deno.makeTempFile({ prefix: "preload-", suffix: ".so" });
   try {
     const target = ["cc", "-target", `${arch}-linux-musl`, "-Wl,-soname,libepochd-preload.so"];
-    const [first, second] = [join(folder, "death_signal.c"), join(folder, "last_message.c")];
-    await compileC(zig, [...target, ...flags, first], second, output);
+    await compileC(zig, [...target, ...flags], join(folder, "last_message.c"), output);
     return Buffer.from(await Deno.readFile(output)).toString("base64");
   } finally {
     await Deno.remove(output);

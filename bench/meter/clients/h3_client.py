@@ -20,6 +20,8 @@ from aioquic.quic.events import ConnectionTerminated, ProtocolNegotiated, Stream
 GOAWAY = 7
 TIMEOUT_S = 5.0
 AFTER_LOSS_S = 0.02
+# Envoy closes a connection 5 s after its first GOAWAY, so the client must have moved to a new one by then.
+AFTER_GOAWAY_S = 2.0
 
 
 class RequestLost(Exception):
@@ -115,15 +117,17 @@ async def run_sessions(args, phase):
         try:
             async with connect(args.host, args.port, configuration=configuration, create_protocol=Client) as client:
                 goaway_reported = False
+                ends = opened + args.session_ms / 1000
                 while True:
                     await client.request(args.host.encode())
                     answered = time.monotonic()
                     emit("answered", tookMs=(answered - sent) * 1000)
                     if client.http.gone_away and not goaway_reported:
                         goaway_reported = True
+                        ends = min(ends, answered + AFTER_GOAWAY_S)
                         emit("closeNotices")
                     await asyncio.sleep(max(0.0, every - (time.monotonic() - sent)))
-                    if phase.over or time.monotonic() - opened > args.session_ms / 1000:
+                    if phase.over or time.monotonic() > ends:
                         break
                     sent = time.monotonic()
                     emit("sent")

@@ -35,14 +35,14 @@ export function runDownloadClient(context: ClientContext): Promise<void> {
 export function runUploadClient(context: ClientContext): Promise<void> {
   const { endpoints, runState, sessionMs } = context;
   const pieces = Math.max(2, Math.ceil(sessionMs / PIECE_MS));
-  return runStreamsUntilStopped(context, async () => {
+  return runStreamsUntilStopped(context, async (sentAtMs) => {
     const address = { hostname: endpoints.hostname, port: endpoints.http };
     using connection = await HttpConnection.open(address, STALL_MS);
     let abandoned = false;
     const body = async function* () {
       for (let sent = 0; sent < pieces && !abandoned; sent++) {
         yield PIECE;
-        await sleep(PIECE_MS, runState.signal);
+        await sleep(sentAtMs + (sent + 1) * PIECE_MS - now(), runState.signal);
         // When the measurement is over, finish the body early but cleanly. A truncated body would cause an upstream
         // error.
         abandoned = runState.signal.aborted && sent < pieces - 1;

@@ -52,6 +52,8 @@ export const LIMITATION_DESCRIPTIONS: Readonly<Record<EnvoyLimitation, string>> 
 export interface DrainTimes {
   readonly drainTimeMs: number;
   readonly parentShutdownTimeMs: number;
+  /** Set if these are epochd's defaults, and it is started without flags for them. */
+  readonly usesDefaultTimes?: boolean;
 }
 
 /** Tolerance between when Envoy acts and when the meter observes it, covering timer and /proc polling delays. */

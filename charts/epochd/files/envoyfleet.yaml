@@ -96,7 +96,7 @@ spec:
                   type: string
                   maxLength: 20
                   pattern: ^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$
-                  description: timeout for updating one node, including hold and verdict; the rollout stops if it expires
+                  description: timeout for updating one node, including hold, verdict and drain; the rollout stops if it expires
                 paused:
                   default: false
                   description: start no more nodes; nodes in progress finish

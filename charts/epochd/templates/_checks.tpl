@@ -66,18 +66,21 @@
 {{- end -}}
 {{- if $hot.enabled -}}
 {{- $drain := .Values.settings.drain_time -}}
-{{- $parent := .Values.settings.parent_shutdown_time -}}
+{{- $parent := include "epochd.parentShutdownTime" . -}}
 {{- $delay := .Values.settings.pre_drain_delay | default "0s" -}}
 {{- $drainMs := int (include "epochd.ms" $drain) -}}
 {{- $parentMs := int (include "epochd.ms" $parent) -}}
 {{- $delayMs := int (include "epochd.ms" $delay) -}}
 {{- $grace := int .Values.terminationGracePeriodSeconds -}}
 {{- $graceMs := sub (mul 1000 $grace) $marginMs -}}
-{{- if ge $drainMs $parentMs -}}
+{{- if and $parent (ge $drainMs $parentMs) -}}
 {{- fail (printf "settings.drain_time %s: must be less than settings.parent_shutdown_time (%s), or the old Envoy is shut down before it has drained" $drain $parent) -}}
 {{- end -}}
-{{- if ge $parentMs $graceMs -}}
+{{- if and $parent (ge $parentMs $graceMs) -}}
 {{- fail (printf "settings.parent_shutdown_time %s: must be less than terminationGracePeriodSeconds (%d) minus 5 s, or kubelet kills a predecessor that still drains" $parent $grace) -}}
+{{- end -}}
+{{- if ge $drainMs $graceMs -}}
+{{- fail (printf "settings.drain_time %s: must be less than terminationGracePeriodSeconds (%d) minus 5 s, or kubelet kills Envoy while it drains" $drain $grace) -}}
 {{- end -}}
 {{- if ge (add $delayMs $drainMs) $graceMs -}}
 {{- fail (printf "settings.pre_drain_delay %s: must be less than terminationGracePeriodSeconds (%d) minus settings.drain_time (%s) minus 5 s" $delay $grace $drain) -}}

@@ -3,9 +3,8 @@
 {{- $places := .Files.Get "files/settings.json" | fromJson -}}
 {{- /* ConfigMap mounts are read-only, so a change made through the API lasts only until the file is reloaded. */ -}}
 {{- $sections := dict "service" dict "api" (dict "persist" false) "log" dict -}}
-{{- /* A rollback to the other slot must wait for that slot's old epoch to exit, so let it exit as soon as it is idle. */ -}}
-{{- if .Values.hotRestart.slots -}}
-{{- $_ := set $sections.service "drain" "until_empty" -}}
+{{- with include "epochd.parentShutdownTime" . -}}
+{{- $_ := set $sections.service "parent_shutdown_time" . -}}
 {{- end -}}
 {{- range $name, $value := .Values.settings -}}
 {{- with get $places $name -}}
@@ -19,4 +18,16 @@
 {{- $_ := set $file "log" . -}}
 {{- end -}}
 {{- toYaml $file -}}
+{{- end }}
+
+{{- /*
+ * Renders parent_shutdown_time, or nothing for epochd's default. A surge rollout waits for the drain on every node, so
+ * the default is short. It depends on crossPod, so that enabling surge changes nothing in the pods.
+ */ -}}
+{{- define "epochd.parentShutdownTime" -}}
+{{- if .Values.settings.parent_shutdown_time -}}
+{{- .Values.settings.parent_shutdown_time -}}
+{{- else if .Values.hotRestart.crossPod -}}
+{{- printf "%ds" (add 5 (div (int (include "epochd.ms" .Values.settings.drain_time)) 1000)) -}}
+{{- end -}}
 {{- end }}

@@ -3,8 +3,8 @@ services:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     base_id: 1
-    drain_time: 10s
-    parent_shutdown_time: 15s
+    # Short, because a surge rollout waits for the drain on every node.
+    parent_shutdown_time: 20s
     grace_period: 60s
     ready_marker: /run/epochd/ready
     state_dir: /run/epochd/state

@@ -163,7 +163,12 @@ async function findRunningEnvoys(
   try {
     const sockets = await listSockets();
     const pids = await findSocketOwnerPids(sockets, procDir, likelyPids);
-    return { pids, hasInvisibleProcess: sockets.length > 0 && pids.length === 0 };
+    // A container may see its own draining epochs, but not the epoch that serves in another.
+    for (const socket of sockets) {
+      const isVisible = pids.length > 0 && (await findSocketOwnerPids([socket], procDir, pids)).length > 0;
+      if (!isVisible) return { pids, hasInvisibleProcess: true };
+    }
+    return { pids, hasInvisibleProcess: false };
   } catch {
     return { pids: [], hasInvisibleProcess: true };
   }

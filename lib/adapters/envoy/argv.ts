@@ -20,18 +20,11 @@ export interface EpochFlags {
 /**
  * Builds Envoy's arguments for one epoch, without the program name. None of them can conflict with a bootstrap, as
  * `--log-format` would with `application_log_config`.
- *
- * @param socketPath The value of `--socket-path`, if the hot restart sockets are files instead of abstract sockets.
  */
-export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath?: string): string[] {
+export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: string, socketPath: string): string[] {
   const args = ["-c", toReadablePath(bootstrapPath), "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
-  if (socketPath !== undefined) {
-    args.push("--socket-path", socketPath);
-    if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
-  }
-  // Without this flag, Envoy aborts if its parent exits just before it attaches, and leaves the INITIALIZING flag set
-  // in shared memory (1.38 to 1.40).
-  if (epoch > 0) args.push("--skip-hot-restart-on-no-parent");
+  args.push("--socket-path", socketPath);
+  if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
   return [...args, ...flags.userArgs];
 }
 

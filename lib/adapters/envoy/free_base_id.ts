@@ -53,7 +53,7 @@ export async function findSubstituteForBaseIdZero(paths: BaseIdOptions = {}): Pr
     // Root may replace the segment, but not while another user's epochd needs it for its next hot restart. That Envoy's
     // socket files are in a state directory which no later check knows.
     const sockets = await Deno.readTextFile(`${paths.procDir ?? "/proc"}/net/unix`).catch(() => "");
-    if (!/\/envoy_parent_[012]$/m.test(sockets)) return undefined;
+    if (!/\/e_parent_[012]$/m.test(sockets)) return undefined;
   }
   return FIRST + COUNT + uid % PER_USER_COUNT;
 }

@@ -1,22 +1,18 @@
 /**
- * Computes the names of Envoy's hot restart sockets and finds the ones that exist.
+ * Finds the hot restart sockets of a base id in /proc, and the processes that hold them.
  *
- * The sockets are either abstract, so that any process in the network namespace can send to them, or files, which have
- * an owner and a mode (ADR 20). @module
+ * @module
  */
 
-import { filterBoundSocketFiles } from "../system/unix_socket_names.ts";
-
-type Role = "parent" | "child";
-
 import { readDescriptorLink } from "../processes/descriptor_link.ts";
+import { EpochDirectories, getSocketName, getSocketSuffix, SOCKET_INDEXES } from "../relay/epoch_directories.ts";
 
-/** A unix socket that a running Envoy has bound for the hot restart protocol. */
+/** A unix socket that shows that an Envoy is running on a base id. */
 export interface HotRestartSocket {
-  readonly role: Role;
-  readonly udp: boolean;
-  /** The epoch modulo 3. Envoy reuses socket names every three epochs. */
-  readonly socketIndex: number;
+  /** The number at the end of the socket's name. */
+  readonly suffix: string;
+  /** The epoch, if the socket is in one of epochd's socket directories. */
+  readonly epoch?: number;
   /** The socket's inode. It is 0 if unknown, as for a socket file that was bound under a different path. */
   readonly inode: number;
 }
@@ -24,92 +20,47 @@ export interface HotRestartSocket {
 /** Where to look for hot restart sockets. */
 export interface SocketSearchOptions {
   readonly procDir?: string;
-  /** Envoy's `--socket-path`, if its hot restart sockets are files. */
-  readonly path?: string;
+  /** Without it, only abstract sockets are found. */
+  readonly stateDir?: string;
 }
 
-const SOCKET_INDEXES = [0, 1, 2];
-const ABSTRACT_SOCKET_NAME = /^@envoy_domain_socket_(udp_)?(parent|child)_(\d+)@*$/;
+const ABSTRACT_SOCKET_NAME = /^@envoy_domain_socket_(?:udp_)?(?:parent|child)_(\d+)@*$/;
 
 /**
  * Parses the abstract hot restart sockets of one base id from /proc/net/unix. Envoy pads the names with NUL bytes,
  * which the kernel prints as `@`.
  */
 export function parseHotRestartSockets(procNetUnix: string, baseId: number): HotRestartSocket[] {
-  const found: HotRestartSocket[] = [];
-  for (const line of procNetUnix.split("\n")) {
-    if (!line.includes("@envoy_domain_socket_")) continue;
-    const fields = line.trim().split(/\s+/);
-    const match = ABSTRACT_SOCKET_NAME.exec(fields[7] ?? "");
-    if (match === null) continue;
-    const socketIndex = SOCKET_INDEXES.find((one) => computeSocketNameSuffix(baseId, one) === match[3]);
-    if (socketIndex === undefined) continue;
-    found.push({
-      role: match[2] === "parent" ? "parent" : "child",
-      udp: match[1] !== undefined,
-      socketIndex,
-      inode: Number(fields[6]),
-    });
-  }
-  return found;
+  const suffixes = SOCKET_INDEXES.map((index) => getSocketSuffix(baseId, index));
+  return procNetUnix.split("\n").filter((line) => line.includes("@envoy_domain_socket_")).flatMap((line) => {
+    const [inode, name = ""] = line.trim().split(/\s+/).slice(6);
+    const suffix = ABSTRACT_SOCKET_NAME.exec(name)?.[1];
+    return suffix !== undefined && suffixes.includes(suffix) ? [{ suffix, inode: Number(inode) }] : [];
+  });
 }
 
 /**
- * Computes the number at the end of a socket name. Envoy stores it as a signed 32-bit integer but prints it as unsigned
- * 64-bit, so from 2^31 on it differs from the number in the shared memory segment's name.
- */
-function computeSocketNameSuffix(baseId: number, epoch: number): string {
-  return String(BigInt.asUintN(64, BigInt.asIntN(32, BigInt(baseId) * 10n + BigInt(epoch % 3))));
-}
-
-/** Returns the name of an epoch's abstract hot restart socket, without the leading `@`. */
-export function getAbstractSocketName(baseId: number, role: Role, epoch: number): string {
-  return `envoy_domain_socket_${role}_${computeSocketNameSuffix(baseId, epoch)}`;
-}
-
-/** Returns the `--socket-path` that puts Envoy's hot restart sockets in the state directory. */
-export function getSocketPathPrefix(stateDir: string): string {
-  return `${stateDir}/envoy`;
-}
-
-/** Returns the path of an epoch's hot restart socket file, given Envoy's `--socket-path`. */
-export function getSocketFilePath(path: string, baseId: number, role: Role, epoch: number): string {
-  return `${path}_${role}_${computeSocketNameSuffix(baseId, epoch)}`;
-}
-
-/**
- * Lists the hot restart sockets that running Envoys have bound on a base id. An Envoy with socket files also holds an
- * abstract name as a reservation (see `SocketNames.startWithReservedName`), which is omitted.
+ * Lists a socket of each Envoy that epochd has started on a base id, and the abstract sockets of any other. The abstract
+ * names that only reserve the base id are omitted while the Envoys that hold them are listed.
  *
  * @throws If /proc/net/unix cannot be read.
  */
 export async function readHotRestartSockets(
   baseId: number,
-  { procDir = "/proc", path }: SocketSearchOptions = {},
+  { procDir = "/proc", stateDir }: SocketSearchOptions = {},
 ): Promise<HotRestartSocket[]> {
   const text = await Deno.readTextFile(`${procDir}/net/unix`);
-  const abstract = parseHotRestartSockets(text, baseId);
-  if (path === undefined) return abstract;
-  const files = findBoundHotRestartSocketFiles(text, baseId, path);
-  const hasFiles = (socketIndex: number) =>
-    files.some((file) => file.socketIndex === socketIndex && file.role === "child");
-  return [...files, ...abstract.filter(({ socketIndex }) => !hasFiles(socketIndex))];
-}
-
-function findBoundHotRestartSocketFiles(procNetUnix: string, baseId: number, path: string): HotRestartSocket[] {
-  const all = SOCKET_INDEXES.flatMap((socketIndex) =>
-    (["child", "parent"] as const).map((role) => ({
-      role,
-      socketIndex,
-      file: getSocketFilePath(path, baseId, role, socketIndex),
-    }))
-  );
-  const bound = filterBoundSocketFiles(all.map(({ file }) => file));
-  const lines = bound.length === 0 ? [] : procNetUnix.split("\n");
-  return all.filter(({ file }) => bound.includes(file)).map(({ role, socketIndex, file }) => {
-    const line = lines.find((one) => one.endsWith(` ${file}`));
-    return { role, udp: false, socketIndex, inode: Number(line?.trim().split(/\s+/)[6] ?? 0) };
+  const running = stateDir === undefined ? [] : new EpochDirectories(stateDir, baseId).listRunning();
+  const lines = running.length === 0 ? [] : text.split("\n");
+  const files = running.flatMap(({ number: epoch, directory, isForeign }) => {
+    if (directory === undefined || isForeign) return [];
+    const name = getSocketName(directory.socketPath, "parent", baseId, epoch);
+    const inode = Number(lines.find((line) => line.endsWith(` ${name}`))?.trim().split(/\s+/)[6] ?? 0);
+    return [{ suffix: getSocketSuffix(baseId, epoch), epoch, inode }];
   });
+  return files.length > 0 && files.length === running.length
+    ? files
+    : [...files, ...parseHotRestartSockets(text, baseId)];
 }
 
 /**

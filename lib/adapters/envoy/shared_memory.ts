@@ -53,12 +53,11 @@ export type SegmentState =
 export interface SharedMemoryOptions {
   readonly shmDir?: string;
   readonly procDir?: string;
-  /** Envoy's `--socket-path`, if its hot restart sockets are files. */
-  readonly socketPath?: string;
+  /** The state directory, which has the hot restart sockets of the Envoys that epochd has started. */
+  readonly stateDir?: string;
   /**
    * How long a first start waits for the Envoys of a killed supervisor to exit; default 12 s. They have received
-   * SIGTERM and normally exit within a second, but a successor whose parent exited first tries to reach it for 10 s and
-   * then aborts (Envoy 1.38 to 1.40).
+   * SIGTERM and normally exit within a second, but take longer on a busy machine.
    */
   readonly exitWaitMs?: number;
 }
@@ -151,8 +150,7 @@ export class SharedMemory implements SharedMemorySegment {
   }
 
   listSockets(): Promise<HotRestartSocket[]> {
-    const { socketPath: path } = this.options;
-    return readHotRestartSockets(this.baseId, { procDir: this.#procDir, path });
+    return readHotRestartSockets(this.baseId, { procDir: this.#procDir, stateDir: this.options.stateDir });
   }
 
   async checkProcessHealth(pid: number, epoch: number, admin?: AdminAddress): Promise<ProcessCheckResult> {
@@ -166,9 +164,7 @@ export class SharedMemory implements SharedMemorySegment {
       if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isDescriptorUnchanged)) {
         return this.#lastHealthy.vitals;
       }
-      const parent = (await this.listSockets()).find(({ role, udp, socketIndex }) =>
-        role === "parent" && !udp && socketIndex === epoch % 3
-      );
+      const parent = (await this.listSockets()).find((socket) => socket.epoch === epoch);
       const hasParentSocket = parent !== undefined;
       const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
       const listens = by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
@@ -306,13 +302,13 @@ export class SharedMemory implements SharedMemorySegment {
   }
 
   async #describeBaseIdInUse(sockets: readonly HotRestartSocket[]): Promise<string> {
-    const socketIndexes = [...new Set(sockets.map(({ socketIndex }) => socketIndex))].sort();
+    const suffixes = [...new Set(sockets.map(({ suffix }) => suffix))].sort();
     const pids = await findSocketOwnerPids(sockets, this.#procDir);
     const owner = pids.length > 0
       ? `process ${pids.join(" and ")}`
       : "a process that is not visible to epochd (another user or container)";
     return `start on base id ${this.baseId}: an Envoy is already running on it (hot restart sockets ${
-      socketIndexes.map((socketIndex) => this.baseId * 10 + socketIndex).join(", ")
+      suffixes.join(", ")
     }), held by ${owner}; ` + "stop it or use another --base-id";
   }
 }

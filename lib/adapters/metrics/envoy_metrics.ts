@@ -58,6 +58,8 @@ export interface EnvoyMetricsOptions {
 /** Exports the serving Envoy's metrics with counters that continue across hot restarts. */
 export class EnvoyMetrics {
   #scraped: ScrapedEpoch | undefined;
+  /** The number of the epoch whose counters are being carried over to its successor. */
+  #carriedEpoch: number | undefined;
   /** Serializes scrapes and epoch changes, so that a counter value is never processed after a newer one. */
   readonly #queue = new TaskQueue();
 
@@ -87,6 +89,7 @@ export class EnvoyMetrics {
     void this.#queue.run(async () => {
       const before = this.#scraped;
       this.#scraped = undefined;
+      this.#carriedEpoch = before?.epoch;
       if (before === undefined) return await this.options.file.remove();
       try {
         this.#scraped = await this.#carryCountersOver(before, epoch);
@@ -98,9 +101,18 @@ export class EnvoyMetrics {
           this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${describeError(error)}`);
         }
       } finally {
+        this.#carriedEpoch = undefined;
         closeConnections(before);
       }
     });
+  }
+
+  /**
+   * Whether the counters of this epoch's predecessor are still to be carried over to it. All that the epoch has merged
+   * by then is taken to be in the predecessor's final scrape, so it must not yet be sent what other epochs counted.
+   */
+  awaitsCarryOver(epoch: number): boolean {
+    return (this.#scraped?.epoch ?? this.#carriedEpoch) === epoch - 1;
   }
 
   /**

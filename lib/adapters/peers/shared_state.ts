@@ -7,7 +7,8 @@ import { FileLock } from "../files/flock.ts";
 import { HeartbeatFile } from "./heartbeat.ts";
 import type { LaunchRecords } from "../processes/launch_records.ts";
 import { OwnerFile } from "./owner_file.ts";
-import type { HotRestartSocket } from "../envoy/hot_restart_sockets.ts";
+import type { ObservedEpoch } from "../../core/model/draining.ts";
+import { EpochDirectories } from "../relay/epoch_directories.ts";
 import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -44,7 +45,8 @@ export interface SharedPodStateOptions {
   readonly admin: Pick<Admin, "queryIdentity">;
   /** Returns the admin address of the newest Envoy, which owner.json names only once that Envoy is LIVE. */
   readonly readNewestAdmin?: () => AdminAddress | undefined;
-  readonly sockets: (baseId: number) => Promise<readonly HotRestartSocket[]>;
+  /** Lists the running Envoys. `reportedEpoch` helps to number those that epochd did not start. */
+  readonly listEpochs: (reportedEpoch?: number) => readonly ObservedEpoch[];
   /**
    * Returns the fields of owner.json that describe this supervisor. Epoch, readiness and Envoy version are added by
    * `writeHeartbeatAndOwner`.
@@ -96,11 +98,10 @@ export class SharedPodState implements PodState {
   }
 
   async observePeers({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): Promise<PeerObservation> {
-    const { sockets, self, baseId } = this.options;
-    const [heartbeat, recordedOwner, socketIndexes, handoffUnderWay, isToEnd] = await Promise.all([
+    const { listEpochs, self, baseId, stateDir } = this.options;
+    const [heartbeat, recordedOwner, handoffUnderWay, isToEnd] = await Promise.all([
       this.#heartbeat.read(),
       this.#owner.read(),
-      sockets(baseId).then(runningSocketIndexes),
       probeLock ? this.#isHandoffInProgress() : undefined,
       probeTakeover && this.#isTakeoverRequested(),
     ]);
@@ -109,7 +110,7 @@ export class SharedPodState implements PodState {
     const isOtherBase = recordedOwner !== undefined && recordedOwner.baseId !== baseId;
     const owner = isOtherBase ? undefined : recordedOwner;
     const isOtherBaseRunning = isOtherBase && sameBoot &&
-      runningSocketIndexes(await sockets(recordedOwner.baseId)).length > 0;
+      new EpochDirectories(stateDir, recordedOwner.baseId).listRunning().length > 0;
     const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
     // Ignore an admin address recorded before a reboot: another process may be listening there now.
     const addresses = [
@@ -117,12 +118,12 @@ export class SharedPodState implements PodState {
       shouldQueryAdmin ? this.options.readNewestAdmin?.() : undefined,
       admin,
     ].filter((address) => address !== undefined);
+    const hasAdmin = shouldQueryAdmin && listEpochs().length > 0;
+    const identity = hasAdmin ? await this.#queryServerInfo(addresses) : undefined;
+    const epochs = listEpochs(identity?.epoch ?? (isOtherBase ? undefined : heartbeat?.epoch));
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.
-    const launches = await this.options.launches?.findOrphanedAndStartingEnvoys(socketIndexes);
-    const identity = shouldQueryAdmin && socketIndexes.length > 0
-      ? await this.#queryServerInfo(addresses, socketIndexes)
-      : undefined;
+    const launches = await this.options.launches?.findOrphanedAndStartingEnvoys(epochs);
     return {
       heartbeat: heartbeat === undefined || isOtherBase
         ? { kind: "none" }
@@ -132,7 +133,7 @@ export class SharedPodState implements PodState {
       ...(owner !== undefined && sameBoot && owner.pod !== pod && owner.succeeds?.includes(pod) === true
         ? { hasSucceededUs: true }
         : {}),
-      socketIndexes,
+      epochs,
       handoffUnderWay,
       ...(isToEnd && { isStopRequested: isToEnd }),
       identity,
@@ -194,17 +195,16 @@ export class SharedPodState implements PodState {
   async signalOrphan(
     { pid, signal, unlessLive }: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
   ): Promise<void> {
-    const { sockets, baseId, launches } = this.options;
-    await launches?.signalOrphan(pid, signal, unlessLive, await sockets(baseId).then(runningSocketIndexes));
+    const { listEpochs, launches } = this.options;
+    await launches?.signalOrphan(pid, signal, unlessLive, listEpochs());
   }
 
   /**
-   * Queries each admin address for its `/server_info`. Returns the first response whose epoch matches one of the socket
-   * indexes, or else the last response.
+   * Queries each admin address for its `/server_info`. Returns the first response whose epoch is
+   * running, or else the last response.
    */
   async #queryServerInfo(
     addresses: readonly AdminAddress[],
-    socketIndexes: readonly number[],
   ): Promise<PeerObservation["identity"]> {
     let found: PeerObservation["identity"];
     const queried = new Set<string>();
@@ -214,8 +214,8 @@ export class SharedPodState implements PodState {
       queried.add(name);
       const response = await this.options.admin.queryIdentity(address);
       if (response.kind !== "answered") continue;
-      found = response.identity;
-      if (socketIndexes.includes(found.epoch % 3)) return found;
+      const { epoch } = found = response.identity;
+      if (this.options.listEpochs(epoch).some(({ number }) => number === epoch)) return found;
     }
     return found;
   }
@@ -251,16 +251,4 @@ function createLockProbe(
       }
     });
   };
-}
-
-/**
- * Returns the socket indexes (epoch modulo 3) of the running Envoys. An Envoy binds four hot restart sockets at startup
- * (1.38.3 to 1.40.0). An index with only the parent socket is omitted: it belongs to the helper process that responds
- * in place of a dead Envoy.
- */
-export function runningSocketIndexes(sockets: readonly HotRestartSocket[]): number[] {
-  const isParent = ({ role, udp }: HotRestartSocket) => role === "parent" && !udp;
-  const isStandIn = (socketIndex: number) =>
-    !sockets.some((other) => other.socketIndex === socketIndex && !isParent(other));
-  return [...new Set(sockets.filter((s) => isParent(s) && !isStandIn(s.socketIndex)).map((s) => s.socketIndex))].sort();
 }

@@ -7,21 +7,15 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { installedPath } from "../../install/executable_upgrade.ts";
-import { launcherName } from "../../native/launch/launcher.ts";
+import { launcherName, launcherPath } from "../../native/launch/launcher.ts";
 import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_blocker.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError } from "../../base/errors.ts";
-import { isAlive } from "../processes/launch_records.ts";
 import { readProcStatSync } from "../processes/proc_stat.ts";
 import { signalName } from "../system/signals.ts";
-
-/**
- * Environment variable that identifies the old supervisor as `PID:START_TICKS`. The new supervisor's Envoys inherit it.
- * The start time keeps a later process with the same pid from treating these Envoys as its own.
- */
-const PREDECESSOR_VARIABLE = "EPOCHD_SUCCEEDS";
+import { formatPredecessorsOfSuccessor, PREDECESSORS_VARIABLE } from "./predecessor_supervisors.ts";
 
 /**
  * Shell script that runs the new supervisor and waits for it. systemd stops a main process gracefully only if it is
@@ -32,22 +26,16 @@ const WRAPPER_SCRIPT = '"$@" & wait "$!"';
 const FIND_CHILD_TIMEOUT_MS = 60_000;
 const FIND_CHILD_INTERVAL_MS = 2;
 
-/**
- * Starts `executable` as the new supervisor, with the arguments and environment of this process.
- *
- * @param predecessorPid The supervisor that the new one replaces.
- */
-export async function startSuccessorSupervisor(
-  executable: string,
-  predecessorPid = Deno.pid,
-): Promise<Successor | { readonly problem: string }> {
-  const predecessorId = `${predecessorPid}:${readProcStatSync(predecessorPid)?.startTicks ?? 0}`;
-  const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSOR_VARIABLE]: predecessorId };
+/** Starts `executable` as the new supervisor, with the arguments and environment of this process. */
+export async function startSuccessorSupervisor(executable: string): Promise<Successor | { readonly problem: string }> {
+  const predecessors = formatPredecessorsOfSuccessor();
+  const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSORS_VARIABLE]: predecessors };
   // WATCHDOG_PID names the old process. The new supervisor would conclude from it that systemd's watchdog is disabled.
   delete env.WATCHDOG_PID;
   // Use the installed launcher. The new supervisor starts from a staging directory that is removed after the upgrade.
   const launcher = join(dirname(installedPath(executable)), launcherName);
-  if (existsSync(launcher)) env.EPOCHD_LAUNCHER = launcher;
+  // A binary that was copied on its own uses the launcher of this supervisor, and the relay next to that.
+  env.EPOCHD_LAUNCHER = existsSync(launcher) ? launcher : launcherPath();
   let wrapper: Deno.ChildProcess;
   try {
     wrapper = new Deno.Command("/bin/sh", {
@@ -78,7 +66,7 @@ export async function startSuccessorSupervisor(
     signal(name) {
       if (!hasExited) sendSignal(pid, name);
     },
-    killOrphans: () => killProcessesWithEnvVariable(`${PREDECESSOR_VARIABLE}=${predecessorId}`, pid),
+    killOrphans: () => killProcessesWithEnvVariable(`${PREDECESSORS_VARIABLE}=${predecessors}`, pid),
     async release() {
       sendSignal(wrapper.pid, "SIGKILL");
       await wrapper.status;
@@ -123,17 +111,6 @@ function killProcessesWithEnvVariable(variable: string, successor: number): void
 }
 
 /**
- * Returns a function that reports whether the supervisor that this process replaces is still running. Returns undefined
- * if this process was not started by an upgrade, or if that supervisor has already exited.
- */
-export function createPredecessorAliveCheck(): (() => boolean) | undefined {
-  const [, pid, startTicks] = /^([1-9]\d{0,9}):(\d+)$/.exec(Deno.env.get(PREDECESSOR_VARIABLE) ?? "") ?? [];
-  if (pid === undefined || Number(pid) === Deno.pid) return undefined;
-  const isRunning = () => isAlive({ pid: Number(pid), startTicks: Number(startTicks) });
-  return isRunning() ? isRunning : undefined;
-}
-
-/**
  * Collects the facts that decide whether this process can be upgraded in place, such as its parent and its systemd
  * setup.
  */
@@ -145,6 +122,5 @@ export async function inspectUpgradeEnvironment(inPod: boolean): Promise<Process
     inPod,
     parentInit,
     isSystemdMainWithoutNotify: isMain && (Deno.env.get("NOTIFY_SOCKET") ?? "") === "",
-    isPredecessorRunning: createPredecessorAliveCheck() !== undefined,
   };
 }

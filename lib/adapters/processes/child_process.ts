@@ -9,13 +9,13 @@ import { existsSync } from "node:fs";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit, Plan } from "../../core/model/epoch.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { ChildProcess, Processes, SocketKind, SpawnRequest, SpawnResult } from "../../runtime/service/ports.ts";
+import type { ChildProcess, Processes, SpawnRequest, SpawnResult } from "../../runtime/service/ports.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE } from "../binary_store/elf.ts";
 import { raiseOomScore, resetOomScore } from "./oom_score.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
 import type { AdminAddressFiles } from "../envoy/admin_address.ts";
-import type { SocketNames } from "../envoy/socket_names.ts";
+import type { Relays } from "../relay/relays.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { signalName } from "../system/signals.ts";
@@ -32,8 +32,7 @@ export interface EnvoyProcessesOptions {
   readonly lastMessage?: (epoch: number, plan: Plan, exit: Exit) => Promise<string | undefined>;
   /** Makes each Envoy report its admin address. If absent, the address in the plan is used. */
   readonly adminFiles?: AdminAddressFiles;
-  /** Chooses the hot restart socket paths. If absent, Envoy uses its default abstract socket names. */
-  readonly sockets?: SocketNames;
+  readonly relays: Pick<Relays, "startEnvoy">;
   /** Starts the process. By default, Envoy is a direct child of epochd. */
   readonly starter?: ProcessStarter;
 }
@@ -53,38 +52,28 @@ export class EnvoyProcesses implements Processes {
     const headerRefusal = checkBinaryHeader(path);
     if (headerRefusal !== undefined) return { kind: "failed", refusal: headerRefusal };
     this.options.restoreBootstrap?.(plan.bootstrapPath);
-    const { sockets, starter = directChildStarter } = this.options;
-    const socketPath = sockets?.getSocketPath(epoch);
+    const { relays, starter = directChildStarter } = this.options;
     const flags = this.options.getFlags(plan);
     const admin = this.options.adminFiles?.prepareEpoch(epoch, plan, flags.userArgs);
     const userArgs = admin?.userArgs ?? flags.userArgs;
-    const args = buildEpochArgs({ ...flags, userArgs }, epoch, plan.bootstrapPath, socketPath);
+    const parentShutdownTimeMs = request.terminatesParentAfterMs ?? flags.parentShutdownTimeMs;
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
-    const start = () => starter.start(path, args, env, epoch);
     try {
-      const outcome = sockets?.startWithReservedName(epoch, socketPath, start) ?? { started: start() };
-      if ("refusal" in outcome) return { kind: "failed", refusal: outcome.refusal };
-      const { started } = outcome;
+      const started = relays.startEnvoy(request, (socketPath) => {
+        const args = buildEpochArgs(
+          { ...flags, userArgs, parentShutdownTimeMs },
+          epoch,
+          plan.bootstrapPath,
+          socketPath,
+        );
+        return starter.start(path, args, env, epoch);
+      });
+      if ("name" in started) return { kind: "failed", refusal: started };
       raiseOomScore(started.pid);
       this.#runningPids.add(started.pid);
       void started.exit.then(() => this.#runningPids.delete(started.pid));
-      const explainExit = async (exit: Exit) => {
-        const lastMessage = await this.options.lastMessage?.(epoch, plan, exit);
-        // Envoy exits with 1 if it cannot bind a hot restart socket and aborts if it cannot reach one. Its own message
-        // does not name the process that holds the socket, so prefer epochd's diagnosis.
-        const maybeSocketFailure = exit.code === 1 || exit.signal === "SIGABRT";
-        return (maybeSocketFailure ? await sockets?.diagnoseSocketFailure(epoch, socketPath) : undefined) ??
-          lastMessage;
-      };
-      return {
-        kind: "spawned",
-        process: new ProcessWithExitReason(
-          started,
-          explainExit,
-          sockets?.getKindIfDiffersFromConfig(socketPath),
-          admin?.readAddress,
-        ),
-      };
+      const explainExit = async (exit: Exit) => await this.options.lastMessage?.(epoch, plan, exit);
+      return { kind: "spawned", process: new ProcessWithExitReason(started, explainExit, admin?.readAddress) };
     } catch (error) {
       return { kind: "failed", refusal: execErrorToRefusal(path, error) };
     }
@@ -173,15 +162,12 @@ class EnvoyProcess implements ChildProcess {
 /** Wraps a child process and adds the cause of a failure, if it is known, to its exit status. */
 class ProcessWithExitReason implements ChildProcess {
   readonly exit: Promise<Exit>;
-  readonly keptSockets?: SocketKind;
 
   constructor(
     private readonly process: ChildProcess,
     explainExit: (exit: Exit) => Promise<string | undefined>,
-    kept: SocketKind | undefined,
     readonly readAdminAddress: ChildProcess["readAdminAddress"],
   ) {
-    if (kept !== undefined) this.keptSockets = kept;
     this.exit = process.exit.then(async (exit) => {
       const why = await explainExit(exit).catch(() => undefined);
       return why === undefined || exit.code === 0 ? exit : { ...exit, why };

@@ -1,5 +1,5 @@
 /**
- * Reads `launched-0` to `launched-2` in the state directory. Before epochd-launch starts an Envoy, it records the
+ * Reads the files `launched-EPOCH` in the state directory. Before epochd-launch starts an Envoy, it records the
  * process and its supervisor in one of these files.
  *
  * @module
@@ -10,9 +10,8 @@ import { readTextSync } from "../../base/content.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Launches } from "../../core/model/peer_observation.ts";
 import { readProcStatSync } from "./proc_stat.ts";
-
-/** Envoy names its hot restart sockets by epoch modulo 3, and there is one launch record for each index. */
-const SOCKET_INDEXES = [0, 1, 2];
+import type { ObservedEpoch } from "../../core/model/draining.ts";
+import { listNames } from "../relay/epoch_directories.ts";
 
 /** Identifies a process by its pid and start time (clock ticks since boot). The pid alone could have been reused. */
 export interface ProcessIdentity {
@@ -84,7 +83,7 @@ export class LaunchRecords {
   }
 
   getRecordPath(epoch: number): string {
-    return join(this.options.stateDir, `launched-${epoch % 3}`);
+    return join(this.options.stateDir, `launched-${epoch}`);
   }
 
   formatEpochAndPidScope(epoch: number): string {
@@ -93,8 +92,26 @@ export class LaunchRecords {
 
   /** Returns the records from this boot and PID namespace, newest first. Their processes may have exited. */
   readAll(): readonly LaunchRecord[] {
-    return SOCKET_INDEXES.map((index) => this.readOne(index)).filter((record) => record !== undefined)
+    return this.#listEpochs().map((epoch) => this.readOne(epoch)).filter((record) => record !== undefined)
       .sort((a, b) => a.atNs < b.atNs ? 1 : -1);
+  }
+
+  /** Removes the records of Envoys that have exited. */
+  removeObsolete(): void {
+    for (const epoch of this.#listEpochs()) {
+      const record = this.readOne(epoch);
+      try {
+        if (record === undefined || !isAlive(record, this.#procDir)) Deno.removeSync(this.getRecordPath(epoch));
+      } catch {
+        // A record that is left over does no harm.
+      }
+    }
+  }
+
+  #listEpochs(): readonly number[] {
+    return listNames(this.options.stateDir).flatMap((name) => /^launched-(\d{1,10})$/.exec(name)?.[1] ?? []).map(
+      Number,
+    );
   }
 
   readOne(epoch: number): LaunchRecord | undefined {
@@ -108,16 +125,18 @@ export class LaunchRecords {
 
   /**
    * Finds the launched Envoys that have lost their supervisor, and the newest Envoy if it is still initializing.
-   *
-   * @param socketIndexes The indexes for which a hot restart parent socket exists.
    */
-  async findOrphanedAndStartingEnvoys(socketIndexes: readonly number[]): Promise<Launches> {
+  async findOrphanedAndStartingEnvoys(epochs: readonly ObservedEpoch[]): Promise<Launches> {
     const records = this.readAll();
     const running = records.filter((record) => isAlive(record, this.#procDir));
     const isOrphan = ({ supervisor }: LaunchRecord) => !isAlive(supervisor, this.#procDir);
-    const isOwned = running.some((record) => !isOrphan(record)) ||
-      socketIndexes.some((index) => !running.some(({ epoch }) => epoch % 3 === index));
-    const orphans = isOwned ? [] : running.map(({ epoch, pid }) => ({ epoch, pid }));
+    const isDraining = ({ epoch }: LaunchRecord) =>
+      epochs.some(({ number, drainingForMs }) => number === epoch && drainingForMs !== undefined);
+    const isOwned = running.some((record) => !isOrphan(record) && !isDraining(record)) ||
+      epochs.some(({ number, drainingForMs }) =>
+        drainingForMs === undefined && !running.some(({ epoch }) => epoch === number)
+      );
+    const orphans = isOwned ? [] : running.filter(isOrphan).map(({ epoch, pid }) => ({ epoch, pid }));
     const [newest] = records;
     // Only the newest launch can still be initializing: earlier ones were LIVE or dead when it started.
     if (newest === undefined || newest !== running[0]) return { orphans };
@@ -137,11 +156,11 @@ export class LaunchRecords {
     pid: number,
     signal: ChildSignal,
     unlessLive: boolean,
-    socketIndexes: readonly number[],
+    epochs: readonly ObservedEpoch[],
   ): Promise<void> {
     const record = this.readAll().find((one) => one.pid === pid);
     if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
-    if (unlessLive && (await this.findOrphanedAndStartingEnvoys(socketIndexes)).unfinished?.pid !== pid) return;
+    if (unlessLive && (await this.findOrphanedAndStartingEnvoys(epochs)).unfinished?.pid !== pid) return;
     signalProcess(record, signal, this.#procDir);
   }
 

@@ -9,7 +9,6 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Exit } from "../../core/model/epoch.ts";
 import type { ChildProcess } from "../../runtime/service/ports.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
-import { envToKillEnvoyWithSupervisor } from "../../native/preload/preload.ts";
 import { directChildStarter, type ProcessStarter } from "./child_process.ts";
 import { createOsError } from "../system/libc.ts";
 import { signalName } from "../system/signals.ts";
@@ -34,6 +33,7 @@ export class Launcher implements ProcessStarter {
 
   /** Starts Envoy and blocks for a few milliseconds, until its exec has succeeded or failed. */
   start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess {
+    this.records.removeObsolete();
     const record = this.records.getRecordPath(epoch);
     const { code, signal } = new Deno.Command(this.path, {
       args: ["start", record, this.records.formatEpochAndPidScope(epoch), "--", path, ...args],
@@ -67,7 +67,7 @@ export function withDirectSpawnFallback(
       } catch (error) {
         if (!(error instanceof RecordNotWritten)) throw error;
         onFallback(epoch, error.message);
-        return directChildStarter.start(path, args, { ...env, ...envToKillEnvoyWithSupervisor() }, epoch);
+        return directChildStarter.start(path, args, env, epoch);
       }
     },
   };

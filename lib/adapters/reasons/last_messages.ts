@@ -9,7 +9,7 @@ import { stripLogFormat } from "./log_format.ts";
 const ABORT_MESSAGE = /^(?:panic|assert failure): .*/s;
 
 /**
- * Reads the files `last-message-0` to `last-message-2` in the state directory, where a library preloaded into Envoy
+ * Reads the files `last-message-EPOCH` in the state directory, where a library preloaded into Envoy
  * saves its last write to stderr. A missing file is never an error.
  */
 export class LastMessages {
@@ -41,7 +41,7 @@ export class LastMessages {
   }
 
   #getPath(epoch: number): string {
-    return join(this.stateDir, `last-message-${epoch % 3}`);
+    return join(this.stateDir, `last-message-${epoch}`);
   }
 }
 

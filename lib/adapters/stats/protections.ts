@@ -87,11 +87,12 @@ export const PROTECTIONS: readonly Protection[] = [
       "in another network namespace, or if /proc is unreadable, the count is unknown and the drain takes its full time.",
   },
   {
-    name: "read a draining epoch's connection count from Envoy",
+    name: "recognise a draining epoch's idle HTTP connections",
     usedWith: "always",
-    needs: [global("server.parent_connections"), global("server.uptime")],
-    fallback: "Counts the predecessor's sockets in /proc, for `drain: until_empty`, status, metrics and history. If " +
-      "that is not possible, the count is unknown and the predecessor drains for the full time.",
+    needs: ofEach("http", "downstream_cx_active", "downstream_rq_active", "downstream_cx_tx_bytes_buffered"),
+    fallback: "Idle keep-alive connections hold a draining epoch until `parent_shutdown_time`. Its connection count " +
+      "is still known, and it still exits when it has none. If only the buffered bytes are hidden, a client that is " +
+      "still reading a complete response counts as idle.",
   },
   {
     name: "compare error rates after a handoff",

@@ -42,23 +42,26 @@ export function parseCfsQuota(quota: string, period: string): number | undefined
   return quotaToCpus(Number(quota.trim()), Number(period.trim()));
 }
 
-/** Extracts the process's CPU cgroup from /proc/self/cgroup: `0::/path` for v2, `4:cpu,cpuacct:/path` for v1. */
-export function parseCgroupPaths(text: string): { readonly v2?: string; readonly v1?: string } {
+/** Extracts a controller's cgroup from /proc/self/cgroup: `0::/path` for v2, `4:cpu,cpuacct:/path` for v1. */
+export function parseCgroupPaths(text: string, controller = "cpu"): { readonly v2?: string; readonly v1?: string } {
   let found: { v2?: string; v1?: string } = {};
   for (const line of text.split("\n")) {
     const match = /^(\d+):([^:]*):(.*)$/.exec(line);
     if (match?.[3] === undefined) continue;
     if (match[1] === "0" && match[2] === "") found = { ...found, v2: match[3] };
-    else if (match[2]?.split(",").includes("cpu")) found = { ...found, v1: match[3] };
+    else if (match[2]?.split(",").includes(controller)) found = { ...found, v1: match[3] };
   }
   return found;
 }
 
 /**
- * Extracts from /proc/self/mountinfo where the v2 and the v1 CPU cgroup hierarchies are mounted, and which cgroup is
+ * Extracts from /proc/self/mountinfo where the v2 and a controller's v1 hierarchy are mounted, and which cgroup is
  * the root of each mount.
  */
-export function parseCgroupMounts(text: string): { readonly v2?: CgroupMount; readonly v1?: CgroupMount } {
+export function parseCgroupMounts(
+  text: string,
+  controller = "cpu",
+): { readonly v2?: CgroupMount; readonly v1?: CgroupMount } {
   let found: { v2?: CgroupMount; v1?: CgroupMount } = {};
   for (const line of text.split("\n")) {
     const [left, right] = line.split(" - ");
@@ -66,7 +69,7 @@ export function parseCgroupMounts(text: string): { readonly v2?: CgroupMount; re
     const [type, , options] = right?.split(" ") ?? [];
     if (root === undefined || point === undefined) continue;
     if (type === "cgroup2") found = { v2: { root, point }, ...found };
-    else if (type === "cgroup" && options?.split(",").includes("cpu")) found = { v1: { root, point }, ...found };
+    else if (type === "cgroup" && options?.split(",").includes(controller)) found = { v1: { root, point }, ...found };
   }
   return found;
 }

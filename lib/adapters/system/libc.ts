@@ -6,6 +6,7 @@
 
 export const SOCK_STREAM = 1;
 export const SOCK_DGRAM = 2;
+export const SOCK_SEQPACKET = 5;
 export const SOCK_NONBLOCK = 0o4000;
 export const SOCK_CLOEXEC = 0o2000000;
 
@@ -45,7 +46,7 @@ export function createOsError(errno: number): Error {
   return new Error(`${describeErrno(errno)} (os error ${errno})`);
 }
 
-/** Returns the strerror(3) text for the errors that an exec can fail with. */
+/** Returns the strerror(3) text for the errors that an exec or a bind can fail with. */
 function describeErrno(errno: number): string {
   const texts: Readonly<Record<number, string>> = {
     2: "No such file or directory",
@@ -59,9 +60,12 @@ function describeErrno(errno: number): string {
     23: "Too many open files in system",
     24: "Too many open files",
     26: "Text file busy",
+    28: "No space left on device",
+    30: "Read-only file system",
     40: "Too many levels of symbolic links",
+    98: "Address already in use",
   };
-  return texts[errno] ?? "Exec failed";
+  return texts[errno] ?? "System call failed";
 }
 
 const encoder = new TextEncoder();
@@ -98,12 +102,16 @@ const FUNCTIONS = {
   getsockopt: { parameters: ["i32", "i32", "i32", "buffer", "buffer"], result: "i32" },
   getsockname: { parameters: ["i32", "buffer", "buffer"], result: "i32" },
   bind: { parameters: ["i32", "buffer", "u32"], result: "i32" },
+  listen: { parameters: ["i32", "i32"], result: "i32" },
   connect: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   sendto: { parameters: ["i32", "buffer", "usize", "i32", "buffer", "u32"], result: "isize" },
   // libc functions for file descriptors and files.
   read: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   poll: { parameters: ["buffer", "u32", "i32"], result: "i32", nonblocking: true },
   close: { parameters: ["i32"], result: "i32" },
+  dup: { parameters: ["i32"], result: "i32" },
+  open: { parameters: ["buffer", "i32"], result: "i32" },
+  memfd_create: { parameters: ["buffer", "u32"], result: "i32" },
   inotify_init1: { parameters: ["i32"], result: "i32" },
   inotify_add_watch: { parameters: ["i32", "buffer", "u32"], result: "i32" },
   inotify_rm_watch: { parameters: ["i32", "i32"], result: "i32" },

@@ -1,11 +1,13 @@
 /**
- * Probes and reserves the names of unix sockets. It calls libc directly, because Deno can neither connect a datagram
+ * Probes and binds unix sockets, whose names are abstract if they start with `@`. It calls libc directly, because Deno can neither connect a datagram
  * socket nor create one that a child inherits (2.6.10, 2.9.8).
  *
  * @module
  */
 
+import { basename, dirname, join } from "node:path";
 import {
+  createOsError,
   EACCES,
   ECONNREFUSED,
   ENOENT,
@@ -16,18 +18,33 @@ import {
   SOCK_DGRAM,
   SOCK_NONBLOCK,
   SOCK_STREAM,
+  toCString,
 } from "./libc.ts";
 
 const AF_UNIX = 1;
+const BACKLOG = 128;
+const O_PATH_CLOEXEC = 0o12000000;
 /** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
-const MAX_NAME_BYTES = 107;
+export const MAX_SOCKET_NAME_BYTES = 107;
 
 /**
- * Returns the socket files that a running process is bound to. The kernel matches by inode, so this also works if that
- * process sees the file under another path.
+ * Whether a running process has bound a datagram socket to this name. The kernel matches a file by inode, so this also
+ * works if that process sees it under another path.
  */
-export function filterBoundSocketFiles(paths: readonly string[]): readonly string[] {
-  return paths.filter((path) => isSocket(path) && isBound(path));
+export function isDatagramSocketBound(name: string): boolean {
+  if (!name.startsWith("@") && !isSocket(name)) return false;
+  using short = openShortName(name);
+  return isBound(short.name);
+}
+
+/**
+ * Returns a name for an existing socket that fits into a socket address, and is valid until it is disposed of. Another
+ * pod may have bound the socket under a shorter path.
+ */
+export function openShortName(name: string): Disposable & { readonly name: string } {
+  if (new TextEncoder().encode(name).length <= MAX_SOCKET_NAME_BYTES) return { name, [Symbol.dispose]() {} };
+  const fd = libc().open(toCString(dirname(name)), O_PATH_CLOEXEC);
+  return { name: `/proc/self/fd/${fd}/${basename(name)}`, [Symbol.dispose]: () => void libc().close(fd) };
 }
 
 function isSocket(path: string): boolean {
@@ -40,7 +57,7 @@ function isSocket(path: string): boolean {
 
 /** Whether a process listens on the stream socket `path`, and this user may connect to it. Never blocks. */
 export function isListening(path: string): boolean {
-  return new TextEncoder().encode(path).length <= MAX_NAME_BYTES && isBound(path, SOCK_STREAM | SOCK_NONBLOCK);
+  return new TextEncoder().encode(path).length <= MAX_SOCKET_NAME_BYTES && isBound(path, SOCK_STREAM | SOCK_NONBLOCK);
 }
 
 /** Tests whether a socket file is in use by connecting to it. No data is sent. */
@@ -58,22 +75,59 @@ function isBound(path: string, type = SOCK_DGRAM): boolean {
 }
 
 /**
- * Binds the abstract socket `name` and calls `start`. A child spawned by `start` inherits the socket, so the name stays
- * reserved until that child exits. If the name cannot be bound, returns the errno without calling `start`.
+ * Returns the descriptor of a non-blocking socket with this name, which listens unless it is a datagram socket. An
+ * existing file is replaced atomically, because Envoy aborts if it sends to a missing one.
+ *
+ * @throws {Error} With the errno, if the name cannot be bound.
  */
-export function spawnWithReservedSocketName<T>(
-  name: string,
-  start: () => T,
-): { readonly started: T } | { readonly errno: number } {
-  const { socket, bind, close } = libc();
-  // Omit SOCK_CLOEXEC so that the child inherits the socket. `start` is synchronous, so no other child can inherit it.
-  const fd = socket(AF_UNIX, SOCK_DGRAM, 0);
-  if (fd < 0) return { errno: -1 };
+export function bindUnixSocket(name: string, type: number): number {
+  const { socket, bind, listen, close } = libc();
+  const isFile = !name.startsWith("@");
+  const bound = isFile ? join(dirname(name), `.${crypto.randomUUID().slice(0, 8)}`) : name;
+  const address = encodeUnixAddress(bound);
+  const fd = socket(AF_UNIX, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd < 0) throw createOsError(errno());
   try {
-    const address = encodeUnixAddress(`\0${name}`);
-    return bind(fd, address, address.length) === 0 ? { started: start() } : { errno: errno() };
-  } finally {
+    if (bind(fd, address, address.length) !== 0) throw createOsError(errno());
+    if (type !== SOCK_DGRAM && listen(fd, BACKLOG) !== 0) throw createOsError(errno());
+    if (isFile) {
+      Deno.chmodSync(bound, 0o600);
+      Deno.renameSync(bound, name);
+    }
+    return fd;
+  } catch (error) {
     close(fd);
+    throw error;
+  }
+}
+
+/** Sends one datagram without blocking. It is lost if nothing is bound to the name. */
+export function sendDatagram(name: string, bytes: Uint8Array<ArrayBuffer>): void {
+  const { socket, sendto, close } = libc();
+  using short = openShortName(name);
+  const address = encodeUnixAddress(short.name);
+  const fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  if (fd < 0) return;
+  sendto(fd, bytes, BigInt(bytes.length), 0, address, address.length);
+  close(fd);
+}
+
+/**
+ * Calls `start` with copies of the descriptors, which a child that it spawns inherits. `start` is synchronous, so no
+ * other child can inherit them.
+ */
+export function withInheritableCopies<T>(fds: readonly number[], start: (copies: readonly number[]) => T): T {
+  const { dup, close } = libc();
+  const copies: number[] = [];
+  try {
+    for (const fd of fds) {
+      const copy = dup(fd);
+      if (copy < 0) throw createOsError(errno());
+      copies.push(copy);
+    }
+    return start(copies);
+  } finally {
+    for (const copy of copies) close(copy);
   }
 }
 
@@ -82,9 +136,9 @@ export function spawnWithReservedSocketName<T>(
  * ends at the first zero.
  */
 function encodeUnixAddress(name: string): Uint8Array<ArrayBuffer> {
-  const bytes = new TextEncoder().encode(name);
-  if (bytes.length > MAX_NAME_BYTES) throw new Error(`${name} has more than ${MAX_NAME_BYTES} bytes`);
-  const address = new Uint8Array(2 + MAX_NAME_BYTES + 1);
+  const bytes = new TextEncoder().encode(name.replace(/^@/, "\0"));
+  if (bytes.length > MAX_SOCKET_NAME_BYTES) throw new Error(`${name} has more than ${MAX_SOCKET_NAME_BYTES} bytes`);
+  const address = new Uint8Array(2 + MAX_SOCKET_NAME_BYTES + 1);
   address[0] = AF_UNIX;
   address.set(bytes, 2);
   return address;

@@ -150,8 +150,11 @@ export interface Client {
   releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
   /** Reports how many connections a drained restart would close, without restarting. */
   previewColdRestart(service: string): Promise<ApiResult<RestartPlan>>;
-  /** Ends the drain early by terminating the draining predecessor. */
-  finishDrain(service: string): Promise<ApiResult<{ readonly service: string; readonly epoch: number }>>;
+  /** Terminates a draining epoch before its deadline, which closes its connections. */
+  terminateEpoch(
+    service: string,
+    epoch: number,
+  ): Promise<ApiResult<{ readonly service: string; readonly epoch: number }>>;
   /** Uploads an Envoy binary and switches to it. Resolves after the checks, without waiting for the new epoch. */
   push(service: string, upload: PushParams): Promise<ApiResult<BinarySwitchResponse>>;
   rollBackBinary(
@@ -208,8 +211,8 @@ export function createApiClient(
       const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
       return callApi(socket, { method: "POST", target, timeoutMs });
     },
-    finishDrain: (service) => {
-      const target = `/v1/services/${encodeURIComponent(service)}/drain/finish`;
+    terminateEpoch: (service, epoch) => {
+      const target = `/v1/services/${encodeURIComponent(service)}/epochs/${epoch}/terminate`;
       return callApi(socket, { method: "POST", target, timeoutMs });
     },
     push: (service, { chunks, sizeBytes, sha256, signature, force, drained }) => {

@@ -14,7 +14,7 @@ import { TcpConnections } from "../../http/tcp_connections.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { type Listening, startAcceptLoop } from "./accept_loop.ts";
 
-/** Retry interval for binding. During a rolling update, the new pod gets the port only after the old pod exits. */
+/** Retry interval for binding. During a rolling update, the new pod gets the port only after it has taken over. */
 const RETRY_MS = 1_000;
 
 export interface TcpListenerOptions {

@@ -1,6 +1,7 @@
 import * as z from "zod";
 import { convertMetaToSchemaExtensions } from "../../config/fields/json_schema.ts";
 import { version } from "../../base/version.ts";
+import { epochPattern } from "./operation_parts.ts";
 import { type Operation, operations, problemType, type ResponseSpec, type SchemaName } from "./operations.ts";
 import { schemas } from "./schemas.ts";
 
@@ -53,7 +54,7 @@ function toOpenApiOperation(
       name,
       in: "path",
       required: true,
-      schema: { type: "string", minLength: 1 },
+      schema: { type: "string", ...(name === "epoch" ? { pattern: epochPattern.source } : { minLength: 1 }) },
     })),
     ...Object.entries(query).map(([name, parameter]) => ({
       name,

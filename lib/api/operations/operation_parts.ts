@@ -25,7 +25,6 @@ export type SchemaName =
   | "Config"
   | "Epochs"
   | "Event"
-  | "Finished"
   | "History"
   | "MergePatch"
   | "Problem"
@@ -36,6 +35,7 @@ export type SchemaName =
   | "Services"
   | "Status"
   | "Switched"
+  | "Terminating"
   | "Upgrade"
   | "Upgraded";
 
@@ -49,7 +49,7 @@ export interface ResponseSpec {
 export interface Operation {
   readonly id: string;
   readonly method: "GET" | "POST" | "PUT" | "PATCH";
-  /** The path template. `{name}` is the only supported variable. */
+  /** The path template. `{name}` and `{epoch}` are the only supported variables. */
   readonly path: string;
   readonly summary: string;
   /** The minimum role. `none` allows unauthenticated clients. */
@@ -75,6 +75,8 @@ export const defineJsonResponse = (description: string, schema: SchemaName): Res
   schema,
   type: "application/json",
 });
+/** Matches the `{epoch}` variable of a path. */
+export const epochPattern = /^[0-9]{1,10}$/;
 export const problemType = "application/problem+json";
 /** Defines an application/problem+json error response, for the table of operations. */
 export const defineErrorResponse = (description: string): ResponseSpec => ({

@@ -85,14 +85,14 @@ export const operations: readonly Operation[] = [
     },
   },
   {
-    id: "finishDrain",
+    id: "terminateEpoch",
     method: "POST",
-    path: "/v1/services/{name}/drain/finish",
-    summary: "Terminate the draining epoch now, closing its remaining connections",
+    path: "/v1/services/{name}/epochs/{epoch}/terminate",
+    summary: "Terminate a draining epoch now, closing its remaining connections",
     role: "operate",
     query: { reason },
     responses: {
-      202: defineJsonResponse("the epoch is being terminated", "Finished"),
+      202: defineJsonResponse("the epoch is being terminated", "Terminating"),
       400: badParameter,
       404: unknownService,
       409: refusedByState,

@@ -7,7 +7,7 @@ export interface RouteLimits {
   readonly acceptMs: number;
   /**
    * How long an API request with `wait=live` or `wait=drained` waits for the hot restart to reach that stage before it
-   * returns 504.
+   * returns 504. `wait=drained` also gets `parent_shutdown_time`.
    */
   readonly waitMs: number;
 }

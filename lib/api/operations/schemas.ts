@@ -10,7 +10,13 @@ import { configSchema } from "../../config/fields/schema.ts";
 import { serviceSchema } from "../../settings/service_schema.ts";
 import type { ChangeDone, ServiceOutcome } from "../../config/rules/change.ts";
 import type { FieldChange } from "../../config/rules/lifecycle.ts";
-import type { EpochStatus, ServiceStatus, VerdictStatus, WaitingStatus } from "../../core/status/status.ts";
+import type {
+  DrainingStatus,
+  EpochStatus,
+  ServiceStatus,
+  VerdictStatus,
+  WaitingStatus,
+} from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList, StoredBinary } from "../../runtime/binaries/binaries.ts";
@@ -43,7 +49,6 @@ const epoch = z.looseObject(
     admin: z.string(),
     ageMs: ms,
     liveForMs: ms.optional(),
-    endsInMs: ms.optional().describe("for a draining epoch, the time until its successor terminates it"),
   } satisfies Shape<EpochStatus>,
 );
 
@@ -51,7 +56,7 @@ const waiting = z.looseObject(
   {
     sources: z.array(z.string()),
     forMs: ms,
-    reason: z.enum(["handoff", "predecessor_drains", "hung", "min_gap", "jitter", "gate"]).optional()
+    reason: z.enum(["handoff", "predecessor_drains", "hung", "jitter", "gate"]).optional()
       .describe("what the restart is waiting for; absent if no epoch is serving yet"),
     why: z.string().optional().describe("the fleet gate's message, or why it is unreachable"),
     startsInMs: ms.optional().describe("maximum time until the handoff starts"),
@@ -72,20 +77,22 @@ const service = z.looseObject(
     outlivesSupervisor: z.boolean().optional().describe(
       "whether the service's Envoys keep running if this supervisor dies",
     ),
-    keptSockets: z.enum(["files", "abstract"]).optional()
-      .describe(
-        "the kind of hot restart sockets in use until the next cold restart, if it differs from hot_restart_sockets",
-      ),
-    standIn: z.looseObject({ epoch: count, pid: count, forMs: ms }).optional()
-      .describe("the process that answers hot restart RPCs in place of a predecessor that exited early"),
-    drain: z.looseObject({
-      epoch: count,
-      heldBy: z.enum(["connections", "listener", "unseen", "nothing"]),
-      connections: count.optional().describe("absent if unknown"),
-      problem: z.string().optional().describe(
-        "why no stand-in could be started, which prevents terminating the predecessor early",
-      ),
-    }).optional().describe("with `drain: until_empty`, what keeps the predecessor running"),
+    draining: z.array(z.looseObject(
+      {
+        epoch: count,
+        pid: count.optional().describe("absent if another supervisor started the epoch"),
+        drainingForMs: ms,
+        endsInMs: ms.describe("the time until the epoch is terminated, even if it still has connections"),
+        connections: count.optional().describe("absent if unknown"),
+        busyConnections: count.optional().describe("the connections that are not idle HTTP connections"),
+        memoryBytes: count.optional().describe("the heap memory that Envoy has allocated"),
+        sharesUdp: z.boolean().optional().describe(
+          "whether the epoch runs until its deadline even when empty, because its successor shares its UDP sockets",
+        ),
+        isTerminating: z.boolean().optional().describe("whether the epoch is being terminated"),
+      } satisfies Shape<DrainingStatus>,
+    )).describe("the draining epochs, newest first, whichever supervisor started them"),
+    hasUdpListeners: z.boolean().optional().describe("whether UDP listeners limit the service to one draining epoch"),
     verdict: z.looseObject(
       {
         epoch: count,
@@ -217,8 +224,10 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           drainMs: ms.optional(),
           connectionsAtDrain: count.optional().describe("the predecessor's connections when its drain began"),
           connectionsAtEnd: count.optional().describe(
-            "the predecessor's connections as last reported before it exited",
+            "with `cutReason`, the connections that were cut; otherwise those in use at the last poll. Absent if unknown",
           ),
+          cutReason: z.enum(["deadline", "limit", "memory", "request", "stop", "udp"]).optional()
+            .describe("why the predecessor was terminated before it was empty"),
           requests: z.array(z.string()),
           pid: count.optional().describe("pid of the supervisor that wrote the entry"),
         } satisfies Shape<PastHandoff>,
@@ -284,7 +293,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     tookMs: ms.optional(),
     drainedMs: ms.optional(),
   }),
-  Finished: z.looseObject({ service: z.string(), epoch: count }),
+  Terminating: z.looseObject({ service: z.string(), epoch: count }),
   Switched: z.looseObject({
     service: z.string(),
     outcome: z.enum(["unchanged", "accepted", "live", "drained", "verdict"]),

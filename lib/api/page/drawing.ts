@@ -34,6 +34,7 @@ function renderServiceCard(name, service) {
   if (service.waiting) head.append(createElement("span", "badge warn", "hot restart (" + service.waiting.sources.join(", ") + ") is queued" + describeWaiting(service.waiting)));
   section.append(head);
   if (service.note) section.append(createElement("p", "notice " + (service.ready ? "warn" : "bad"), service.note));
+  if (service.hasUdpListeners) section.append(createElement("p", "soft", "UDP listeners: only one epoch can drain, and it runs until its deadline"));
   const { liveForMs = Infinity } = service.epochs.find(({ role }) => role === "newest") ?? {};
   // Hide refusals from before the serving epoch became LIVE.
   for (const { refusal, agoMs } of service.refused.filter(({ agoMs }) => agoMs <= liveForMs)) {
@@ -46,9 +47,8 @@ function renderServiceCard(name, service) {
 function describeWaiting({ reason, startsInMs, handoff, epoch, refusal, why: gateMessage }) {
   const why = {
     handoff: handoff === undefined ? "a handoff is in progress" : "handoff " + handoff + " is in progress",
-    predecessor_drains: epoch === undefined ? "the previous epoch is draining" : "epoch " + epoch + " is draining",
+    predecessor_drains: "no more epochs can drain while " + (epoch === undefined ? "the oldest" : "epoch " + epoch) + " is draining",
     hung: "the serving epoch is unresponsive",
-    min_gap: "min_gap has not elapsed",
     jitter: "waiting for the jitter delay",
     gate: "waiting for the fleet gate" + (gateMessage === undefined ? "" : ": " + gateMessage),
   }[reason] || "no epoch is serving yet";
@@ -70,18 +70,27 @@ function renderFigures(name, service) {
   const spark = createElement("canvas");
   spark.dataset.service = name;
   figure(connectionCount ? connectionCount.active : "-", "connections", spark);
-  const drains = service.epochs.find(({ role }) => role === "predecessor");
-  if (drains) {
-    const held = connectionCount && connectionCount.draining !== undefined ? connectionCount.draining : "?";
+  for (const drain of service.draining) {
     const bar = createElement("div", "bar");
     const fill = createElement("i");
-    const whole = (drains.endsInMs || 0) + ((newest && newest.liveForMs) || 0);
-    fill.style.width = whole ? 100 * (drains.endsInMs || 0) / whole + "%" : "0";
+    fill.style.width = 100 * drain.endsInMs / (drain.endsInMs + drain.drainingForMs || 1) + "%";
     bar.append(fill);
-    figure(held, "connections of draining epoch " + drains.epoch + (drains.endsInMs === undefined ? "" : ", which exits in " + formatDuration(drains.endsInMs)), bar);
+    const memory = drain.memoryBytes === undefined ? "" : Math.round(drain.memoryBytes / 1048576) + " MiB, ";
+    const details = createElement("div");
+    details.append(createElement("span", "", "for " + formatDuration(drain.drainingForMs) + ", " + memory + "deadline in " + formatDuration(drain.endsInMs)), bar, createElement("span", "", explainDrain(drain)));
+    figure(drain.connections ?? "?", "connections of draining epoch " + drain.epoch + (drain.pid === undefined ? " (another supervisor's)" : ""), details);
   }
   figure(service.handoffs, "handoffs since startup" + (service.refusals ? ", " + service.refusals + " refused" : ""));
   return row;
+}
+
+function explainDrain({ connections, busyConnections, sharesUdp, isTerminating }) {
+  if (isTerminating) return "being terminated";
+  if (sharesUdp) return "shares UDP sockets until its deadline";
+  if (connections === undefined) return "has not reported its connections";
+  if (connections === 0) return "empty, about to exit";
+  if (busyConnections === 0) return "only idle HTTP connections, closed after drain_time";
+  return busyConnections + (busyConnections === 1 ? " connection" : " connections") + " in use";
 }
 
 function renderTimeline(name) {
@@ -144,8 +153,10 @@ function renderRangeButtons() {
 }
 
 const outcomes = { done: "good", failed: "bad", cut_short: "warn", in_progress: "warn" };
-function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd = "?", outcome }) {
-  return connectionsAtDrain === undefined ? "-" : connectionsAtDrain + ", " + connectionsAtEnd + (outcome === "done" ? " cut" : " left");
+function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd, outcome, cutReason }) {
+  if (connectionsAtDrain === undefined && cutReason === undefined) return "-";
+  const state = cutReason ? " cut (" + cutReason + ")" : outcome !== "done" ? " left" : connectionsAtEnd === 0 ? " cut" : " at the last poll";
+  return (connectionsAtDrain ?? "?") + ", " + (connectionsAtEnd ?? "?") + state;
 }
 
 function renderHandoffRows() {

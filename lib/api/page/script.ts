@@ -37,7 +37,7 @@ async function refresh() {
     Object.assign(state, { status, fetchedAt: before, problem: "" });
     if (state.spanMs === 0) state.spanMs = (spans.find(([, ms]) => ms > before - status.startedAtMs) || spans[1])[1];
     for (const [service, of] of Object.entries(status.services)) {
-      for (const epoch of of.epochs) updateEpochFromStatus(service, epoch);
+      for (const epoch of of.epochs) updateEpochFromStatus(service, epoch, of.draining.find((one) => one.epoch === epoch.epoch));
       const connectionCount = (status.connections || {})[service];
       if (connectionCount) recordConnectionCount(service, before, connectionCount);
     }
@@ -68,12 +68,12 @@ function getOrCreateEpoch(service, attempt, number) {
 }
 
 /** Fills in an epoch's times from the status, since its events may no longer be buffered. */
-function updateEpochFromStatus(service, status) {
+function updateEpochFromStatus(service, status, drain) {
   const epoch = getOrCreateEpoch(service, status.attempt, status.epoch);
   const now = state.fetchedAt;
   if (epoch.spawned === undefined) epoch.spawned = now - status.ageMs;
   if (epoch.live === undefined && status.liveForMs !== undefined) epoch.live = now - status.liveForMs;
-  if (status.role === "predecessor" && epoch.drains === undefined) epoch.drains = now;
+  if (status.role === "predecessor" && epoch.drains === undefined) epoch.drains = now - (drain?.drainingForMs ?? 0);
 }
 
 const findLatestAttempt = (service, number) => [...state.epochs.values()].filter((one) => one.service === service && one.epoch === number).pop();

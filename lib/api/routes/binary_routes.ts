@@ -7,7 +7,7 @@ import type { Outcome, WaitStage } from "./outcome.ts";
 import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
-import { createOutcomeWaiter } from "./wait.ts";
+import { createOutcomeWaiter, getWaitTimeoutMs } from "./wait.ts";
 
 /** The HTTP status for each reason to reject a binary upload or rollback. All other reasons are 409. */
 const statuses: Partial<Record<RefusalName, number>> = {
@@ -88,7 +88,7 @@ async function handleBinarySwitchRequest(
   call: ValidatedRequest,
   switchBinary: (options: BinarySwitchRequestOptions) => Promise<SwitchResult | undefined>,
 ): Promise<Response | undefined> {
-  const { binaries, control, limits, telemetry } = context;
+  const { binaries, control, telemetry } = context;
   const { name, query, clientDisconnected, identity, request } = call;
   const matches = parseIfMatch(request);
   if (matches !== undefined) {
@@ -112,17 +112,18 @@ async function handleBinarySwitchRequest(
     if (switched.kind === "unchanged") return jsonResponse({ service: name, outcome: "unchanged", ...result }, 200);
     telemetry.recordRequester(switched.request, identity.who, query.reason || undefined, identity.peer);
     const until = query.wait as WaitStage;
+    const timeoutMs = getWaitTimeoutMs(context, name, until);
     const queueStatus = until === "accepted" ? getQueuedRestartStatus(control, name) : {};
     const outcome = until === "accepted"
       ? { kind: "accepted" as const }
-      : await outcomeWaiter.waitForOutcome(name, switched.request, until, limits.waitMs);
+      : await outcomeWaiter.waitForOutcome(name, switched.request, until, timeoutMs);
     return buildBinarySwitchResponse(
       name,
       result,
       switched.request,
       outcome,
       clientDisconnected,
-      limits.waitMs,
+      timeoutMs,
       queueStatus,
     );
   } finally {

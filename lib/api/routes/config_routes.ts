@@ -13,7 +13,7 @@ import type { WaitStage } from "./outcome.ts";
 import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/parameters.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
-import { createOutcomeWaiter, type OutcomeWaiter } from "./wait.ts";
+import { createOutcomeWaiter, getWaitTimeoutMs, type OutcomeWaiter } from "./wait.ts";
 
 /**
  * Returns the handlers that read, change, reload and roll back the configuration and list its history, keyed by
@@ -149,7 +149,7 @@ function buildRefusalResponse(refusal: ConfigRefusal): Response {
 }
 
 async function waitForRestartsAndRespond(
-  { control, limits }: ApiContext,
+  context: ApiContext,
   { query, clientDisconnected }: ValidatedRequest,
   appliedChange: ChangeDone,
   outcomeWaiter: OutcomeWaiter,
@@ -164,15 +164,15 @@ async function waitForRestartsAndRespond(
     const services = Object.entries(appliedChange.services).map(([name, service]) => {
       return [
         name,
-        service.request === undefined ? service : { ...service, ...getQueuedRestartStatus(control, name) },
+        service.request === undefined ? service : { ...service, ...getQueuedRestartStatus(context.control, name) },
       ] as const;
     });
     return responseWithDigestEtag({ ...body, services: Object.fromEntries(services) }, 202);
   }
   const outcomes = await Promise.all(begun.map(async ([name, { request }]) => {
     const outcome = request === undefined
-      ? await outcomeWaiter.waitForStart(name, limits.waitMs)
-      : await outcomeWaiter.waitForOutcome(name, request, until, limits.waitMs);
+      ? await outcomeWaiter.waitForStart(name, getWaitTimeoutMs(context, name, until))
+      : await outcomeWaiter.waitForOutcome(name, request, until, getWaitTimeoutMs(context, name, until));
     return [name, outcome] as const;
   }));
   const late = outcomes.find(([, outcome]) => outcome === undefined);
@@ -181,7 +181,7 @@ async function waitForRestartsAndRespond(
       return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service: late[0] });
     }
     const detail = `the configuration was applied, but service ${late[0]} had no outcome within ${
-      limits.waitMs / 1000
+      getWaitTimeoutMs(context, late[0], until) / 1000
     } s`;
     return problemResponse({ status: 504, name: "wait_timeout", detail, service: late[0] });
   }

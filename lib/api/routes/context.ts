@@ -47,6 +47,8 @@ export interface ValidatedRequest {
   readonly request: Request;
   /** The `{name}` variable of the path, which is a service name. */
   readonly name: string;
+  /** The `{epoch}` variable of the path, not yet validated. */
+  readonly epoch: string;
   readonly query: Query;
   readonly body: unknown;
   readonly identity: Identity;

@@ -132,6 +132,7 @@ async function validateAndHandle(
   return await handle({
     request: c.req.raw,
     name: c.req.param("name") ?? "",
+    epoch: c.req.param("epoch") ?? "",
     query,
     body: body.value,
     identity,

@@ -5,9 +5,10 @@ import { createEventStream, parseLastEventId } from "./event_stream.ts";
 import { IdempotencyKeys } from "./idempotency.ts";
 import { jsonResponse, toJsonWithRoundedMs } from "../../http/json.ts";
 import type { Outcome, WaitStage } from "./outcome.ts";
+import { epochPattern } from "../operations/operation_parts.ts";
 import { addEtagOrRespondNotModified, badRequest } from "../operations/parameters.ts";
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
-import { createOutcomeWaiter } from "./wait.ts";
+import { createOutcomeWaiter, getWaitTimeoutMs } from "./wait.ts";
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
 
 /** Returns the handlers for status, epochs, restarts, drains, events and health checks, keyed by operation id. */
@@ -36,10 +37,13 @@ export function serviceHandlers(context: ApiContext): Readonly<Record<string, Ro
       return addEtagOrRespondNotModified(request, digestJson(toJsonWithRoundedMs(body)), jsonResponse(body));
     },
     restart: (call) => handleRestart(context, keys, call),
-    finishDrain: ({ name: service }) => {
-      const done = control.finishDrain(service);
-      if (done === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
-      return "refusal" in done ? refusalResponse(done.refusal, service) : jsonResponse({ service, ...done }, 202);
+    terminateEpoch: ({ name: service, epoch: given }) => {
+      if (!epochPattern.test(given)) return badRequest(`epoch ${given}: expected an epoch number, such as 3`);
+      const { services } = control.status();
+      if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));
+      const epoch = Number(given);
+      const refusal = control.terminateDrainingEpoch(service, epoch);
+      return refusal === undefined ? jsonResponse({ service, epoch }, 202) : refusalResponse(refusal, service);
     },
     events: ({ request, query, clientDisconnected: signal, identity, quota }) => {
       const { heartbeatMs, backlogEvents } = context.limits;
@@ -114,7 +118,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     // On an idempotent retry, the original request's events may have left the event buffer. Its outcome then may never
     // arrive, so wait only briefly.
     const isLost = before !== undefined && before.afterSeq + 1 < oldest;
-    const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : limits.waitMs;
+    const timeoutMs = until === "accepted" || isLost ? limits.acceptMs : getWaitTimeoutMs(context, service, until);
     const outcome = await waiting.waitForOutcome(service, request, until, timeoutMs);
     const response = buildRestartResponse(
       context,
@@ -147,7 +151,7 @@ async function dryRunRestartResponse(
 }
 
 function buildRestartResponse(
-  { control, limits }: ApiContext,
+  context: ApiContext,
   service: string,
   requestId: string,
   until: WaitStage,
@@ -165,7 +169,9 @@ function buildRestartResponse(
         request: requestId,
       });
     }
-    const detail = `no outcome within ${limits.waitMs / 1000} s; request ${requestId} is still in progress`;
+    const detail = `no outcome within ${
+      getWaitTimeoutMs(context, service, until) / 1000
+    } s; request ${requestId} is still in progress`;
     return problemResponse({ status: 504, name: "wait_timeout", detail, service, request: requestId });
   }
   if (outcome?.kind === "refused") return refusalResponse(outcome.refusal, service, requestId);
@@ -173,6 +179,6 @@ function buildRestartResponse(
   if (kind !== "accepted") return jsonResponse({ service, request: requestId, outcome: kind, ...values });
   // A request retried with the same Idempotency-Key may have finished long ago, in which case the queued restart
   // belongs to another request.
-  const queueStatus = isFirstSubmission ? getQueuedRestartStatus(control, service) : {};
+  const queueStatus = isFirstSubmission ? getQueuedRestartStatus(context.control, service) : {};
   return jsonResponse({ service, request: requestId, outcome: kind, ...queueStatus }, 202);
 }

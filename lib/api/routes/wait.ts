@@ -1,6 +1,7 @@
 import { refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Control } from "../../runtime/control.ts";
+import type { ApiContext } from "./context.ts";
 import { createRestartOutcomeMatcher, type Outcome, type WaitStage } from "./outcome.ts";
 
 type OutcomeTracker = (record: RecordedFact) => Outcome | undefined;
@@ -11,6 +12,12 @@ export interface OutcomeWaiter {
   /** Waits for a newly added service to become LIVE or to stop. */
   waitForStart(service: string, timeoutMs: number): Promise<Outcome | undefined>;
   close(): void;
+}
+
+/** Returns how long a request waits for a stage. A drain adds the service's `parent_shutdown_time`. */
+export function getWaitTimeoutMs({ configuration, limits }: ApiContext, service: string, until: WaitStage): number {
+  const drainMs = until === "drained" ? configuration.running.config.services[service]?.parentShutdownTimeMs : 0;
+  return limits.waitMs + (drainMs ?? 0);
 }
 
 /**

@@ -91,7 +91,7 @@ function translateToRunFlags(
     return buildInvalidFlagResult(
       "--socket-path",
       socketPath,
-      "none: epochd chooses the hot restart sockets (EPOCHD_HOT_RESTART_SOCKETS)",
+      "none: epochd chooses the hot restart sockets",
     );
   }
   const times = deriveDrainTimes(envoyFlags.get("--drain-time-s"), envoyFlags.get("--parent-shutdown-time-s"));
@@ -126,24 +126,29 @@ function translateToRunFlags(
   };
 }
 
+/** The default of `drain_time`. With a longer one, Envoy 1.40 resets WebSocket and CONNECT streams. */
+const DEFAULT_DRAIN_TIME_S = 15;
+
 interface Times {
   readonly drain?: string;
   readonly parent?: string;
 }
 
 /**
- * Converts Envoy's drain and parent shutdown times into epochd's. A missing one is derived with a ratio of 2 to 3, as
- * in the defaults of Envoy (600 s and 900 s) and epochd (30 s and 45 s). Envoy accepts a drain time that is not the
- * shorter of the two, so such a value is clamped instead of rejected.
+ * Converts Envoy's drain and parent shutdown times into epochd's. A missing one keeps epochd's default, unless the drain
+ * would then take more than two thirds of the parent shutdown time. Envoy accepts a drain time that is not the shorter
+ * of the two, so such a value is clamped instead of rejected.
  */
 function deriveDrainTimes(drainText: string | undefined, parentText: string | undefined): Times | Refused {
   const [drain, parent] = [drainText, parentText].map((text) => text === undefined ? undefined : parseSeconds(text));
   if (Number.isNaN(drain)) return buildInvalidFlagResult("--drain-time-s", drainText, "whole seconds");
   if (Number.isNaN(parent)) return buildInvalidFlagResult("--parent-shutdown-time-s", parentText, "whole seconds");
-  if (drain === undefined && parent === undefined) return {};
-  const parentS = Math.max(2, parent ?? Math.ceil(drain! * 3 / 2));
-  const drainS = Math.min(parentS - 1, Math.max(1, drain ?? Math.floor(parentS * 2 / 3)));
-  return { drain: formatDuration(drainS * 1000), parent: formatDuration(parentS * 1000) };
+  const format = (seconds: number) => formatDuration(Math.max(1, seconds) * 1000);
+  if (parent === undefined) return drain === undefined ? {} : { drain: format(drain) };
+  const parentS = Math.max(2, parent);
+  const drainS = Math.min(parentS - 1, drain ?? Math.floor(parentS * 2 / 3));
+  const keepsDefault = drain === undefined && drainS >= DEFAULT_DRAIN_TIME_S;
+  return { drain: keepsDefault ? undefined : format(drainS), parent: format(parentS) };
 }
 
 function parseSeconds(text: string): number {

@@ -6,7 +6,7 @@
 
 import { chooseDefaultPaths } from "../../adapters/files/default_paths.ts";
 import { prepareStateDir } from "../../adapters/files/state_dir.ts";
-import { createPredecessorAliveCheck } from "../../adapters/peers/successor_supervisor.ts";
+import { findRunningPredecessor } from "../../adapters/peers/predecessor_supervisors.ts";
 import { exec } from "../../adapters/system/libc.ts";
 import { describeError } from "../../base/errors.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
@@ -44,7 +44,7 @@ export async function runAsEnvoyDropIn(args: readonly string[], terminal: Termin
       value: formatProblemValue(path),
       expected: `${why}, expected Envoy's own executable`,
     });
-  if (Deno.env.get(RECURSION_GUARD) !== undefined && createPredecessorAliveCheck() === undefined) {
+  if (Deno.env.get(RECURSION_GUARD) !== undefined && findRunningPredecessor() === undefined) {
     return refuseEnvoy("is epochd");
   }
   Deno.env.set(RECURSION_GUARD, "1");

@@ -79,7 +79,7 @@ export function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions 
     json: json === true,
     reason,
     service,
-    wait: wait === true ? "drained" : wait,
+    wait: wait === true ? "live" : wait,
   };
 }
 

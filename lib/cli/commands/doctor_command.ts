@@ -142,7 +142,8 @@ async function collectServiceCheckInputs(
     config: config.services[name]!,
     inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined,
     root: "",
-    supervisor: running && { pid: status!.pid, epochs: running.epochs, loaded: running.loaded },
+    supervisor: running &&
+      { pid: status!.pid, epochs: running.epochs, draining: running.draining, loaded: running.loaded },
     serving,
   };
 }

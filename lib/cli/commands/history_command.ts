@@ -126,30 +126,27 @@ function appendReason(text: string, reason: string | undefined): string {
 }
 
 function formatHandoffDetails(entry: PastHandoff): string {
-  const { refusal, liveMs, drainMs, fromVersion, envoyVersion, connectionsAtDrain, connectionsAtEnd } = entry;
+  const { refusal, liveMs, drainMs, fromVersion, envoyVersion } = entry;
   const parts = [
     ...(refusal === undefined ? [] : [`${refusal.name}: ${sanitiseLine(refusal.detail)}`]),
     ...(liveMs === undefined ? [] : [`LIVE after ${formatDuration(liveMs)}`]),
     ...(drainMs === undefined ? [] : [`drained ${formatDuration(drainMs)}`]),
-    ...formatConnectionCounts(connectionsAtDrain, connectionsAtEnd, entry.outcome === "done"),
+    ...formatConnectionCounts(entry),
     ...formatVersionChange(fromVersion, envoyVersion),
   ];
   return parts.join(", ");
 }
 
-/**
- * Describes how many connections a handoff drained and how many remained. Connections that remained when the drain
- * ended were closed forcibly.
- */
+/** Describes how many connections a handoff drained, and how many were cut or are left. */
 function formatConnectionCounts(
-  countAtDrainStart: number | undefined,
-  lastCount: number | undefined,
-  hasDrainEnded: boolean,
+  { connectionsAtDrain: first, connectionsAtEnd: last, cutReason, outcome }: PastHandoff,
 ): readonly string[] {
-  if (countAtDrainStart === undefined && lastCount === undefined) return [];
-  const held = countAtDrainStart === undefined ? "" : `${formatCount(countAtDrainStart, "connection")} drained, `;
-  if (lastCount === undefined) return [`${held}cut unknown`];
-  return [hasDrainEnded ? `${held}${lastCount} cut` : `${held}${lastCount} left`];
+  const drained = first === undefined ? [] : [`${formatCount(first, "connection")} drained`];
+  if (cutReason !== undefined) return [...drained, `${last ?? "an unknown number"} cut (${cutReason})`];
+  if (last === undefined) return drained;
+  if (outcome !== "done") return [...drained, `${last} left`];
+  // The predecessor has died, or another supervisor has terminated it.
+  return [...drained, last === 0 ? "0 cut" : `${last} at the last poll`];
 }
 
 function formatVersionChange(from: string | undefined, to: string | undefined): readonly string[] {

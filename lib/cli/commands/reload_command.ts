@@ -113,7 +113,7 @@ async function printConfigHistory(flags: ChangeFlags, terminal: Terminal): Promi
 const reloadExamples = `
 Examples:
   epochd reload                  reload epochd.yaml and hot restart every service, like SIGHUP
-  epochd reload --wait=live
+  epochd reload --wait
   epochd reload --dry-run        print what would change
 
 Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;
@@ -122,7 +122,7 @@ const rollbackExamples = `
 Examples:
   epochd rollback --list
   epochd rollback                roll back to the previous configuration
-  epochd rollback 12 --wait      roll back to ID 12 and wait until the old epochs have exited
+  epochd rollback 12 --wait      roll back to ID 12 and wait until the new epochs are serving
   epochd rollback --binary --wait              roll back to the previous binary
   epochd rollback --binary --to 3f9c0a1b2c3d   roll back to a binary listed by \`epochd binaries\`
 

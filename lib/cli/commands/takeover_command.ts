@@ -27,7 +27,7 @@ interface TakeoverFlags {
 
 /** Defines the flags and the action of `epochd takeover`. */
 export function defineTakeoverCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
-  const until = "wait until this slot is serving (live) or the other slot's epoch has exited (drained, the default)";
+  const until = "wait until this slot is serving (live, the default) or the other slot's epoch has exited (drained)";
   command.addOption(waitOption(until))
     .option("--service <NAME>", "name of the service; required if there are several")
     .option("--force", "proceed even if the control plane is unreachable or Envoy rejects an xDS resource")
@@ -68,7 +68,7 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
       );
       return exitCode.ok;
     }
-    const wait = flags.wait === true ? "drained" : flags.wait;
+    const wait = flags.wait === true ? "live" : flags.wait;
     const how = { socket, json, events: events.value, drained };
     return await waitForRestarts([{ ...service, request }], wait, how, terminal);
   } finally {
@@ -79,8 +79,8 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
 const takeoverExamples = `
 Examples, run in the container of the slot that should serve:
   epochd takeover                 request the takeover and return immediately
-  epochd takeover --wait          wait until the other slot's epoch has exited
-  epochd takeover --wait=live     wait until this slot is serving
+  epochd takeover --wait          wait until this slot is serving
+  epochd takeover --wait=drained  wait until the other slot's epoch has exited
   epochd takeover --drained       take over from an Envoy with an incompatible hot restart version
 
 Exit codes: 0 success or already serving, 1 refused or no supervisor, 2 usage error.`;

@@ -172,7 +172,8 @@ async function installAndReport(
   }
   if (!json) {
     const paint = createPainter(terminal.colour);
-    const text = `epochd ${to.version} (pid ${to.pid}) is serving, ${from.version} (pid ${from.pid}) has exited`;
+    const text =
+      `epochd ${to.version} (pid ${to.pid}) is serving, ${from.version} (pid ${from.pid}) exits once its epochs have drained`;
     terminal.out(`${paint("green", "done")}: ${text}\n`);
   }
   return exitCode.ok;
@@ -186,6 +187,7 @@ Examples:
 
 Run the installed epochd, not FILE: the command replaces its own executable.
 The running supervisor starts FILE with the same arguments and hands over each service as between two pods, so every
-service needs cross_pod. If the new supervisor fails, the old one keeps serving. This is epochd ${ownVersion}.
+service needs cross_pod. If the new supervisor fails, the old one keeps serving. Otherwise it exits once its
+epochs have drained, which this command does not wait for. This is epochd ${ownVersion}.
 
-Exit codes: 0 the new supervisor is serving and the old one has exited, 1 refused or failed, 2 usage error.`;
+Exit codes: 0 the new supervisor is serving, 1 refused or failed, 2 usage error.`;

@@ -31,11 +31,18 @@ export function createEventToProgressStepMapper(
   request: string,
 ): (record: RecordedFact) => ProgressStep | undefined {
   let stage: Stage = "elsewhere";
+  let predecessor: number | undefined;
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if ("requests" in fact) {
       if (!fact.requests.includes(request)) return undefined;
-      stage = getStageAfter(fact.kind);
+      if (fact.kind !== "epoch_judged") stage = getStageAfter(fact.kind);
+      if (fact.kind === "handoff_live") predecessor = fact.from;
+    }
+    // The predecessors of other handoffs may be draining too, and exit at any time.
+    if (fact.kind === "epoch_exited" && fact.role === "predecessor") return undefined;
+    if ((fact.kind === "predecessor_empty" || fact.kind === "drain_cut") && fact.epoch !== predecessor) {
+      return undefined;
     }
     const next = steps[stage][fact.kind];
     return next === undefined
@@ -70,8 +77,8 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
   draining: {
     handoff_live: "draining",
     successor_has_fewer: "draining",
+    epoch_judged: "draining",
     predecessor_empty: "exiting",
-    drain_finished: "exiting",
-    predecessor_overdue: "draining",
+    drain_cut: "exiting",
   },
 };

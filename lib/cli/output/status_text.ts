@@ -1,10 +1,17 @@
 import type { WatchMode } from "../../core/model/event.ts";
 import { formatSettingValue } from "../../config/fields/format_value.ts";
-import type { Role } from "../../core/model/fact.ts";
-import { currentRefusals, isHealthyStandby, type ServiceStatus, type VerdictStatus } from "../../core/status/status.ts";
+import {
+  currentRefusals,
+  type DrainingStatus,
+  type EpochStatus,
+  isHealthyStandby,
+  type ServiceStatus,
+  type VerdictStatus,
+} from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { extractEnvoyReleaseNumber } from "../../core/model/epoch.ts";
-import { formatCount, formatDuration, sanitiseLine, shortDigest } from "../../observe/format.ts";
+import { explainDrain } from "../../observe/draining_text.ts";
+import { formatBytes, formatCount, formatDuration, sanitiseLine, shortDigest } from "../../observe/format.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
@@ -51,10 +58,10 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${formatHandoffCounts(service)}`];
   if (service.note !== undefined) lines.push(`  ${paint("yellow", sanitiseLine(service.note))}`);
   if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
-  if (service.keptSockets !== undefined) lines.push(`  ${formatInheritedHotRestartSockets(service.keptSockets)}`);
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
-  if (service.drain !== undefined) lines.push(`  ${formatDrainStatus(service.drain)}`);
+  if (service.draining.length > 0) lines.push(...formatDrainingTable(service.draining).map((row) => `  ${row}`));
+  if (service.hasUdpListeners) lines.push("  UDP listeners: only one epoch can drain, and it runs until its deadline");
   if (service.verdict !== undefined) lines.push(`  ${formatErrorRateVerdict(service.verdict, paint)}`);
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
@@ -83,18 +90,6 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
     );
   }
   return lines.join("\n");
-}
-
-function formatDrainStatus({ epoch, heldBy, connections, problem }: NonNullable<ServiceStatus["drain"]>): string {
-  const why = {
-    connections: `drains until it is empty, ${
-      connections === undefined ? "some connections" : formatCount(connections, "connection")
-    } left`,
-    listener: "drains for the full time: it has a listening or UDP (QUIC) socket",
-    unseen: "drains for the full time: its connections cannot be counted",
-    nothing: "is empty and is being terminated",
-  };
-  return `epoch ${epoch} ${problem === undefined ? why[heldBy] : `drains for the full time: ${sanitiseLine(problem)}`}`;
 }
 
 function formatErrorRateVerdict(
@@ -153,13 +148,6 @@ function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, pai
   ];
 }
 
-function formatInheritedHotRestartSockets(socketKind: "files" | "abstract"): string {
-  const what = socketKind === "files"
-    ? "files in the state directory"
-    : "abstract sockets, open to every local process";
-  return `its hot restart sockets are ${what}, inherited from the joined epoch; epochd restart --drained changes them`;
-}
-
 /**
  * Formats the number of hot restarts (handoffs) and of refused changes. A change that was refused before Envoy was
  * spawned does not count as a handoff.
@@ -174,7 +162,6 @@ function formatDigestOrError(digestOrError: string): string {
 }
 
 function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCount | undefined): readonly string[] {
-  const drains = service.epochs.some(({ endsInMs }) => endsInMs !== undefined);
   const head = [
     "EPOCH",
     "ROLE",
@@ -182,7 +169,6 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
     "ENVOY",
     "AGE",
     ...(connectionCount === undefined ? [] : ["CONNECTIONS"]),
-    ...(drains ? ["ENDS IN"] : []),
     "BOOTSTRAP",
     "EXECUTABLE",
     "ADMIN",
@@ -193,8 +179,7 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
     String(epoch.pid ?? "-"),
     epoch.version === undefined ? "-" : extractEnvoyReleaseNumber(epoch.version),
     formatDuration(epoch.ageMs),
-    ...(connectionCount === undefined ? [] : [formatEpochConnections(epoch.role, connectionCount)]),
-    ...(drains ? [epoch.endsInMs === undefined ? "-" : formatDuration(epoch.endsInMs)] : []),
+    ...(connectionCount === undefined ? [] : [formatEpochConnections(epoch, service, connectionCount)]),
     shortDigest(epoch.bootstrapDigest),
     shortDigest(epoch.binaryDigest),
     sanitiseLine(epoch.admin),
@@ -202,10 +187,26 @@ function formatEpochTable(service: ServiceStatus, connectionCount: ConnectionCou
   return formatTable([head, ...rows]);
 }
 
-/** Formats one epoch's connection count. Envoy reports only the total of all epochs and the predecessor's share. */
-export function formatEpochConnections(role: Role, { active, draining }: ConnectionCount): string {
+function formatDrainingTable(draining: readonly DrainingStatus[]): readonly string[] {
+  const rows = draining.map((one) => [
+    `epoch ${one.epoch}${one.pid === undefined ? " (another supervisor's)" : ""}`,
+    formatDuration(one.drainingForMs),
+    String(one.connections ?? "-"),
+    one.memoryBytes === undefined ? "-" : formatBytes(one.memoryBytes),
+    `in ${formatDuration(one.endsInMs)}`,
+    explainDrain(one),
+  ]);
+  return formatTable([["DRAINING", "FOR", "CONNECTIONS", "MEMORY", "DEADLINE", "STATE"], ...rows]);
+}
+
+/** Formats one epoch's connection count. The serving epoch's is the total less those of the draining epochs. */
+export function formatEpochConnections(
+  { epoch, role }: EpochStatus,
+  service: ServiceStatus,
+  { active, draining }: ConnectionCount,
+): string {
   if (role === "newest") return String(Math.max(0, active - (draining ?? 0)));
-  return role === "predecessor" && draining !== undefined ? String(draining) : "-";
+  return String(service.draining.find((one) => one.epoch === epoch)?.connections ?? "-");
 }
 
 function formatWatchMode(mode: WatchMode): string {

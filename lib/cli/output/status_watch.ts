@@ -8,6 +8,7 @@
 import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
+import { summarizeDrain } from "../../observe/draining_text.ts";
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { exitCode } from "../exit_code.ts";
@@ -67,7 +68,9 @@ async function pollAndRender(
     if (response.kind === "problem") return reportFailure(response, terminal, json);
     if (response.kind === "ok") {
       const now = JSON.stringify(
-        Object.values(response.value.services).map((service) => [service.handoffs, service.step]),
+        Object.values(response.value.services).map((
+          service,
+        ) => [service.handoffs, service.step, service.draining.length]),
       );
       if (now !== handoffs) historyUntilMs = performance.now() + HISTORY_SETTLE_MS;
       handoffs = now;
@@ -184,9 +187,9 @@ function getTerminalHeight(): number {
 const BAR_CELLS = 30;
 
 function formatDrainCountdowns({ services }: SupervisorStatus, paint: Paint): string {
-  return Object.entries(services).flatMap(([name, { epochs }]) =>
-    epochs.filter(({ endsInMs }) => endsInMs !== undefined).map(({ epoch, endsInMs = 0 }) => {
-      const totalMs = endsInMs + (epochs.find(({ role }) => role === "newest")?.liveForMs ?? 0);
+  return Object.entries(services).flatMap(([name, { draining }]) =>
+    draining.map(({ epoch, endsInMs, drainingForMs }) => {
+      const totalMs = endsInMs + drainingForMs;
       const left = totalMs === 0 ? 0 : Math.round(BAR_CELLS * endsInMs / totalMs);
       const bar = `${"#".repeat(left)}${".".repeat(BAR_CELLS - left)}`;
       return `\n${name}: epoch ${epoch} drains  ${paint("yellow", bar)}  ends in ${formatDuration(endsInMs)}\n`;
@@ -220,10 +223,8 @@ function createLineRenderer(terminal: Terminal): Renderer {
         const text = summarizeService(service, connections[name]);
         if (before.get(name) === text) continue;
         before.set(name, text);
-        const ends = service.epochs.flatMap(({ epoch, endsInMs }) =>
-          endsInMs === undefined ? [] : [`, epoch ${epoch} ends in ${formatDuration(endsInMs)}`]
-        );
-        terminal.out(`${new Date().toISOString()} ${name}: ${text}${ends.join("")}\n`);
+        const drains = service.draining.map((one) => `; ${summarizeDrain(one)}`);
+        terminal.out(`${new Date().toISOString()} ${name}: ${text}${drains.join("")}\n`);
       }
     },
     renderUnreachable: () => {},
@@ -234,16 +235,20 @@ function createLineRenderer(terminal: Terminal): Renderer {
 function summarizeService(service: ServiceStatus, connectionCount: ConnectionCount | undefined): string {
   const { phase, step, ready, note, epochs } = service;
   const refused = currentRefusals(service);
-  const each = epochs.map(({ epoch, role }) => {
+  const each = epochs.map((one) => {
     const count = connectionCount === undefined
       ? ""
-      : ` (${formatEpochConnections(role, connectionCount)} connections)`;
-    return `${role} ${epoch}${count}`;
+      : ` (${formatEpochConnections(one, service, connectionCount)} connections)`;
+    return `${one.role} ${one.epoch}${count}`;
   });
+  const ofPeers = service.draining.filter(({ pid }) => pid === undefined).map(({ epoch, connections }) =>
+    `another supervisor's predecessor ${epoch} (${connections ?? "-"} connections)`
+  );
   return [
     `${phase}${step === undefined ? "" : ` (${step})`}`,
     ready ? "ready" : "not ready",
     ...each,
+    ...ofPeers,
     ...(note === undefined ? [] : [sanitiseLine(note)]),
     ...(refused.length === 0 ? [] : [`refused ${refused[0]!.refusal.name}`]),
   ].join(", ");

@@ -20,11 +20,14 @@ export interface FollowUpgradeOptions {
   readonly newPid: number;
   readonly progress: Progress | undefined;
   readonly pollIntervalMs?: number;
-  /** How long to wait for the new supervisor to report that it is serving, after the old one has exited. */
+  /** How long to wait for the new supervisor to report that it is serving, after the old one has handed over. */
   readonly unresponsiveTimeoutMs?: number;
 }
 
-/** Follows an epochd upgrade until it succeeds or fails. Polls the old supervisor while it runs, then the new one. */
+/**
+ * Follows an epochd upgrade until it succeeds or fails. Polls the old supervisor until it closes its API, which it does
+ * when it has handed over, and then the new one.
+ */
 export async function pollUntilUpgradeEnds(
   { socket, oldPid, newPid, progress, pollIntervalMs = 150, unresponsiveTimeoutMs = 15_000 }: FollowUpgradeOptions,
 ): Promise<UpgradeResult> {
@@ -52,14 +55,14 @@ export async function pollUntilUpgradeEnds(
         );
         report(Object.fromEntries(services.map(([name, { phase }]) => [name, phase])), isServing);
         if (isServing) {
-          progress?.step(`the supervisor with pid ${oldPid} has exited`, undefined);
+          progress?.step(`the supervisor with pid ${oldPid} has handed over`, undefined);
           return { kind: "done" };
         }
       }
       unresponsiveSinceMs ??= performance.now();
       if (performance.now() - unresponsiveSinceMs > unresponsiveTimeoutMs) {
         const detail =
-          `the old supervisor (pid ${oldPid}) has exited, and the new one (pid ${newPid}) has not reported that it is serving`;
+          `the old supervisor (pid ${oldPid}) no longer responds, and the new one (pid ${newPid}) has not reported that it is serving`;
         return { kind: "failed", detail, isAlive: true };
       }
     } else unresponsiveSinceMs = undefined;
@@ -87,6 +90,6 @@ function createTakeoverReporter(progress: Progress | undefined, pid: number) {
     }
     if (!takenOver || isDone) return;
     isDone = true;
-    progress?.step(`every service is LIVE at pid ${pid}`, "draining the old epochs");
+    progress?.step(`every service is LIVE at pid ${pid}`, "handing over");
   };
 }

@@ -1,7 +1,7 @@
 import type { WaitingStatus } from "../../core/status/status.ts";
 import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 
-/** Explains why a hot restart is queued, such as `epoch 3 is draining, starts in about 10 s`. */
+/** Explains why a hot restart is queued, such as `handoff 3 is in progress`. */
 export function explainQueuedRestart(waiting: WaitingStatus): string {
   const { startsInMs, refusal } = waiting;
   const text = `${formatQueueReason(waiting)}${
@@ -17,11 +17,9 @@ function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): stri
     case "handoff":
       return handoff === undefined ? "a handoff is in progress" : `handoff ${handoff} is in progress`;
     case "predecessor_drains":
-      return epoch === undefined ? "a predecessor is draining" : `epoch ${epoch} is draining`;
+      return `no more epochs can drain while ${epoch === undefined ? "the oldest" : `epoch ${epoch}`} is draining`;
     case "hung":
       return "the serving epoch is unresponsive";
-    case "min_gap":
-      return "the minimum interval between hot restarts (--min-gap) has not elapsed";
     case "jitter":
       return "the random delay (--jitter) has not elapsed";
     case "gate":

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Problem, SourceNamer } from "./problem.ts";
 import type { ConfigFields } from "../fields/schema.ts";
-import { canHoldSocketFiles, MAX_SOCKET_DIR_BYTES, resolveStateDir } from "../../settings/service_config.ts";
+import { resolveStateDir } from "../../settings/service_config.ts";
 import { findTimingProblems } from "./timing.ts";
 import type { ServiceFields } from "../../settings/service_schema.ts";
 
@@ -22,16 +22,8 @@ export function checkCrossSettingRules(config: ConfigFields, nameOf: SourceNamer
       });
     }
     const nameOfField = (key: string) => nameOf(["services", name, key]);
-    problems.push(...checkTwoContainerPodSettings(service, nameOfField), ...checkDrainSettings(service, nameOfField));
+    problems.push(...checkTwoContainerPodSettings(service, nameOfField));
     problems.push(...checkFleetApprovalSettings(service, nameOfField));
-    if (service.hot_restart_sockets === "files" && !canHoldSocketFiles(resolveStateDir(name, service))) {
-      problems.push({
-        where: nameOfField("hot_restart_sockets"),
-        value: "files",
-        expected:
-          `socket files require a state directory path of at most ${MAX_SOCKET_DIR_BYTES} bytes, expected a shorter path or \`abstract\``,
-      });
-    }
     problems.push(
       ...findTimingProblems(service, nameOfField).map(({ key, ...rest }) => ({ where: nameOfField(key), ...rest })),
     );
@@ -77,16 +69,6 @@ function checkTwoContainerPodSettings(
       ? problem("on_supervisor_death", "serve", "Envoy cannot outlive epochd in a slot's container, expected end")
       : []),
   ];
-}
-
-/** Rejects `drain: until_empty` if Envoy can outlive epochd, because no supervisor may be left to terminate it. */
-function checkDrainSettings(
-  { drain, on_supervisor_death }: ServiceFields,
-  nameOf: (key: string) => string,
-): readonly Problem[] {
-  if (drain === "full_time" || on_supervisor_death !== "serve") return [];
-  const other = `${nameOf("on_supervisor_death")} serve`;
-  return [{ where: nameOf("drain"), value: drain, expected: `is not possible with ${other}, expected full_time` }];
 }
 
 function checkUniqueAcrossServices(

@@ -7,12 +7,7 @@
 
 import { formatDuration } from "../../base/duration.ts";
 import type { ServiceFields } from "../../settings/service_schema.ts";
-
-/**
- * Time that a shutdown needs after the drain on a busy node, for Envoy to exit and for the readiness file to pass to
- * the next supervisor.
- */
-export const STOP_MARGIN_MS = 5_000;
+import { resolveParentShutdownTimes, STOP_MARGIN_MS } from "../../settings/service_config.ts";
 
 export type TimingSettings = Pick<
   ServiceFields,
@@ -27,7 +22,7 @@ export interface TimingProblem {
 
 /** Returns the duration in milliseconds that the pod's termination grace period must exceed. */
 export function minGracePeriodMs(times: TimingSettings): number {
-  return Math.max(times.parent_shutdown_time, times.pre_drain_delay + times.drain_time) + STOP_MARGIN_MS;
+  return Math.max(times.parent_shutdown_time ?? 0, times.pre_drain_delay + times.drain_time) + STOP_MARGIN_MS;
 }
 
 /** Returns the violated timing rules. `nameOf` returns the flag or file location that set a value. */
@@ -35,7 +30,8 @@ export function findTimingProblems(
   times: TimingSettings,
   nameOf: (key: keyof TimingSettings) => string,
 ): readonly TimingProblem[] {
-  const { drain_time, parent_shutdown_time, grace_period, pre_drain_delay } = times;
+  const { drain_time, grace_period, pre_drain_delay } = times;
+  const parent_shutdown_time = resolveParentShutdownTimes(times).parentShutdownTimeMs;
   const problems: TimingProblem[] = [];
   if (drain_time >= parent_shutdown_time) {
     problems.push({
@@ -61,7 +57,9 @@ export function findTimingProblems(
   };
   const parentMs = parent_shutdown_time + STOP_MARGIN_MS;
   const stopMs = pre_drain_delay + drain_time + STOP_MARGIN_MS;
-  requireGracePeriod(["parent_shutdown_time"], parentMs, "an old epoch that is still draining");
+  if (times.parent_shutdown_time !== undefined) {
+    requireGracePeriod(["parent_shutdown_time"], parentMs, "an old epoch that is still draining");
+  }
   requireGracePeriod(["pre_drain_delay", "drain_time"], stopMs, "Envoy while it is still draining at shutdown");
   return problems;
 }

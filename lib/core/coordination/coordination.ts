@@ -9,9 +9,8 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { OwnerSlot } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
-import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS, predecessorDrainTimeoutMs } from "../model/timing.ts";
+import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
-import { peerEpochWithStandIn } from "../drain/stand_in.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { buildRejectionRecord } from "../envoys/rejections.ts";
@@ -48,8 +47,6 @@ export function publishChangesToPeers(b: StepBuilder, before: State): void {
   const is = epochToPublish(phase);
   const wasReady = readyEpoch(before) !== undefined;
   const hasChanged = is?.attempt !== was?.attempt || (readyEpoch(b.state) !== undefined) !== wasReady ||
-    peerEpochWithStandIn(before) !== peerEpochWithStandIn(b.state) ||
-    before.envoys.peerEpoch?.isFinishRequested !== b.state.envoys.peerEpoch?.isFinishRequested ||
     (b.settings.slot !== undefined && hasOwnerFileSlotEntryChanged(before, b.state));
   if (is !== undefined && hasChanged) publishEpochToPeers(b);
   // Poll for peers in the `replacing` phase too: a queued trigger can start a handoff in the same step in which the
@@ -71,10 +68,6 @@ export function publishEpochToPeers(b: StepBuilder): void {
   if (epoch === undefined) return;
   const ready = readyEpoch(b.state) !== undefined;
   const { number, version, plan: { admin, proof } } = epoch;
-  const standsInFor = peerEpochWithStandIn(b.state);
-  const endsNow = standsInFor === undefined ? undefined : b.state.envoys.peerEpoch?.isFinishRequested;
-  const isPredecessorOverdue = number > 0 &&
-    b.nowMs - epoch.liveAtMs >= predecessorDrainTimeoutMs(b.settings, epoch.plan);
   const slot = buildSlotEntryForOwnerFile(b, epoch);
   b.addEffects({
     kind: "publish",
@@ -83,9 +76,6 @@ export function publishEpochToPeers(b: StepBuilder): void {
     admin,
     envoyVersion: version,
     proof,
-    standsInFor,
-    endsNow,
-    ...(isPredecessorOverdue && { isPredecessorOverdue }),
     xds: buildXdsEntryForOwnerFile(b.state, epoch),
     slot,
   });
@@ -166,7 +156,7 @@ function needsHandoffLock(phase: Phase): boolean {
     case "starting":
       return true;
     case "replacing":
-      return !["preflight", "counting", "awaiting_control_plane"].includes(phase.step.kind);
+      return !["preflight", "counting", "awaiting_control_plane", "freeing_memory"].includes(phase.step.kind);
     case "handing_over":
       return phase.repairStep !== undefined;
     case "stopping":
@@ -183,12 +173,12 @@ function needsHandoffLock(phase: Phase): boolean {
 }
 
 /**
- * Returns how long a shutdown waits for a peer's successor: `live_timeout`, shortened so that the drain or parent
- * shutdown time that follows still fits into the pod's grace period.
+ * Returns how long a shutdown waits for a peer's successor: `live_timeout`, shortened so that the drain that
+ * follows still fits into the pod's grace period.
  */
 export function successorWaitTimeoutMs(b: StepBuilder): number {
-  const { liveTimeoutMs, gracePeriodMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
+  const { liveTimeoutMs, gracePeriodMs, drainTimeMs } = b.settings;
   if (gracePeriodMs === 0) return liveTimeoutMs;
-  const remainingMs = gracePeriodMs - Math.max(drainTimeMs, parentShutdownTimeMs) - KILL_AFTER_MS;
+  const remainingMs = gracePeriodMs - drainTimeMs - KILL_AFTER_MS;
   return Math.max(0, Math.min(liveTimeoutMs, remainingMs));
 }

@@ -6,7 +6,7 @@
  */
 
 import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
-import type { PeerEpoch, StartGoal, Takeover } from "../model/envoys.ts";
+import type { StartGoal, Takeover } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/peer_observation.ts";
 import { MAX_REFUSED, type Stopping } from "../model/state.ts";
@@ -14,33 +14,25 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
+import { trackDrainingEpoch } from "../drain/draining.ts";
 
-/**
- * If this epoch was started to take over from the pod's other container, reports that takeover as LIVE. Returns the
- * peer's epoch that is now draining, if any.
- */
-export function reportTakeoverLive(
-  b: StepBuilder,
-  { takeover, peerEpoch }: StartGoal,
-  epoch: Epoch,
-): PeerEpoch | undefined {
-  const waitsFor = peerEpoch && { ...peerEpoch, sinceMs: b.nowMs };
-  if (takeover === undefined) return waitsFor;
+/** Records the peer's epoch as draining now that `epoch` is LIVE, and reports a takeover if that started `epoch`. */
+export function onPeerSucceeded(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): void {
+  const isTracked = b.state.draining.some(({ number }) => number === peerEpoch);
+  const hasDrain = peerEpoch !== undefined && !isTracked;
+  if (hasDrain) trackDrainingEpoch(b, { number: peerEpoch, handoff: takeover?.handoff, takeover }, epoch);
+  if (takeover === undefined) return;
   const { handoff, from, traffic } = takeover;
-  const { id, requests, beganAtMs } = handoff;
-  const to = epoch.number;
-  const of = { handoff: id, from, to, requests };
+  const of = { handoff: handoff.id, from, to: epoch.number, requests: handoff.requests };
   b.report({
     kind: "handoff_live",
     ...of,
-    tookMs: b.nowMs - beganAtMs,
-    ...(waitsFor === undefined && { drainedFirst: true }),
+    tookMs: b.nowMs - handoff.beganAtMs,
+    ...(!hasDrain && { drainedFirst: true }),
     ...timeUntilVerdictField(b.settings, handoff),
   });
   beginErrorRateCheck(b, handoff, undefined, epoch, traffic);
-  if (waitsFor !== undefined) return { ...waitsFor, takeover };
-  b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
-  return undefined;
+  if (!hasDrain) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
 }
 
 /** Reports a failed takeover from the pod's other Envoy container, and returns this container to standby. */
@@ -96,6 +88,9 @@ export function stopEnvoyForOtherContainerTakeover(b: StepBuilder, epoch: Epoch,
  * then restarts its own binary and bootstrap.
  */
 export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
+  // The takeover is reported as failed, so it must not be reported as done when the other epoch exits.
+  const forget = { handoff: undefined, takeover: undefined };
+  b.set({ draining: b.state.draining.map((one) => one.takeover === takeover ? { ...one, ...forget } : one) });
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: epoch.number,

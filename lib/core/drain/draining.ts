@@ -1,132 +1,247 @@
 /**
- * Tracks draining Envoys from their successor's LIVE until they are reaped. A "third generation" is a draining epoch
- * whose successor has a successor of its own; Envoy's protocol terminates it immediately.
+ * Keeps the list of draining epochs, and terminates each when it is empty or has reached a limit.
+ *
+ * Any supervisor can query and signal any epoch of its base id through that epoch's relay. An empty epoch is terminated
+ * by the supervisor that started it. The serving supervisor also enforces the limits, and adopts orphans.
  *
  * @module
  */
 
-import { KILL_AFTER_MS, PREDECESSOR_MARGIN_MS, predecessorDrainTimeoutMs } from "../model/timing.ts";
-import type { Exit, Plan } from "../model/epoch.ts";
-import type { Predecessor } from "../model/envoys.ts";
+import type { CutReason, ObservedEpoch } from "../model/draining.ts";
+import type { DrainingEpoch } from "../model/envoys.ts";
+import type { ChildSignal } from "../model/effect.ts";
+import { type Epoch, type Exit, mayBeCleanExit } from "../model/epoch.ts";
+import type { Event } from "../model/event.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
+import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { schedulePredecessorConnectionCheck } from "./emptying.ts";
-import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
+import { DRAIN_POLL_FIRST_MS, DRAIN_POLL_MAX_MS, EMPTY_FOR_MS, KILL_AFTER_MS } from "../model/timing.ts";
+import { currentServingEpoch } from "../envoys/running.ts";
+import { buildEpochExitedFact } from "../envoys/termination.ts";
 
-/** Records an epoch as the draining predecessor, with a deadline based on its successor's parent shutdown time. */
-export function trackDrainingPredecessor(
+/**
+ * Adds an epoch to the list, and polls it immediately.
+ *
+ * @param successor Its parent shutdown time sets the deadline. Absent if a peer started the successor.
+ */
+export function trackDrainingEpoch(
   b: StepBuilder,
-  { epoch, handoff, drainsSinceMs, revivals }: Omit<Predecessor, "overdueAfterMs" | "emptying">,
-  successor: Plan,
+  entry: Pick<DrainingEpoch, "number"> & Partial<DrainingEpoch>,
+  successor?: Pick<Epoch, "plan">,
 ): void {
-  const timeoutMs = predecessorDrainTimeoutMs(b.settings, successor);
-  b.setEnvoys({ predecessor: { epoch, handoff, drainsSinceMs, revivals, overdueAfterMs: timeoutMs } });
-  b.setTimer("predecessor", timeoutMs);
-  schedulePredecessorConnectionCheck(b);
+  const { settings, state } = b;
+  if (state.draining.some(({ number }) => number === entry.number)) return;
+  const sinceMs = entry.sinceMs ?? b.nowMs;
+  const isOfOlderPod = entry.process === undefined && settings.slot === undefined &&
+    settings.whenSuperseded === "wait" && settings.onSupervisorDeath === "end";
+  const deadlineMs = sinceMs + (successor?.plan.parentShutdownTimeMs ?? settings.parentShutdownTimeMs);
+  const added = { sharesUdp: state.hasUdpListeners === true, isOfOlderPod, deadlineMs, ...entry, sinceMs };
+  b.set({ draining: [...state.draining, added].sort((one, other) => other.number - one.number) });
+  b.setTimer("drain_poll", 0);
 }
 
-/**
- * Moves the draining predecessor to the list of older epochs that are about to exit (`thirdGenerations`), because its
- * successor has been replaced or has exited.
- */
-export function demotePredecessorToThirdGeneration(b: StepBuilder): void {
-  const { predecessor, thirdGenerations } = b.state.envoys;
-  if (predecessor === undefined) return;
-  b.setEnvoys({ predecessor: undefined, thirdGenerations: [...thirdGenerations, predecessor] });
-  b.setTimer("third_generation", Math.max(0, drainDeadlineMs(predecessor) - b.nowMs));
+/** Requests the state of all draining epochs. */
+export function pollDrainingEpochs(b: StepBuilder): void {
+  b.addEffects({ kind: "query_draining" });
 }
 
-/** Removes the predecessor from the state and returns it, for when a peer's Envoy has become its successor. */
-export function untrackPredecessor(b: StepBuilder): Predecessor | undefined {
-  const { predecessor } = b.state.envoys;
-  if (predecessor === undefined) return undefined;
-  b.setEnvoys({ predecessor: undefined });
-  return predecessor;
-}
-
-/**
- * Removes a draining Envoy that has exited and reports its handoff as done. Returns undefined if the Envoy with this
- * attempt id was not draining.
- */
-export function reapDrainingEnvoy(
+/** Updates the list from a poll, terminates the epochs that are due, and schedules the next poll. */
+export function onDrainingEpochsObserved(
   b: StepBuilder,
-  attempt: number,
-  exit: Exit,
-): "predecessor" | "third_generation" | undefined {
-  const { predecessor, thirdGenerations } = b.state.envoys;
-  if (predecessor?.epoch.attempt === attempt) {
-    b.setEnvoys({ predecessor: undefined });
-    reportHandoffDone(b, predecessor, exit);
-    return "predecessor";
+  { sentAtMs, epochs, isMemoryShort }: Extract<Event, { kind: "draining_observed" }>,
+): void {
+  b.set({ isMemoryShort });
+  const serving = currentServingEpoch(b.state);
+  for (const { number, drainingForMs, isOwn } of epochs) {
+    if (serving === undefined || isOwn || drainingForMs === undefined || number >= serving.number) continue;
+    trackDrainingEpoch(b, { number, sinceMs: sentAtMs - drainingForMs }, serving);
   }
-  const exited = thirdGenerations.find(({ epoch }) => epoch.attempt === attempt);
-  if (exited === undefined) return undefined;
-  const others = thirdGenerations.filter((one) => one !== exited);
-  b.setEnvoys({ thirdGenerations: others });
-  reportHandoffDone(b, exited, exit);
-  return "third_generation";
+  for (const entry of b.state.draining) {
+    if (sentAtMs < entry.sinceMs) continue;
+    const seen = epochs.find(({ number }) => number === entry.number);
+    if (seen === undefined && entry.process === undefined) {
+      // A successor of the serving epoch makes that send Terminate early.
+      if (epochs[0]?.number === serving?.number) markUnreadUdpSockets(b, entry);
+      removeDrainingEpoch(b, entry);
+    } else updateFromPoll(b, entry, seen);
+  }
+  for (const entry of b.state.draining) if (sentAtMs >= entry.sinceMs) terminateIfDue(b, entry);
+  const dueTimes = b.state.draining.flatMap((entry) => listPollTimesMs(b, entry)).filter((atMs) => atMs > b.nowMs);
+  if (dueTimes.length > 0) b.setTimer("drain_poll", Math.min(...dueTimes) - b.nowMs);
 }
 
-/** Reports a predecessor's exit and the completion of the handoff that replaced it. */
-export function reportHandoffDone(b: StepBuilder, { epoch, handoff, drainsSinceMs }: Predecessor, exit: Exit): void {
-  b.report(buildEpochExitedFact(b, epoch, exit, "predecessor"), {
-    kind: "handoff_done",
-    handoff: handoff.id,
-    from: epoch.number,
-    to: epoch.number + 1,
-    requests: handoff.requests,
-    drainedMs: b.nowMs - drainsSinceMs,
+function updateFromPoll(b: StepBuilder, entry: DrainingEpoch, seen: ObservedEpoch | undefined): void {
+  const usage = seen?.usage;
+  const packets = (usage?.droppedUdpPackets ?? 0) - (entry.usage?.droppedUdpPackets ?? 0);
+  if (packets > 0 && entry.process !== undefined) {
+    b.report({ kind: "udp_packets_dropped", epoch: entry.number, packets });
+  }
+  // Until `drain_time` has passed, Envoy closes keep-alive connections itself, after a response, which no client notices.
+  const holding = b.nowMs >= drainTimeEndMs(b, entry) ? usage?.busyConnections : usage?.connections;
+  updateEntry(b, entry, {
+    usage,
+    isUnresponsive: usage === undefined,
+    sharesUdp: seen?.drainingForMs === undefined ? entry.sharesUdp : seen.sharesUdp === true,
+    quietSinceMs: holding === 0 ? entry.quietSinceMs ?? b.nowMs : undefined,
   });
 }
 
+function updateEntry(b: StepBuilder, { number }: DrainingEpoch, patch: Partial<DrainingEpoch>): void {
+  b.set({ draining: b.state.draining.map((one) => one.number === number ? { ...one, ...patch } : one) });
+}
+
+function terminateIfDue(b: StepBuilder, entry: DrainingEpoch): void {
+  const { number: epoch, process, signalledAtMs, sinceMs, usage } = entry;
+  if (signalledAtMs !== undefined) {
+    if (b.nowMs - signalledAtMs < KILL_AFTER_MS) return;
+    b.report({ kind: "epoch_ending", epoch, pid: process?.pid, signal: "SIGKILL", role: "predecessor" });
+    signalDrainingEpoch(b, entry, "SIGKILL");
+    return updateEntry(b, entry, { signalledAtMs: b.nowMs });
+  }
+  const drainedMs = b.nowMs - sinceMs;
+  const why = entry.cutReason ?? findExceededLimit(b, entry);
+  if (isEmpty(b, entry)) {
+    b.report({ kind: "predecessor_empty", epoch, drainedMs, idleConnections: usage?.connections ?? 0 });
+  } else if (why !== undefined) b.report({ kind: "drain_cut", epoch, why, connections: usage?.connections, drainedMs });
+  else return;
+  // An epoch that was paused with SIGSTOP handles SIGTERM only once it continues.
+  for (const signal of ["SIGTERM", "SIGCONT"] as const) signalDrainingEpoch(b, entry, signal);
+  updateEntry(b, entry, { signalledAtMs: b.nowMs });
+}
+
+function isEmpty(b: StepBuilder, entry: DrainingEpoch): boolean {
+  const { quietSinceMs, sharesUdp, process } = entry;
+  const isResponsible = process !== undefined || (isOrphan(entry) && enforcesLimits(b.state));
+  return isResponsible && !sharesUdp && quietSinceMs !== undefined && b.nowMs - quietSinceMs >= EMPTY_FOR_MS;
+}
+
+function findExceededLimit(b: StepBuilder, entry: DrainingEpoch): CutReason | undefined {
+  const { state, settings, nowMs } = b;
+  const isEnforcing = enforcesLimits(state);
+  // Only the supervisor of the successor knows when that starts to read the shared UDP sockets.
+  if (!isEnforcing && (entry.process === undefined || (entry.sharesUdp && !entry.isUnresponsive))) return undefined;
+  if (mustExitBeforeStop(state, entry) && nowMs >= (state.stopDrainsAtMs ?? Infinity)) return "stop";
+  // Let the epoch's own successor or supervisor act first, and step in only if that hangs.
+  const marginMs = entry.sharesUdp || (entry.process === undefined && !isOrphan(entry)) ? KILL_AFTER_MS : 0;
+  if (nowMs >= drainDeadlineMs(state, entry) + marginMs) return "deadline";
+  const newer = remainingDrainingEpochs(state).filter(({ number }) => number > entry.number);
+  return isEnforcing && newer.length >= (entry.sharesUdp ? 1 : settings.maxDrainingEpochs) ? "limit" : undefined;
+}
+
+function listPollTimesMs(b: StepBuilder, entry: DrainingEpoch): readonly number[] {
+  const { nowMs, state } = b;
+  const { sinceMs, quietSinceMs, signalledAtMs } = entry;
+  const intervalMs = Math.min(DRAIN_POLL_MAX_MS, Math.max(DRAIN_POLL_FIRST_MS, (nowMs - sinceMs) / 4));
+  if (signalledAtMs !== undefined) return [nowMs + DRAIN_POLL_FIRST_MS];
+  const emptyAtMs = (quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
+  const nextMs = emptyAtMs > nowMs ? emptyAtMs : nowMs + Math.round(intervalMs);
+  return [nextMs, drainTimeEndMs(b, entry), drainDeadlineMs(state, entry), state.stopDrainsAtMs ?? 0];
+}
+
+function enforcesLimits({ phase }: State): boolean {
+  return phase.kind === "serving" || phase.kind === "replacing" || phase.kind === "stopping";
+}
+
+function isOrphan({ usage }: DrainingEpoch): boolean {
+  return usage?.hasSupervisor === false;
+}
+
+/** Returns when the epoch is terminated at the latest. */
+export function drainDeadlineMs(state: State, { deadlineMs, sharesUdp }: DrainingEpoch): number {
+  const successor = sharesUdp ? currentServingEpoch(state) : undefined;
+  const afterMs = successor?.terminatesParentAfterMs;
+  return successor === undefined || afterMs === undefined ? deadlineMs : successor.liveAtMs + afterMs;
+}
+
+/** Returns when the epoch has had its `drain_time`. */
+export function drainTimeEndMs({ settings }: StepBuilder, { sinceMs, process }: DrainingEpoch): number {
+  return sinceMs + (process?.plan.drainTimeMs ?? settings.drainTimeMs);
+}
+
+/** Returns the draining epochs that are not being terminated, newest first. */
+export function remainingDrainingEpochs({ draining }: State): readonly DrainingEpoch[] {
+  return draining.filter(({ cutReason, signalledAtMs }) => cutReason === undefined && signalledAtMs === undefined);
+}
+
+/** Whether a shutdown waits for this epoch. A restart at epoch 0 also waits for those of a peer. */
+export function mustExitBeforeStop({ phase }: State, entry: DrainingEpoch): boolean {
+  if (entry.process !== undefined) return true;
+  return phase.kind === "stopping" && (phase.after !== undefined || isOrphan(entry) || entry.cutReason !== undefined ||
+    entry.signalledAtMs !== undefined);
+}
+
+/** Limits how long the epochs that a shutdown waits for may still drain. */
+export function limitDrainsForStop(b: StepBuilder, withinMs: number): void {
+  b.set({ stopDrainsAtMs: Math.min(b.state.stopDrainsAtMs ?? Infinity, b.nowMs + withinMs) });
+  if (b.state.draining.length > 0) b.setTimer("drain_poll", 0);
+}
+
+/** Terminates a draining epoch after one more poll, which collects its last statistics and counts its connections. */
+export function cutDrainingEpoch(b: StepBuilder, entry: DrainingEpoch, cutReason: CutReason): void {
+  updateEntry(b, entry, { cutReason: entry.cutReason ?? cutReason });
+  b.setTimer("drain_poll", 0);
+}
+
+/** Returns the draining epoch that an operator asks to terminate, or why it cannot be terminated. */
+export function findEpochToTerminate(state: State, epoch: number): DrainingEpoch | Refusal {
+  const entry = state.draining.find(({ number }) => number === epoch);
+  if (entry === undefined) {
+    const others = state.draining.map(({ number }) => number).join(", ");
+    const expected = others === "" ? "no epoch is" : `expected one of ${others}`;
+    return refusal("not_terminated", `epoch ${epoch} is not draining: ${expected}`);
+  }
+  if (!entry.sharesUdp) return entry;
+  const why = "its successor reads their shared UDP sockets only from its deadline on, so UDP would stop until then";
+  return refusal("not_terminated", `epoch ${epoch} must keep running: ${why}`);
+}
+
+/** Signals a draining epoch: directly if this supervisor started it, and otherwise through its relay. */
+export function signalDrainingEpoch(b: StepBuilder, { number, process }: DrainingEpoch, signal: ChildSignal): void {
+  if (process === undefined) b.addEffects({ kind: "signal_peer_epoch", epoch: number, signal });
+  else b.addEffects({ kind: "signal", attempt: process.attempt, signal });
+}
+
+/** Handles the exit of an Envoy of this supervisor. Returns false if it was not draining. */
+export function reapDrainingEpoch(b: StepBuilder, attempt: number, exit: Exit): boolean {
+  const entry = b.state.draining.find(({ process }) => process?.attempt === attempt);
+  if (entry?.process === undefined) return false;
+  const { number: epoch, process, sharesUdp, signalledAtMs, sinceMs, usage } = entry;
+  if (sharesUdp && signalledAtMs === undefined && mayBeCleanExit(exit)) {
+    b.report({ kind: "drain_cut", epoch, why: "udp", connections: usage?.connections, drainedMs: b.nowMs - sinceMs });
+  }
+  b.report(buildEpochExitedFact(b, process, exit, "predecessor"));
+  if (!mayBeCleanExit(exit)) markUnreadUdpSockets(b, entry);
+  removeDrainingEpoch(b, entry);
+  return true;
+}
+
 /**
- * Kills a predecessor that is still running well after the parent shutdown time.
- *
- * Its successor has already sent Terminate, so it is stopped or deadlocked and would block every later handoff
- * (docs/adr/0003).
+ * Removes the epochs of peers from `number` on, because that number is started again. They have exited since the last
+ * poll, and the next one would mistake the new epoch for one of them.
  */
-export function killPredecessorAtDrainDeadline(b: StepBuilder): void {
-  const { predecessor } = b.state.envoys;
-  if (predecessor === undefined) return;
-  killOverduePredecessor(b, predecessor);
-  b.setTimer("predecessor", PREDECESSOR_MARGIN_MS);
-}
-
-/** Kills the third generations (draining epochs older than the predecessor) that have passed their deadline. */
-export function onThirdGenerationOverdue(b: StepBuilder): void {
-  const { thirdGenerations } = b.state.envoys;
-  for (const one of thirdGenerations) if (drainDeadlineMs(one) <= b.nowMs) killOverduePredecessor(b, one);
-  if (thirdGenerations.length > 0) b.setTimer("third_generation", PREDECESSOR_MARGIN_MS);
-}
-
-function killOverduePredecessor(
-  b: StepBuilder,
-  { epoch: { number, attempt }, overdueAfterMs: timeoutMs }: Predecessor,
-): void {
-  b.report({ kind: "predecessor_overdue", epoch: number, timeoutMs });
-  b.addEffects({ kind: "signal", attempt, signal: "SIGKILL" });
-}
-
-function drainDeadlineMs({ drainsSinceMs, overdueAfterMs: timeoutMs }: Predecessor): number {
-  return drainsSinceMs + timeoutMs;
-}
-
-/**
- * Kills all third generations (draining epochs older than the predecessor). Call it only when no other Envoy is
- * running, so that none is attached to them.
- */
-export function killThirdGenerations(b: StepBuilder): void {
-  for (const { epoch } of b.state.envoys.thirdGenerations) {
-    terminateEnvoy(b, epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
+export function forgetPeerEpochsFrom(b: StepBuilder, number: number): void {
+  for (const entry of b.state.draining) {
+    if (entry.process === undefined && entry.number >= number) removeDrainingEpoch(b, entry);
   }
 }
 
 /**
- * Sends SIGCONT to the predecessor. A stopped predecessor blocks its successor, which waits for the parent's
- * statistics; otherwise the signal is harmless.
+ * Requests a recovery handoff if the epoch that read the shared UDP sockets has died long before its deadline. The
+ * serving epoch would not read them until then, unless a successor attaches to it.
  */
-export function sendSigcontToPredecessor(b: StepBuilder): void {
-  const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) {
-    b.addEffects({ kind: "signal", attempt: predecessor.epoch.attempt, signal: "SIGCONT" });
-  }
+function markUnreadUdpSockets(b: StepBuilder, entry: DrainingEpoch): void {
+  const { phase, draining } = b.state;
+  if (phase.kind !== "serving" || !entry.sharesUdp || draining[0]?.number !== entry.number) return;
+  // An Envoy that crashes whenever it drains must not cause handoffs for ever.
+  if (entry.handoff?.source === "recovery" || drainDeadlineMs(b.state, entry) - b.nowMs <= KILL_AFTER_MS) return;
+  b.setPhase({ ...phase, hasUnreadUdpSockets: true });
+}
+
+function removeDrainingEpoch(b: StepBuilder, { number, process, handoff, sinceMs }: DrainingEpoch): void {
+  const drainedMs = b.nowMs - sinceMs;
+  b.set({ draining: b.state.draining.filter((one) => one.number !== number) });
+  if (process === undefined) b.report({ kind: "peer_ended", epoch: number, drainedMs });
+  if (handoff === undefined) return;
+  const { id, requests } = handoff;
+  b.report({ kind: "handoff_done", handoff: id, from: number, to: number + 1, requests, drainedMs });
 }

@@ -1,24 +1,21 @@
 /**
  * Handles orphans, which are Envoys that outlived their supervisor: waits for one that is still starting, and
- * terminates the rest at shutdown. An orphan with a supervised successor is left to that successor.
+ * terminates the rest at shutdown. While a supervisor serves, it adopts the draining orphans instead.
  *
  * @module
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
-import type { Orphan, PeerObservation, StartingEnvoy } from "../model/peer_observation.ts";
+import type { PeerObservation, StartingEnvoy } from "../model/peer_observation.ts";
 import type { Joining } from "../model/peer_phases.ts";
 import type { Settings } from "../model/settings.ts";
 import type { Stopping, StopStep } from "../model/state.ts";
-import { KILL_AFTER_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
-import { startStandInForOrphan } from "./stand_in.ts";
+import { KILL_AFTER_MS, PARENTLESS_LIVE_TIMEOUT_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
 
 /** The shutdown step that terminates orphans (Envoys whose supervisor has died). */
 export type EndingOrphans = Extract<StopStep, { kind: "ending_orphans" }>;
 
-/** How long an orphan whose parent has exited may take to become LIVE. A start without a parent needs no longer. */
-const PARENTLESS_TIMEOUT_MS = 3_000;
 /** A process that survives SIGKILL for this long is stuck in the kernel. */
 const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
 
@@ -38,19 +35,14 @@ export function waitForOrKillPeersStartingEnvoy(
   // supervisor recorded.
   if (unfinished === undefined || isLive(seen, unfinished.epoch)) return "none";
   const { epoch, pid, ageMs, isOrphan } = unfinished;
-  // A child whose parent has exited may wait for it forever, and nothing serves meanwhile. Use a short timeout.
-  const isAlone = isOrphan && epoch > 0 && !seen.socketIndexes.some((slot) => slot !== epoch % 3);
-  const leftMs = (isAlone ? Math.min(PARENTLESS_TIMEOUT_MS, b.settings.liveTimeoutMs) : b.settings.liveTimeoutMs) -
+  // Use a short timeout if the child's parent has exited, because nothing serves meanwhile.
+  const isAlone = isOrphan && epoch > 0 && seen.epochs.every(({ number }) => number === epoch);
+  const leftMs = (isAlone ? Math.min(PARENTLESS_LIVE_TIMEOUT_MS, b.settings.liveTimeoutMs) : b.settings.liveTimeoutMs) -
     ageMs;
   if (leftMs < -UNKILLABLE_AFTER_MS - (isOrphan ? 0 : b.settings.liveTimeoutMs)) {
     return `epoch ${epoch} (pid ${pid}) of another supervisor has been initialising for ${
       Math.round(ageMs / 1000)
     } s ` + "and cannot be killed";
-  }
-  // The orphaned Envoy's parent may have lost its own parent, and would abort unless a stand-in process responds in
-  // place of that dead one. Check that once.
-  if (isOrphan && epoch > 0 && phase.awaited !== pid && seen.socketIndexes.includes((epoch - 1) % 3)) {
-    startStandInForOrphan(b, epoch - 1, seen);
   }
   if (isOrphan && leftMs <= 0) killStartingOrphan(b, unfinished);
   else if (phase.awaited !== pid) b.report({ kind: "orphan_awaited", epoch, pid, timeoutMs: Math.max(0, leftMs) });
@@ -92,7 +84,7 @@ export function mustCheckForOrphansAtShutdown(
 export function beginTerminatingOrphans(b: StepBuilder, phase: Stopping): void {
   b.setPhase({
     ...phase,
-    step: { kind: "ending_orphans", sinceMs: b.nowMs, attempt: undefined, newest: undefined, stage: "looking" },
+    step: { kind: "ending_orphans", sinceMs: b.nowMs, attempt: undefined, orphans: [], stage: "looking" },
   });
   pollForOrphans(b);
 }
@@ -115,53 +107,42 @@ export function advanceOrphanShutdownAndCheckIfDone(
   if (event.kind === "timer" && (event.name === "drain" || event.name === "kill")) escalateOrphanStop(b, phase, step);
   if (event.kind !== "peers_observed" || event.sentAtMs < step.sinceMs) return false;
   const { launches, handoffUnderWay } = event.observation;
-  const newest = launches?.orphans[0];
+  const orphans = launches?.orphans ?? [];
   const isOver = step.stage !== "draining" && b.nowMs - step.sinceMs > b.settings.drainTimeMs + UNKILLABLE_AFTER_MS;
   // A peer that is starting now will take over from the orphan.
-  if (newest === undefined || handoffUnderWay === true || isOver) {
+  if (orphans.length === 0 || handoffUnderWay === true || isOver) {
     return true;
   }
-  if (step.stage === "looking") drainOrphan(b, phase, step, newest, event.observation);
+  if (step.stage === "looking") drainOrphans(b, phase, { ...step, orphans }, event.observation);
   return false;
 }
 
-/** Drains an orphan's listeners gracefully. It gets SIGTERM when the drain time is over. */
-function drainOrphan(
-  b: StepBuilder,
-  phase: Stopping,
-  step: EndingOrphans,
-  newest: Orphan,
-  { owner, sameBoot, launches }: PeerObservation,
-): void {
-  // Kill a starting orphan first. SIGTERM would also terminate its parent, which has not drained (docs/adr/0007).
+/** Drains the newest orphan's listeners gracefully. All orphans get SIGTERM when the drain time is over. */
+function drainOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, seen: PeerObservation): void {
+  const { owner, sameBoot, launches } = seen;
+  // Kill a starting orphan first, because it has taken the admin endpoint and may still start to accept.
   if (launches?.unfinished !== undefined) return killStartingOrphan(b, launches.unfinished, "stop");
-  const isDrained = phase.times > 1;
-  if (isDrained || owner === undefined || sameBoot !== true) return signalOrphan(b, phase, step, newest, "SIGTERM");
+  const [newest] = step.orphans;
+  const isDrained = phase.times > 1 || newest === undefined;
+  if (isDrained || owner === undefined || sameBoot !== true) return signalOrphans(b, phase, step, "SIGTERM");
   const attempt = b.allocateAttemptId();
   const timeoutMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
-  b.setPhase({ ...phase, step: { ...step, attempt, newest, stage: "draining" } });
+  b.setPhase({ ...phase, step: { ...step, attempt, stage: "draining" } });
   b.addEffects({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
   b.setTimer("drain", timeoutMs);
   b.report({ kind: "drain_began", epoch: newest.epoch, timeoutMs, form: "listeners" });
 }
 
-/** Ends the current wait for an orphan: sends SIGTERM if it was draining, SIGKILL if it already had SIGTERM. */
+/** Ends the current wait for the orphans: sends SIGTERM if they were draining, SIGKILL if they already had SIGTERM. */
 export function escalateOrphanStop(b: StepBuilder, phase: Stopping, step: EndingOrphans): void {
-  const { newest } = step;
-  if (newest !== undefined) signalOrphan(b, phase, step, newest, step.stage === "draining" ? "SIGTERM" : "SIGKILL");
+  if (step.orphans.length > 0) signalOrphans(b, phase, step, step.stage === "draining" ? "SIGTERM" : "SIGKILL");
 }
 
-/** Signals an orphan. On SIGTERM it also terminates its own predecessor (Envoy 1.38.3 to 1.40.0). */
-function signalOrphan(
-  b: StepBuilder,
-  phase: Stopping,
-  step: EndingOrphans,
-  newest: Orphan,
-  signal: "SIGTERM" | "SIGKILL",
-): void {
-  const { epoch, pid } = newest;
-  b.setPhase({ ...phase, step: { ...step, newest, stage: signal === "SIGTERM" ? "ending" : "looking" } });
-  b.report({ kind: "orphan_ending", epoch, pid, signal, why: "stop" });
-  b.addEffects({ kind: "signal_orphan", pid, signal, unlessLive: false });
+function signalOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, signal: "SIGTERM" | "SIGKILL"): void {
+  b.setPhase({ ...phase, step: { ...step, stage: signal === "SIGTERM" ? "ending" : "looking" } });
+  for (const { epoch, pid } of step.orphans) {
+    b.report({ kind: "orphan_ending", epoch, pid, signal, why: "stop" });
+    b.addEffects({ kind: "signal_orphan", pid, signal, unlessLive: false });
+  }
   b.setTimer("kill", KILL_AFTER_MS);
 }

@@ -73,7 +73,7 @@ export function reportHangAndKillIfConfigured(
 ): Extract<Health, { kind: "hung" }> {
   const policy = b.settings.onHang;
   b.report({ kind: "epoch_hung", epoch: epoch.number, unresponsiveMs: b.nowMs - sinceMs, policy, detail });
-  // The serving epoch has no successor, so killing it harms no other Envoy. A stopped process would ignore SIGTERM.
+  // A stopped process would ignore SIGTERM.
   if (policy === "kill") b.addEffects({ kind: "signal", attempt: epoch.attempt, signal: "SIGKILL" });
   return { kind: "hung", sinceMs, by: "admin", lost: undefined };
 }

@@ -4,12 +4,13 @@
  * @module
  */
 
-import type { Child, Epoch } from "../model/epoch.ts";
+import type { Child, Epoch, Plan } from "../model/epoch.ts";
 import type { Event, IdentityResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { InitialisingChild } from "../model/state.ts";
-import { POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
+import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
+import type { DrainingEpoch } from "../model/envoys.ts";
 
 /** The result of applying an event to a starting Envoy: no change, still starting, LIVE or failed. */
 export type StartupProgress =
@@ -105,9 +106,33 @@ export function livePollIntervalMs(tookMs: number): number {
   return tookMs < POLL_FAST_FOR_MS ? POLL_FAST_MS : POLL_SLOW_MS;
 }
 
-/** Starts the poll and deadline timers for a child that is spawned in this step, and returns its initial state. */
-export function startPollingChild(b: StepBuilder, child: Child): InitialisingChild {
+/**
+ * Spawns a child, starts its poll and deadline timers, and returns its initial state.
+ *
+ * @param parent The epoch whose sockets it inherits, if there is one.
+ */
+export function spawnChild(
+  b: StepBuilder,
+  { attempt, number, plan }: Pick<Child, "attempt" | "number" | "plan">,
+  parent: (Pick<DrainingEpoch, "number"> & Partial<DrainingEpoch>) | undefined,
+): InitialisingChild {
+  const terminatesParentAfterMs = number === 0 ? undefined : chooseTerminateDelayMs(b, plan);
+  const sameBinaryAsPid = parent?.process?.plan.binaryDigest === plan.binaryDigest ? parent.process.pid : undefined;
+  const child = { attempt, number, plan, spawnedAtMs: b.nowMs, terminatesParentAfterMs };
   b.setTimer("deadline", b.settings.liveTimeoutMs);
   b.setTimer("poll", livePollIntervalMs(0));
+  // A hung parent would block the child. If it is draining, only its UDP sockets are worth waiting for.
+  const inheritsFrom = parent?.isUnresponsive && !parent.sharesUdp ? undefined : parent?.number;
+  const request = { attempt, epoch: number, plan, parent: inheritsFrom, terminatesParentAfterMs, sameBinaryAsPid };
+  b.addEffects({ kind: "spawn", ...request });
   return { kind: "initialising", child, lastResponse: undefined, deadlineAtMs: undefined };
+}
+
+/**
+ * Returns a child's --parent-shutdown-time-s. When that has passed, Envoy starts to read inherited UDP sockets and stops
+ * merging statistics. So without UDP it must allow one more stats flush after the last draining epoch has exited.
+ */
+function chooseTerminateDelayMs({ state, settings }: StepBuilder, plan: Plan): number {
+  if (state.hasUdpListeners !== false) return settings.udpParentShutdownTimeMs;
+  return (plan.parentShutdownTimeMs ?? settings.parentShutdownTimeMs) + MAX_STATS_FLUSH_MS;
 }

@@ -6,16 +6,21 @@
 
 import type { Child, Epoch } from "../model/epoch.ts";
 import type { Role } from "../model/fact.ts";
-import type { Phase, ReplaceStep, State, Stopping } from "../model/state.ts";
+import type { Phase, State, Stopping } from "../model/state.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
+import type { ObservedEpoch } from "../model/draining.ts";
 
 /** A running Envoy and its role. */
 export type RunningEnvoy = readonly [Child | Epoch, Role];
 
 /** Returns all running Envoys of this supervisor, newest first. */
-export function runningEnvoys({ phase, envoys: { predecessor, thirdGenerations } }: State): readonly RunningEnvoy[] {
-  const draining = [...(predecessor === undefined ? [] : [predecessor]), ...thirdGenerations];
-  return [...envoysInPhase(phase), ...draining.map(({ epoch }) => [epoch, "predecessor"] as const)];
+export function runningEnvoys({ phase, draining }: State): readonly RunningEnvoy[] {
+  return [...envoysInPhase(phase), ...draining.flatMap(({ process }) => listWithRoleIfPresent(process, "predecessor"))];
+}
+
+/** Whether an Envoy that this supervisor started is draining. */
+export function hasOwnDrainingEpoch({ draining }: State): boolean {
+  return draining.some(({ process }) => process !== undefined);
 }
 
 /** Returns the serving epoch, or undefined if there is none. */
@@ -84,58 +89,19 @@ export function envoysToStop(phase: Phase): EnvoysToStop {
   }
 }
 
-/**
- * Returns the running successor of the draining predecessor. `mayHaveTerminatedParent` is true if it had a reason to
- * send Terminate before the parent shutdown time.
- */
-export function successorOfPredecessor(
-  phase: Phase,
-): { readonly epoch: Child | Epoch; readonly mayHaveTerminatedParent: boolean } | undefined {
-  switch (phase.kind) {
-    case "serving":
-      // The failed successor that took the admin endpoint made this epoch terminate its predecessor.
-      return { epoch: phase.epoch, mayHaveTerminatedParent: phase.health.kind === "admin_lost" };
-    case "replacing":
-      return {
-        epoch: phase.from,
-        mayHaveTerminatedParent: hasTakenAdmin(phase.step) || phase.health.kind === "admin_lost",
-      };
-    case "handing_over":
-      return { epoch: phase.epoch, mayHaveTerminatedParent: true };
-    case "stopping": {
-      const { newest: epoch, child, step } = phase;
-      return epoch && { epoch, mayHaveTerminatedParent: child !== undefined || step.kind === "terminating" };
-    }
-    case "starting":
-      // A child that has not attached starts without a parent.
-      return phase.step.kind === "initialising" && phase.step.lastResponse !== undefined
-        ? { epoch: phase.step.child, mayHaveTerminatedParent: false }
-        : undefined;
-    case "idle":
-    case "joining":
-    case "pausing":
-    case "superseded":
-    case "standing_by":
-    case "ended":
-      return undefined;
-  }
+/** Returns the observed Envoys that are serving or starting, newest first. */
+export function acceptingEpochs({ epochs }: PeerObservation): readonly ObservedEpoch[] {
+  return epochs.filter(({ drainingForMs }) => drainingForMs === undefined);
 }
 
-/**
- * Whether the successor has taken the admin endpoint. At that point the serving epoch also terminates its own
- * predecessor.
- */
-function hasTakenAdmin(step: ReplaceStep): boolean {
-  return step.kind === "initialising" ? step.lastResponse !== undefined : "tookAdmin" in step && step.tookAdmin;
+/** Whether a successor has become LIVE and told this epoch to drain. */
+export function isToldToDrain(epoch: Epoch, { epochs }: PeerObservation): boolean {
+  return epochs.some(({ number, drainingForMs }) => number === epoch.number && drainingForMs !== undefined);
 }
 
-/**
- * Whether a peer has started a successor of `epoch`: the next epoch's hot restart socket exists and is not one of ours.
- */
-export function hasPeerSuccessor(state: State, epoch: Epoch, seen: PeerObservation): boolean {
-  const socketIndex = (epoch.number + 1) % 3;
-  const isOwnSocket = state.envoys.thirdGenerations.some(({ epoch: { number } }) => number % 3 === socketIndex);
-  // A successor that was just spawned has not bound its socket yet.
-  const isStarting = seen.launches?.unfinished !== undefined && seen.launches.unfinished.epoch % 3 === socketIndex;
-  return !isOwnSocket && (seen.socketIndexes.includes(socketIndex) || isStarting);
+/** Whether a peer has started a successor of `epoch`. Call it only while this supervisor has started none. */
+export function hasPeerSuccessor(epoch: Epoch, seen: PeerObservation): boolean {
+  // A successor that was just spawned has not bound its sockets yet.
+  return isToldToDrain(epoch, seen) || (seen.launches?.unfinished?.epoch ?? 0) > epoch.number ||
+    seen.epochs.some(({ number, isOwn, isForeign }) => number > epoch.number && !isOwn && !isForeign);
 }

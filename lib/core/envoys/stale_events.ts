@@ -13,7 +13,7 @@ import { runningEnvoys } from "./running.ts";
 /** Returns the attempt ids that are still in use, by running Envoys or by pending requests. */
 export function activeAttemptIds(state: State): readonly number[] {
   const living = runningEnvoys(state).map(([{ attempt }]) => attempt);
-  return [...living, ...pendingRequestAttemptIds(state.phase), ...toList(state.envoys.standIn?.attempt)];
+  return [...living, ...pendingRequestAttemptIds(state.phase)];
 }
 
 /** Returns the attempt ids of pending preflights, lock requests and repairs, which have no Envoy process. */

@@ -42,10 +42,7 @@ export function terminateEnvoy(
   b.setTimer("kill", killAfterMs);
 }
 
-/**
- * Kills a child that is not LIVE yet. It has nothing to drain, and once it has attached, SIGTERM would make it
- * terminate its serving parent too (Envoy 1.38.3 to 1.40.0).
- */
+/** Kills a child that is not LIVE yet. It has nothing to drain, and may be too busy or blocked to handle SIGTERM. */
 export function killChild(b: StepBuilder, child: Child): void {
   terminateEnvoy(b, child, "child", "SIGKILL", KILL_AFTER_MS);
 }

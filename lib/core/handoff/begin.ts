@@ -4,18 +4,19 @@
  * @module
  */
 
-import type { Child, Plan } from "../model/epoch.ts";
+import type { Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Handoff } from "../model/envoys.ts";
 import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
-import { startPollingChild } from "../envoys/initialising.ts";
+import { spawnChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { mayStartNewBinaryNeedingCrashWatch } from "../probation/trial.ts";
 import { countRollbackAttempt, pendingRollback } from "../probation/judgement.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { doWatchedFilesMatchCurrentPlan, dropRequests } from "../triggers/triggers.ts";
+import { cutDrainingEpoch } from "../drain/draining.ts";
 
 /**
  * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
@@ -52,7 +53,8 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
 
 /**
  * Starts a handoff without a preflight, to a plan (binary and bootstrap) that has already served: the current plan if a
- * failed successor took the admin endpoint, or the previous plan if the current one raised the error rate.
+ * failed successor took the admin endpoint or nothing reads the UDP sockets, or the previous plan if the current one
+ * raised the error rate.
  */
 export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
   const back = pendingRollback(b.state);
@@ -96,11 +98,19 @@ function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, s
   scheduleTrafficSampleNow(b);
 }
 
-/** Spawns the successor for a plan that passed preflight. In cross-pod mode it acquires handoff.lock first. */
+/**
+ * Spawns the successor for a plan that passed preflight. Before that it terminates draining epochs, oldest first, while
+ * memory is short, and acquires handoff.lock in cross-pod mode.
+ */
 export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, predecessorResources: Inventory | undefined): void {
   const { phase } = b.state;
-  if (phase.kind !== "replacing" || phase.step.kind !== "awaiting_control_plane") return;
+  if (phase.kind !== "replacing" || !("attempt" in phase.step)) return;
   const { attempt } = phase.step;
+  const oldest = b.state.draining.findLast(({ process }) => process !== undefined);
+  if (b.state.isMemoryShort && oldest !== undefined) {
+    if (oldest.cutReason === undefined) cutDrainingEpoch(b, oldest, "memory");
+    return b.setPhase({ ...phase, step: { kind: "freeing_memory", attempt, plan, before: predecessorResources } });
+  }
   const step = {
     kind: "locking",
     attempt,
@@ -120,18 +130,7 @@ export function spawnSuccessor(
   phase: Replacing,
   { attempt, plan, before }: Extract<Replacing["step"], { kind: "locking" }>,
 ): void {
-  const child: Child = { attempt, number: phase.from.number + 1, plan, spawnedAtMs: b.nowMs };
-  const samePid = plan.binaryDigest === phase.from.plan.binaryDigest ? phase.from.pid : undefined;
-  const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) {
-    b.report({ kind: "third_generation", ends: predecessor.epoch.number, successor: child.number });
-  }
-  b.setPhase({ ...phase, step: { ...startPollingChild(b, child), before } });
-  b.addEffects({
-    kind: "spawn",
-    attempt,
-    epoch: child.number,
-    plan,
-    sameBinaryAsPid: samePid,
-  });
+  const { number } = phase.from;
+  const step = spawnChild(b, { attempt, number: number + 1, plan }, { number, process: phase.from });
+  b.setPhase({ ...phase, step: { ...step, before } });
 }

@@ -19,7 +19,6 @@ import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { beginRecoveryHandoff } from "./begin.ts";
 import { reportHangAndKillIfConfigured } from "../envoys/health.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
-import { isHotRestartSocketFreeForEpoch, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
@@ -217,8 +216,7 @@ export function scheduleAdminRecovery(b: StepBuilder): void {
   const { health } = phase;
   if (lostAdminPolicy(b, health) !== "handoff") return;
   const isFirst = health.recoveries === 0 && health.sinceMs === b.nowMs;
-  if (isFirst) stopStandInHoldingEpochSocket(b, phase.epoch.number + 1);
-  if (isFirst && isHotRestartSocketFreeForEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
+  if (isFirst) beginRecoveryHandoff(b, phase);
   else b.setTimer("recovery", backoffMs(health.recoveries));
 }
 
@@ -261,7 +259,7 @@ function applyRefusalPolicy(
     if (isRecoveryHandoff(handoff)) return;
     recordRefusal(b, handoff, reason, checked);
     // The successor took the admin endpoint, so a recovery handoff follows. Every retry would cause another one, and
-    // each handoff closes the long-lived streams.
+    // each handoff leaves an epoch draining.
     if (health.kind === "admin_lost" && lostAdminPolicy(b, health) === "handoff") return;
   }
   // Handoffs with these trigger sources are never retried. A failed push or rollback switches the binary back and

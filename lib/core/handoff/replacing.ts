@@ -7,26 +7,20 @@
 import { type Epoch, type Exit } from "../model/epoch.ts";
 import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Replacing, State } from "../model/state.ts";
+import type { Replacing } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
-import { demotePredecessorToThirdGeneration, trackDrainingPredecessor } from "../drain/draining.ts";
-import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
+import { trackDrainingEpoch } from "../drain/draining.ts";
+import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
 import { lastKnownResources, queryResourcesBeforeHandoff, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
-import {
-  continueWithoutParent,
-  inferChildLiveTimeFromParentExit,
-  onServingEpochDied,
-  type PendingCleanup,
-} from "../lifecycle/recovery.ts";
+import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
 import {
   checkParentListenersAfterSuccessorDied,
   checkServingEpochAdmin,
   failBeforeSpawn,
   finishFailedHandoffFromAdminResponse,
   killSuccessor,
-  lostAdminState,
   onSharedMemoryRepaired,
   onSuccessorReaped,
 } from "./failure.ts";
@@ -62,7 +56,7 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
     return;
   }
   if (event.kind === "timer" && event.name === "observe_peers") return pollPeersAndScheduleNextPoll(b, phase.from);
-  if (event.kind === "peers_observed" && isPreemptedByPeer(b.state, phase, event.observation)) {
+  if (event.kind === "peers_observed" && isPreemptedByPeer(phase, event.observation)) {
     return abandonHandoffForPeer(b, phase);
   }
   if (event.kind === "inventory" && event.attempt === phase.from.attempt && event.inventory !== undefined) {
@@ -83,6 +77,10 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
       return beginColdRestartDrain(b, phase, step.plan, event.connections);
     case "awaiting_control_plane":
       return handleControlPlaneWait(b, phase, step, event);
+    case "freeing_memory":
+      // Only a poll tells whether the exit of one epoch has freed enough.
+      if (event.kind === "draining_observed") lockAndSpawnSuccessor(b, step.plan, step.before);
+      return;
     case "locking":
       return handleHandoffLockStep(b, phase, step, event);
     case "initialising":
@@ -233,8 +231,8 @@ function handleHandoffLockStep(b: StepBuilder, phase: Replacing, step: StepOf<"l
 }
 
 /** Whether a peer has started a successor of the serving epoch before this supervisor spawned its own. */
-function isPreemptedByPeer(state: State, { from, step }: Replacing, seen: PeerObservation): boolean {
-  return (!isPastPreflightAndControlPlaneWait(step) || step.kind === "locking") && hasPeerSuccessor(state, from, seen);
+function isPreemptedByPeer({ from, step }: Replacing, seen: PeerObservation): boolean {
+  return (!isPastPreflightAndControlPlaneWait(step) || step.kind === "locking") && hasPeerSuccessor(from, seen);
 }
 
 /** Abandons this handoff in favour of a peer's. The peer reads the same files, so its successor applies the change. */
@@ -328,14 +326,13 @@ function handleEventWhileKillingSuccessor(
  * Makes the LIVE successor the serving epoch and starts draining its predecessor. The predecessor's loaded resources
  * are kept for comparison.
  */
-export function onSuccessorLive(
+function onSuccessorLive(
   b: StepBuilder,
   phase: Replacing,
   epoch: Epoch,
   predecessorResources: Inventory | undefined,
 ): void {
   const { handoff, from } = phase;
-  demotePredecessorToThirdGeneration(b);
   b.report({
     kind: "handoff_live",
     handoff: handoff.id,
@@ -347,33 +344,26 @@ export function onSuccessorLive(
   });
   beginCrashWatchOfNewBinary(b, handoff, from.plan, epoch.plan);
   beginErrorRateCheck(b, handoff, from, epoch);
-  trackDrainingPredecessor(b, { epoch: from, handoff, drainsSinceMs: epoch.liveAtMs, revivals: 0 }, epoch.plan);
+  trackDrainingEpoch(b, { number: from.number, process: from, handoff }, epoch);
   enterServingAtLive(b, { epoch, compare: predecessorResources, isRequested: !isRecoveryHandoff(handoff) });
 }
 
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
-    if (isQuit(b, exit) && !mayHaveBeenReplaced(b, phase, exit)) {
+    // With UDP listeners, a successor that epochd has not seen LIVE for this long may have sent Terminate.
+    const mayBeTerminated = step.kind === "initialising" &&
+      b.nowMs - step.child.spawnedAtMs >= (step.child.terminatesParentAfterMs ?? Infinity);
+    if (isQuit(b, exit) && !mayBeTerminated) {
       b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
       return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
     }
-    // The serving epoch has exited. A successor that has not attached yet may still start on its own
-    // (--skip-hot-restart-on-no-parent).
-    if (step.kind === "initialising" && step.lastResponse === undefined) {
-      return continueWithoutParent(b, phase, step, exit);
-    }
-    if (step.kind === "initialising") {
-      // The successor has attached and would abort at its next request to its parent (Envoy 1.38.3 to 1.40.0).
-      killChild(b, step.child);
-      demotePredecessorToThirdGeneration(b);
-    }
+    if (step.kind === "initialising") return continueWithoutParent(b, phase, step, exit);
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
-    const when = step.kind === "initialising" ? "while its successor started" : "before its successor was started";
     reportHandoffFailedAndRevertBinary(
       b,
       phase,
-      refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`),
+      refusal("superseded_by_crash", `epoch ${phase.from.number} died before its successor was started`),
     );
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
@@ -381,19 +371,6 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     b.report(buildEpochExitedFact(b, step.child, exit, "child"));
     onSuccessorReaped(b, phase, step, exit);
   }
-}
-
-/**
- * Whether the serving epoch's clean exit may be the regular end of a hot restart, rather than a request to quit. Such a
- * request may also have gone to the successor, which passes it on to its parent.
- */
-function mayHaveBeenReplaced(b: StepBuilder, { step, health }: Replacing, exit: Exit): boolean {
-  if (step.kind === "initialising") return inferChildLiveTimeFromParentExit(b, step, exit) !== undefined;
-  if (step.kind === "ending") {
-    return inferChildLiveTimeFromParentExit(b, { child: step.child, lastResponse: undefined }, exit) !== undefined;
-  }
-  // A successor that epochd did not start may have taken the admin endpoint.
-  return lostAdminState(health) !== undefined;
 }
 
 /** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */
@@ -405,7 +382,7 @@ function pendingSuccessorCleanup(step: Replacing["step"]): PendingCleanup | unde
 }
 
 function isPastPreflightAndControlPlaneWait(step: Replacing["step"]): boolean {
-  return step.kind !== "preflight" && step.kind !== "counting" && step.kind !== "awaiting_control_plane";
+  return !["preflight", "counting", "awaiting_control_plane", "freeing_memory"].includes(step.kind);
 }
 
 /**
@@ -441,7 +418,7 @@ function onServingProcessChecked(b: StepBuilder, phase: Replacing, vitals: Proce
   if (b.nowMs - sinceMs < b.settings.watchdogMs) {
     return b.setPhase({ ...phase, health: { kind: "silent", sinceMs, lost } });
   }
-  // Only report the hang, even with `on_hang: kill`: killing this epoch would also abort an attached successor.
+  // Only report the hang, even with `on_hang: kill`: a starting successor may still get its sockets.
   b.report({
     kind: "epoch_hung",
     epoch: phase.from.number,
@@ -450,27 +427,4 @@ function onServingProcessChecked(b: StepBuilder, phase: Replacing, vitals: Proce
     detail,
   });
   b.setPhase({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
-}
-
-/**
- * Infers from the serving epoch's clean exit that its successor is LIVE, and completes the handoff.
- *
- * This happens if epochd itself was paused for longer than the parent shutdown time and missed the LIVE response. The
- * caller then reaps the exited epoch like any predecessor.
- */
-export function inferLiveFromParentExit(b: StepBuilder, parent: number, exit: Exit): void {
-  const { phase } = b.state;
-  if (phase.kind !== "replacing" || phase.from.attempt !== parent || phase.step.kind !== "initialising") return;
-  const { child, lastResponse, before } = phase.step;
-  const liveAtMs = inferChildLiveTimeFromParentExit(b, phase.step, exit);
-  if (lastResponse === undefined || liveAtMs === undefined) return;
-  const { version, hotRestartVersion } = lastResponse.identity;
-  b.report({
-    kind: "epoch_live",
-    epoch: child.number,
-    pid: child.pid ?? 0,
-    version,
-    tookMs: liveAtMs - child.spawnedAtMs,
-  });
-  onSuccessorLive(b, phase, { ...child, liveAtMs, version, hotRestartVersion }, before);
 }

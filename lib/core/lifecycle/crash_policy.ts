@@ -10,10 +10,11 @@ import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import { verdictRollbackPlan } from "../probation/judgement.ts";
 import { rollbackPlanForNewBinary } from "../probation/trial.ts";
+import { remainingDrainingEpochs } from "../drain/draining.ts";
 
 /** The action after the serving epoch has died. `back` is the binary and bootstrap to roll back to, if any. */
 export type RecoveryDecision =
-  /** Start the same epoch number again, as the successor of the predecessor that is still draining. */
+  /** Start the same epoch number again, so that the draining epochs keep their connections. */
   | { readonly kind: "revive"; readonly back: Plan | undefined; readonly tries: number }
   | { readonly kind: "roll_back"; readonly back: Plan }
   /** Do what the `on_crash` setting says; see {@link CrashDecision}. */
@@ -24,16 +25,13 @@ export type CrashDecision =
   | { readonly kind: "restart" | "failover"; readonly crashesAtMs: readonly number[] }
   | { readonly kind: "exit" | "budget_used_up" };
 
-/** Chooses between restarting the dead epoch against its predecessor, rolling back, and applying `on_crash`. */
+/** Chooses between restarting the dead epoch next to the draining ones, rolling back, and applying `on_crash`. */
 export function decideRecovery(state: State, settings: Settings, nowMs: number, epoch: Epoch): RecoveryDecision {
   const trial = rollbackPlanForNewBinary(state, epoch);
   const back = trial?.back ?? verdictRollbackPlan(state, epoch) ?? crashRollbackPlan(state, settings, nowMs, epoch);
-  const { predecessor } = state.envoys;
-  const tries = back === undefined ? predecessor?.revivals ?? 0 : 0;
-  // Limit the attempts. An epoch that dies soon after every LIVE never terminates its predecessor, so it could be
-  // restarted forever.
-  const hasPredecessor = predecessor !== undefined && predecessor.emptying?.isEnding !== true;
-  const mayRevive = hasPredecessor && tries < REVIVAL_TRIES && trial?.afresh !== true;
+  const tries = back === undefined ? state.revivals : 0;
+  // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted for as long as the drain lasts.
+  const mayRevive = remainingDrainingEpochs(state).length > 0 && tries < REVIVAL_TRIES && trial?.afresh !== true;
   if (mayRevive) return { kind: "revive", back, tries };
   return back === undefined ? { kind: "crash" } : { kind: "roll_back", back };
 }

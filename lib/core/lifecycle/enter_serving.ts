@@ -11,17 +11,17 @@ import type { Health } from "../model/envoys.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
 import { startPollingLoadedResources } from "../envoys/inventory.ts";
-import { setStandInDeadline } from "../drain/stand_in.ts";
 import { approvedDigests, beginCrashWatchBeforeNextNode } from "../gate/gate.ts";
 import { recheckWatchedFiles } from "../triggers/triggers.ts";
 import { rollbackCandidate } from "../probation/judgement.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { isRefusalFor, saveRolledBackBootstraps } from "../probation/refused_plans.ts";
+import { hasOwnDrainingEpoch } from "../envoys/running.ts";
 
 /** The epoch that enters the `serving` phase, and what is already known about it. */
 export interface ServingEntry {
   readonly epoch: Epoch;
-  readonly rejoins?: number;
+  readonly revivals?: number;
   readonly health?: Health;
   readonly compare?: Inventory;
   /** True if a trigger requested this epoch. False for a recovery or rollback, which only restores an earlier plan. */
@@ -35,7 +35,6 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
     epoch: entry.epoch,
     health: entry.health ?? { kind: "answering" },
     compare: entry.compare,
-    rejoins: entry.rejoins,
   });
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   startPollingLoadedResources(b, entry.epoch);
@@ -52,14 +51,16 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   const { refused } = b.state;
   b.set({
     proven,
+    revivals: entry.revivals ?? 0,
     firstSnapshot: undefined,
+    stopDrainsAtMs: undefined,
     refused: refused.filter((one) => !isRefusalFor(one, plan)),
     ...(entry.isRequested ? { requestedLiveAtMs: b.nowMs } : {}),
   });
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
-  if (b.state.envoys.predecessor === undefined) delayReadinessUntilListeners(b, entry.epoch);
+  if (!hasOwnDrainingEpoch(b.state)) delayReadinessUntilListeners(b, entry.epoch);
   enterServing(b, entry);
-  setStandInDeadline(b, entry.epoch);
+  b.addEffects({ kind: "query_udp_listeners" });
   // These plans may be started again by a rollback, so their files must be kept.
   const kept = [...proven, ...[b.state.trial?.before, rollbackCandidate(b.state)].filter((plan) => plan !== undefined)];
   const digests = [...kept.map((p) => p.bootstrapDigest), ...approvedDigests(b.state)];

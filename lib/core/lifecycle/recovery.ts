@@ -1,44 +1,41 @@
 /**
  * Recovers from the death of the serving epoch by restarting it, rolling back, or exiting. "Revival" means starting the
- * same epoch number again while its predecessor is still draining.
+ * same epoch number again while older epochs are still draining.
  *
  * @module
  */
 
-import { type Child, type Epoch, type Exit, formatExit, mayBeCleanExit, type Plan } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit, type Plan } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
+import type { StartGoal } from "../model/envoys.ts";
 import type { InitialisingChild, Replacing } from "../model/state.ts";
 import {
   backoffMs,
-  KILL_AFTER_MS,
   LOCK_YIELD_MS,
   PARENTLESS_LIVE_TIMEOUT_MS,
-  RECOVERY_TRIES,
   REVIVAL_LOCK_MS,
   REVIVAL_TRIES,
 } from "../model/timing.ts";
-import { buildEpochExitedFact, terminateEnvoy } from "../envoys/termination.ts";
-import { enterServingAtLive } from "./enter_serving.ts";
+import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { rollBackColdRestart } from "./cold_restart.ts";
-import { startPollingChild } from "../envoys/initialising.ts";
+import { spawnChild } from "../envoys/initialising.ts";
 import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
 import {
-  demotePredecessorToThirdGeneration,
-  killThirdGenerations,
-  sendSigcontToPredecessor,
-  trackDrainingPredecessor,
+  cutDrainingEpoch,
+  forgetPeerEpochsFrom,
+  remainingDrainingEpochs,
+  signalDrainingEpoch,
+  trackDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { blockRolledBackPlan } from "../probation/refused_plans.ts";
-import { standInHoldsSocketName, stopStandIn } from "../drain/stand_in.ts";
 import { enterStopping, markServiceEnded } from "./shutdown.ts";
 import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
 import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
-import { formatAddress } from "../../base/address.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 import { beginErrorRateCheck, failErrorRateCheckOfDeadEpoch, timeUntilVerdictField } from "../probation/judgement.ts";
+import { hasOwnDrainingEpoch } from "../envoys/running.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
@@ -73,7 +70,6 @@ export function onServingEpochDied(
         exit,
         answer: back === undefined ? "revival" : "rollback",
       });
-      // The predecessor's connections survive this restart (Envoy 1.38.3 to 1.40.0).
       return startAfterCleanup(b, { ...goal, cause: "revival", number: epoch.number }, cleanup);
     case "roll_back":
       b.report({ kind: "serving_epoch_died", epoch: epoch.number, exit, answer: "rollback" });
@@ -94,7 +90,6 @@ export function onSuccessorDiedBeforeSeenLive(
 ): void {
   const { from, handoff } = phase;
   b.set({ retry: undefined });
-  demotePredecessorToThirdGeneration(b);
   const number = from.number + 1;
   const { id, requests, beganAtMs } = handoff;
   const isSame = plan.key === from.plan.key;
@@ -114,7 +109,7 @@ export function onSuccessorDiedBeforeSeenLive(
   failErrorRateCheckOfDeadEpoch(b, { number, plan }, exit);
   b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
   holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
-  trackDrainingPredecessor(b, { epoch: from, handoff, drainsSinceMs: sinceMs, revivals: 0 }, plan);
+  trackDrainingEpoch(b, { number: from.number, process: from, handoff, sinceMs }, { plan });
   beginEpochStart(b, {
     cause: "revival",
     number,
@@ -142,69 +137,25 @@ function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingClea
 
 /** Starts the epoch that `goal` describes, now that the failed successor has been cleaned up. */
 export function startEpochAfterSuccessorCleanup(b: StepBuilder, goal: StartGoal): void {
-  if (goal.cause !== "revival") return restartAtEpochZero(b, goal);
-  if (b.state.envoys.predecessor !== undefined) return beginEpochStart(b, goal);
-  const reason = refusal("child_died", "the predecessor exited before its successor could be restarted");
-  onStartFailed(b, goal, reason, { code: 1 });
+  if (goal.cause === "revival") beginEpochStart(b, goal);
+  else restartAtEpochZero(b, goal);
 }
 
-/**
- * Infers from a parent's exit that its child is LIVE.
- *
- * A child terminates its parent once it has been LIVE for its parent shutdown time. So if the parent exited cleanly,
- * and the child has not reported an earlier state within that time, the child is LIVE.
- *
- * @returns The latest time at which the child can have become LIVE, or undefined if the exit proves nothing.
- */
-export function inferChildLiveTimeFromParentExit(
-  b: StepBuilder,
-  { child, lastResponse }: Pick<InitialisingChild, "child" | "lastResponse">,
-  exit: Exit,
-): number | undefined {
-  const atMs = b.nowMs - (child.plan.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs);
-  return mayBeCleanExit(exit) && atMs >= (lastResponse?.sentAtMs ?? child.spawnedAtMs) ? atMs : undefined;
+/** Starts a successor with the plan of `last`, our last serving epoch, after the one that a peer started has died. */
+export function reviveOwnDrainingEpoch(b: StepBuilder, last: Epoch, gapSinceMs: number): void {
+  const goal = { number: last.number + 1, plan: last.plan, peerEpoch: undefined, gapSinceMs, tries: 0 };
+  beginEpochStart(b, { ...goal, cause: "revival" });
 }
 
-/**
- * Handles the exit of the serving epoch before its successor was seen LIVE. The successor may already be serving with
- * an unreachable admin endpoint, or may still start on its own.
- */
-export function continueWithoutParent(
-  b: StepBuilder,
-  phase: Replacing,
-  step: InitialisingChild,
-  exit: Exit,
-): void {
-  const { child } = step;
-  // The successor's admin endpoint is not at the expected address. Monitor it by its process and sockets instead.
-  if (inferChildLiveTimeFromParentExit(b, step, exit) !== undefined) {
-    const reason = `epoch ${child.number} is serving, but its admin endpoint does not respond at ${
-      formatAddress(child.plan.admin)
-    }`;
-    demotePredecessorToThirdGeneration(b);
-    reportHandoffFailedAndRevertBinary(b, phase, refusal("admin_unreachable", reason));
-    b.report(buildEpochExitedFact(b, phase.from, exit, "predecessor"), {
-      kind: "admin_lost",
-      epoch: child.number,
-      policy: "keep",
-    });
-    const { version, hotRestartVersion } = phase.from;
-    return enterServingAtLive(b, {
-      epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion },
-      // Disable recovery handoffs: a new epoch with the same bootstrap would be just as unreachable.
-      health: { kind: "admin_lost", sinceMs: b.nowMs, recoveries: RECOVERY_TRIES, unwellSinceMs: undefined },
-    });
-  }
-  b.setTimer(
-    "deadline",
-    Math.min(PARENTLESS_LIVE_TIMEOUT_MS, Math.max(0, child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs)),
-  );
-  // An older predecessor cannot be the child's parent, and received Terminate when the child started.
-  demotePredecessorToThirdGeneration(b);
+/** Lets a starting successor continue after the serving epoch has died. Its relay replies in that epoch's place. */
+export function continueWithoutParent(b: StepBuilder, phase: Replacing, step: InitialisingChild, exit: Exit): void {
+  const { number, plan, spawnedAtMs } = step.child;
+  const leftMs = Math.max(0, spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs);
+  b.setTimer("deadline", Math.min(PARENTLESS_LIVE_TIMEOUT_MS, leftMs));
   reportHandoffFailedAndRevertBinary(
     b,
     phase,
-    refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${child.number} started`),
+    refusal("superseded_by_crash", `epoch ${phase.from.number} died while epoch ${number} started`),
   );
   b.report(buildEpochExitedFact(b, phase.from, exit, "newest"), {
     kind: "serving_epoch_died",
@@ -212,14 +163,7 @@ export function continueWithoutParent(
     exit,
     answer: "revival",
   });
-  const goal: StartGoal = {
-    cause: "revival",
-    number: child.number,
-    plan: child.plan,
-    peerEpoch: undefined,
-    gapSinceMs: b.nowMs,
-    tries: 0,
-  };
+  const goal: StartGoal = { cause: "revival", number, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
   b.setPhase({ kind: "starting", goal, step });
 }
 
@@ -233,14 +177,11 @@ function blockCrashedPlanFromRestarting(
   blockRolledBackPlan(b, plan, reason, `epoch ${number} died`, rollbackPlan);
 }
 
-/**
- * Starts the epoch that `goal` describes. In cross-pod mode, a start next to a draining predecessor acquires
- * handoff.lock first.
- */
+/** Starts the epoch that `goal` describes. In cross-pod mode, a revival acquires handoff.lock first. */
 export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
   if (goal.plan === undefined) return;
   const attempt = b.allocateAttemptId();
-  if (!b.settings.crossPod || b.state.envoys.predecessor === undefined || b.state.handoffLock) {
+  if (!b.settings.crossPod || goal.cause !== "revival" || b.state.handoffLock) {
     return spawnEpoch(b, goal, attempt);
   }
   b.setPhase({ kind: "starting", goal, step: { kind: "locking", attempt, sinceMs: b.nowMs, lockedAtMs: undefined } });
@@ -249,17 +190,19 @@ export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
 
 /** Spawns the Envoy that `goal` describes and starts polling it for LIVE. */
 export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): void {
-  const { plan, number, cause } = goal;
-  const parent = b.state.envoys.predecessor;
+  const { plan, number, cause, peerEpoch } = goal;
   if (plan === undefined) return;
   // Epoch 0 recreates the shared memory segment.
   if (number === 0) b.set({ needsSegmentRepair: false });
-  const child: Child = { attempt, number, plan, spawnedAtMs: b.nowMs };
-  const pid = parent?.epoch.plan.binaryDigest === plan.binaryDigest ? parent.epoch.pid : undefined;
+  forgetPeerEpochsFrom(b, number);
+  // A draining epoch has closed its TCP listeners, but still has its UDP sockets and the chain's start time.
+  const draining = remainingDrainingEpochs(b.state).find((one) => peerEpoch === undefined || one.number === peerEpoch);
+  const parent = draining ?? (peerEpoch === undefined ? undefined : { number: peerEpoch });
+  // The child waits for its parent's replies, and nothing serves meanwhile.
+  if (draining !== undefined && peerEpoch === undefined) signalDrainingEpoch(b, draining, "SIGCONT");
   b.report({ kind: "start_began", epoch: number, cause });
-  sendSigcontToPredecessor(b);
-  b.setPhase({ kind: "starting", goal, step: startPollingChild(b, child) });
-  b.addEffects({ kind: "spawn", attempt, epoch: number, plan, sameBinaryAsPid: pid });
+  const step = spawnChild(b, { attempt, number, plan }, parent);
+  b.setPhase({ kind: "starting", goal, step });
 }
 
 /**
@@ -272,12 +215,8 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     return failTakeoverAndReturnToStandby(b, goal.takeover, reason);
   }
   const tries = goal.tries + 1;
-  if (goal.cause === "revival" && b.state.envoys.predecessor !== undefined && tries < REVIVAL_TRIES) {
-    const waitMs = backoffMs(goal.tries);
-    b.report({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
-    return waitForBackoff(b, { ...goal, tries }, waitMs);
-  }
-  if (goal.cause === "join" && tries < REVIVAL_TRIES) {
+  const mayRetry = goal.cause === "join" || (goal.cause === "revival" && b.state.draining.length > 0);
+  if (mayRetry && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
     b.report({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
     return waitForBackoff(b, { ...goal, tries }, waitMs);
@@ -321,14 +260,11 @@ function restartFailOverOrExitAfterCrash(
   startAfterCleanup(b, decision.kind === "failover" ? { ...goal, defersToOtherSlot: true } : goal, cleanup);
 }
 
-/** Terminates the older epochs and then starts epoch 0, whose hot restart socket names could collide with theirs. */
+/** Terminates our draining epochs and then starts epoch 0, which begins a new chain. */
 function restartAtEpochZero(b: StepBuilder, goal: StartGoal): void {
   const used = b.state.crashesAtMs.length;
-  // The predecessor's listeners are closed, and no successor is left to terminate it.
-  const { predecessor, thirdGenerations } = b.state.envoys;
-  if (predecessor !== undefined) terminateEnvoy(b, predecessor.epoch, "predecessor", "SIGTERM", KILL_AFTER_MS);
-  else killThirdGenerations(b);
-  if (used <= 1 && predecessor === undefined && thirdGenerations.length === 0) return beginEpochZero(b, goal);
+  for (const entry of b.state.draining) if (entry.process !== undefined) cutDrainingEpoch(b, entry, "stop");
+  if (used <= 1 && !hasOwnDrainingEpoch(b.state)) return beginEpochZero(b, goal);
   const waitMs = backoffMs(Math.max(0, used - 1));
   b.report({ kind: "restart_paused", waitMs, used, budget: b.settings.crashBudget });
   waitForBackoff(b, goal, waitMs);
@@ -336,37 +272,20 @@ function restartAtEpochZero(b: StepBuilder, goal: StartGoal): void {
 
 /** Starts epoch 0. In cross-pod mode it first checks whether a peer has started an Envoy in the meantime. */
 export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
-  if (standInHoldsSocketName(b.state, 0)) {
-    stopStandIn(b);
-    return waitForBackoff(b, goal, backoffMs(0));
-  }
   if (goal.defersToOtherSlot) {
     b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs + LOCK_YIELD_MS, gapSinceMs: goal.gapSinceMs });
   } else if (b.settings.crossPod) b.requestPhase({ kind: "join", tries: 0, restartGoal: goal });
   else beginEpochStart(b, goal);
 }
 
-/** Restarts a serving epoch that died while a peer's epoch was draining, or because that epoch exited too early. */
-export function rejoinPeerAfterCrash(
-  b: StepBuilder,
-  epoch: Epoch,
-  exit: Exit,
-  peerEpoch: PeerEpoch | undefined,
-  tries: number,
-): void {
-  b.set({ retry: undefined });
-  b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
-    kind: "serving_epoch_died",
-    epoch: epoch.number,
-    exit,
-    answer: "revival",
-  });
+/** Restarts a serving epoch that died while its predecessor, the peer's epoch `peerEpoch`, was draining. */
+export function rejoinPeerAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, peerEpoch: number, tries: number): void {
   const { number, plan } = epoch;
-  const shared = { plan, gapSinceMs: b.nowMs, tries };
-  const goal: StartGoal = peerEpoch === undefined
-    ? { ...shared, cause: "crash", number: 0, peerEpoch }
-    : { ...shared, cause: "join", number, peerEpoch };
-  b.requestPhase({ kind: "join", tries, restartGoal: goal });
+  b.set({ retry: undefined });
+  b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
+  b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: "revival" });
+  const restartGoal: StartGoal = { cause: "join", number, plan, peerEpoch, gapSinceMs: b.nowMs, tries };
+  b.requestPhase({ kind: "join", tries, restartGoal });
 }
 
 function waitForBackoff(b: StepBuilder, goal: StartGoal, waitMs: number): void {

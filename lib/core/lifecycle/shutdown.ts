@@ -1,6 +1,6 @@
 /**
- * The `stopping` phase: kills a starting child, drains the serving epoch, then terminates every Envoy. Envoys are
- * signalled newest first, because an Envoy aborts if its parent disappears.
+ * The `stopping` phase: kills a starting child, drains the serving epoch, then terminates every Envoy. Older epochs
+ * drain during the same time.
  *
  * @module
  */
@@ -9,8 +9,7 @@ import { standbyPreflightAttempt } from "../model/peer_phases.ts";
 import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Connections, Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { ExitCode, Role } from "../model/fact.ts";
-import type { Envoys } from "../model/envoys.ts";
+import type { ExitCode } from "../model/fact.ts";
 import type { Stopping } from "../model/state.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import {
@@ -21,9 +20,9 @@ import {
   STANDBY_POLL_MS,
   VERIFY_LOCK_MS,
 } from "../model/timing.ts";
-import { killThirdGenerations, untrackPredecessor } from "../drain/draining.ts";
+import { limitDrainsForStop, mustExitBeforeStop } from "../drain/draining.ts";
 import { buildEpochExitedFact, drainTimeoutMs, killChild, terminateEnvoy } from "../envoys/termination.ts";
-import { envoysToStop, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
+import { envoysToStop, hasOwnDrainingEpoch, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import {
   isAwaitingTakeover,
   pollPeersAndScheduleNextPoll,
@@ -40,8 +39,12 @@ import {
 import { refusal } from "../model/refusal.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
-/** Ends the service with an exit code. Call it only when no Envoy is running. */
+/** Ends the service with an exit code. Call it only when no Envoy is starting or serving. */
 export function markServiceEnded(b: StepBuilder, exitCode: ExitCode, reason: string): void {
+  if (hasOwnDrainingEpoch(b.state)) {
+    const step = { kind: "ending_child" } as const;
+    return enterStopping(b, { kind: "stopping", exitCode, reason, times: 0, ...NO_ENVOYS, step });
+  }
   dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   b.report({ kind: "ended", exitCode, reason });
   b.setPhase({ kind: "ended", exitCode, reason });
@@ -58,10 +61,11 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     return dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   if (phase.kind === "stopping") return onRepeatedStop(b, phase, source);
-  if (phase.kind === "handing_over") {
-    // The peer's successor terminates this epoch, so repeated signals change nothing. kubelet limits the wait.
+  if (phase.kind === "handing_over" || (phase.kind === "superseded" && hasOwnDrainingEpoch(b.state))) {
+    // Let the peer's successor finish starting, whatever the number of signals. kubelet limits the wait.
     const times = (phase.stop?.times ?? 0) + 1;
     b.report({ kind: "stop_requested", source, times });
+    if (phase.kind === "superseded") limitDrainsForStop(b, times > 1 ? 0 : b.settings.drainTimeMs);
     return b.setPhase({ ...phase, stop: { reason: `stopped by ${source}`, times } });
   }
   b.report({ kind: "stop_requested", source, times: 1 });
@@ -92,9 +96,7 @@ export function isQuit(b: StepBuilder, exit: Exit): boolean {
 
 /**
  * Stops the service with exit code 0, because someone asked Envoy itself to quit. That is not a crash, so `on_crash`
- * does not apply. Nothing is drained: an Envoy that quits also tells its parent to terminate (1.38.3 to 1.40.0).
- *
- * The caller must have ruled out that a successor's Terminate caused the exit, which also gives exit code 0.
+ * does not apply. Nothing is drained, as with a plain Envoy.
  *
  * @param remaining The starting child and the serving epoch, if they have not exited.
  */
@@ -110,7 +112,7 @@ export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "ch
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times: 0, ...remaining, step: { kind: "ending_child" } });
 }
 
-/** Enters the `stopping` phase. A starting child is killed first, since it may be attached to the serving epoch. */
+/** Enters the `stopping` phase. A starting child is killed first, so that it cannot become LIVE. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
     dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
@@ -124,18 +126,11 @@ export function enterStopping(b: StepBuilder, stopping: Stopping): void {
 function continueShutdownWithoutStartingChild(b: StepBuilder, phase: Stopping): void {
   // Only the first stop signal and a cold restart drain. A crash, a quit and a repeated signal do not.
   const shouldDrain = phase.times === 1 || phase.after !== undefined;
-  if (!shouldDrain) return terminateNextEnvoy(b, phase);
-  const last = nextToTerminate(b, phase)?.epoch;
-  if (!b.settings.crossPod || last === undefined) return beginShutdownDrain(b, phase);
+  const { newest } = phase;
+  if (!shouldDrain) return terminateAllEnvoys(b, phase);
+  if (!b.settings.crossPod || newest === undefined) return beginShutdownDrain(b, phase);
   b.setPhase({ ...phase, step: { kind: "awaiting_successor", sinceMs: b.nowMs, hasReportedWait: false } });
-  pollPeersAndScheduleNextPoll(b, last);
-}
-
-/** Returns the Envoy to terminate next, which is the one without a running successor. */
-function nextToTerminate(b: StepBuilder, phase: Stopping): { readonly epoch: Epoch; readonly role: Role } | undefined {
-  if (phase.newest !== undefined) return { epoch: phase.newest, role: "newest" };
-  const { predecessor } = b.state.envoys;
-  return predecessor && { epoch: predecessor.epoch, role: "predecessor" };
+  pollPeersAndScheduleNextPoll(b, newest);
 }
 
 function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
@@ -147,42 +142,35 @@ function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
     case "pre_drain":
     case "draining": {
       const connections = phase.step.kind === "draining" ? phase.step.last?.active : undefined;
-      const epoch = nextToTerminate(b, phase)?.epoch.number;
+      const epoch = phase.newest?.number;
       if (epoch !== undefined) b.report({ kind: "drain_ended", epoch, connections, why: "second_signal" });
-      return terminateNextEnvoy(b, again);
+      return terminateAllEnvoys(b, again);
     }
-    case "awaiting_predecessor":
+    case "awaiting_draining_epochs":
     case "awaiting_successor":
-      return terminateNextEnvoy(b, again);
+      return terminateAllEnvoys(b, again);
     case "verifying":
       return;
     case "ending_child":
       if (phase.child !== undefined) killChild(b, phase.child);
       return;
     case "terminating":
-      return killNextEnvoy(b, phase);
+      limitDrainsForStop(b, 0);
+      return killServingEpoch(b, phase);
     case "ending_orphans":
       return escalateOrphanStop(b, again, phase.step);
   }
 }
 
-function killNextEnvoy(b: StepBuilder, phase: Stopping): void {
-  const last = nextToTerminate(b, phase);
-  if (last === undefined) return killThirdGenerations(b);
-  terminateEnvoy(b, last.epoch, last.role, "SIGKILL", KILL_AFTER_MS);
+function killServingEpoch(b: StepBuilder, { newest }: Stopping): void {
+  if (newest !== undefined) terminateEnvoy(b, newest, "newest", "SIGKILL", KILL_AFTER_MS);
 }
 
 function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { newest } = phase;
-  const { predecessor } = b.state.envoys;
   if (newest === undefined) {
-    if (predecessor === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
-    // The dead successor took the predecessor's admin endpoint, so the predecessor's connections cannot be counted.
-    // Give it the full drain time.
-    b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
-    b.setTimer("drain", b.settings.drainTimeMs);
-    const epoch = predecessor.epoch.number;
-    return b.report({ kind: "drain_began", epoch, timeoutMs: b.settings.drainTimeMs, form: "without_admin" });
+    limitDrainsForStop(b, b.settings.onStop === "end" || phase.after !== undefined ? 0 : b.settings.drainTimeMs);
+    return exitOrRestartOnceEnvoysAreGone(b, phase);
   }
   const { attempt, number: epoch, plan: { admin } } = newest;
   if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
@@ -191,76 +179,61 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
     b.setTimer("pre_drain", b.settings.preDrainDelayMs);
     return b.report({ kind: "drain_began", epoch, timeoutMs: b.settings.preDrainDelayMs, form: "fail_health" });
   }
-  if (b.settings.onStop === "end" && phase.after === undefined) return terminateNextEnvoy(b, phase);
+  if (b.settings.onStop === "end" && phase.after === undefined) return terminateAllEnvoys(b, phase);
   b.setPhase({ ...phase, step: { kind: "draining", last: undefined, quietPolls: 0 } });
   b.addEffects({ kind: "drain", attempt, admin, form: "listeners" });
   const timeoutMs = drainTimeoutMs(b, newest);
   b.setTimer("drain", timeoutMs);
+  limitDrainsForStop(b, timeoutMs);
   b.setTimer("connections", CONNECTIONS_POLL_MS);
   b.report({ kind: "drain_began", epoch, timeoutMs, form: "listeners" });
 }
 
-function terminateNextEnvoy(b: StepBuilder, phase: Stopping): void {
-  const last = nextToTerminate(b, phase);
-  if (last === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
-  if (b.settings.crossPod && phase.step.kind !== "verifying") {
-    return beginFinalPeerCheck(b, phase, last.epoch);
-  }
+function terminateAllEnvoys(b: StepBuilder, phase: Stopping): void {
+  limitDrainsForStop(b, 0);
+  terminateServingEpoch(b, phase);
+}
+
+function terminateServingEpoch(b: StepBuilder, phase: Stopping): void {
+  const { newest } = phase;
+  if (newest === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
+  if (b.settings.crossPod && phase.step.kind !== "verifying") return beginFinalPeerCheck(b, phase, newest);
   b.setPhase({ ...phase, step: { kind: "terminating" } });
-  terminateEnvoy(b, last.epoch, last.role, "SIGTERM", KILL_AFTER_MS);
+  terminateEnvoy(b, newest, "newest", "SIGTERM", KILL_AFTER_MS);
 }
 
 function exitOrRestartOnceEnvoysAreGone(b: StepBuilder, phase: Stopping): void {
-  if (b.state.envoys.thirdGenerations.length === 0) {
-    if (phase.after === "stand_by") {
-      // Go on standby instead of exiting. This container starts Envoy again if the pod's other container fails to start
-      // its own.
-      return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
-    }
-    if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
-    if (mustCheckForOrphansAtShutdown(b.settings, phase)) return beginTerminatingOrphans(b, phase);
-    return markServiceEnded(b, phase.exitCode, phase.reason);
+  b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "awaiting_draining_epochs" } });
+  if (b.state.draining.some((entry) => mustExitBeforeStop(b.state, entry))) return;
+  b.set({ stopDrainsAtMs: undefined });
+  if (phase.after === "stand_by") {
+    // Go on standby instead of exiting. This container starts Envoy again if the pod's other container fails to start
+    // its own.
+    return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
   }
-  b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "terminating" } });
-  killThirdGenerations(b);
+  if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
+  if (mustCheckForOrphansAtShutdown(b.settings, phase)) return beginTerminatingOrphans(b, phase);
+  markServiceEnded(b, phase.exitCode, phase.reason);
 }
 
-/**
- * Completes a shutdown that was only waiting for third generations (draining epochs older than the predecessor) to be
- * reaped.
- */
-export function onThirdGenerationExited(b: StepBuilder): void {
+/** Completes a shutdown that was only waiting for draining epochs, if they have exited. */
+export function continueShutdownOnceDrained(b: StepBuilder): void {
   const { phase } = b.state;
-  const isAlone = phase.kind === "stopping" && phase.child === undefined && nextToTerminate(b, phase) === undefined;
-  if (isAlone && b.state.envoys.thirdGenerations.length === 0) exitOrRestartOnceEnvoysAreGone(b, phase);
+  if (phase.kind !== "stopping" || phase.step.kind !== "awaiting_draining_epochs") return;
+  exitOrRestartOnceEnvoysAreGone(b, phase);
 }
 
 function finishShutdownDrain(
   b: StepBuilder,
   phase: Stopping,
-  reason: "quiet" | "time_over",
+  why: "quiet" | "time_over",
   last: Connections | undefined,
 ): void {
-  const epoch = nextToTerminate(b, phase)?.epoch.number;
-  if (epoch === undefined) return exitOrRestartOnceEnvoysAreGone(b, phase);
-  b.report({ kind: "drain_ended", epoch, connections: last?.active, why: reason });
-  // The serving epoch must outlive its predecessor, which it terminates through the hot restart protocol.
-  if (phase.newest !== undefined && !hasNoDrainingPredecessor(b.state.envoys)) {
-    return b.setPhase({ ...phase, step: { kind: "awaiting_predecessor" } });
-  }
-  terminateNextEnvoy(b, phase);
-}
-
-function hasNoDrainingPredecessor({ peerEpoch, predecessor }: Envoys): boolean {
-  return predecessor === undefined && peerEpoch === undefined;
-}
-
-/** Continues a shutdown that was waiting for the predecessor to exit. */
-export function onPredecessorExited(b: StepBuilder, phase: Stopping): void {
-  if (phase.newest !== undefined) {
-    return phase.step.kind === "awaiting_predecessor" ? terminateNextEnvoy(b, phase) : undefined;
-  }
-  if (phase.child === undefined) exitOrRestartOnceEnvoysAreGone(b, phase);
+  const { newest, after } = phase;
+  if (newest !== undefined) b.report({ kind: "drain_ended", epoch: newest.number, connections: last?.active, why });
+  // Nothing serves during a cold restart, so it does not wait for older epochs.
+  if (after === undefined) terminateServingEpoch(b, phase);
+  else terminateAllEnvoys(b, phase);
 }
 
 /** Handles an event during a shutdown. */
@@ -275,7 +248,7 @@ export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event
     case "peers_observed":
       return onPeersObserved(b, phase, event.sentAtMs, event.observation);
     case "handoff_lock":
-      if (phase.step.kind !== "verifying" || event.attempt !== nextToTerminate(b, phase)?.epoch.attempt) return;
+      if (phase.step.kind !== "verifying" || event.attempt !== phase.newest?.attempt) return;
       b.setPhase({ ...phase, step: { kind: "verifying", lockedAtMs: b.nowMs } });
       return pollPeers(b, phase);
     case "segment_repaired":
@@ -305,7 +278,7 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   }
   if (name !== "kill") return;
   if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);
-  else if (step.kind === "terminating") killNextEnvoy(b, phase);
+  else if (step.kind === "terminating") killServingEpoch(b, phase);
 }
 
 /**
@@ -314,22 +287,16 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
  */
 function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
-  const last = nextToTerminate(b, phase)?.epoch;
-  if (last === undefined || child !== undefined || step.kind === "terminating") return;
-  if (hasPeerSuccessor(b.state, last, seen)) {
-    const hasClosedListeners = newest === undefined || step.kind !== "awaiting_successor";
+  if (newest === undefined || child !== undefined || step.kind === "terminating") return;
+  if (hasPeerSuccessor(newest, seen)) {
     abandonColdRestart(b, phase, "superseded");
     const stop = phase.after === undefined ? { reason, times } : undefined;
-    // Without a serving epoch, the peer's Envoy is the successor of our draining predecessor.
-    const drained = newest === undefined ? untrackPredecessor(b) : undefined;
-    return b.requestPhase({ kind: "hand_over", epoch: last, drained, stop, hasClosedListeners });
+    const hasClosedListeners = step.kind !== "awaiting_successor";
+    return b.requestPhase({ kind: "hand_over", epoch: newest, stop, hasClosedListeners });
   }
   if (step.kind === "verifying") {
-    if (step.lockedAtMs !== undefined && sentAtMs >= step.lockedAtMs) terminateNextEnvoy(b, phase);
+    if (step.lockedAtMs !== undefined && sentAtMs >= step.lockedAtMs) terminateServingEpoch(b, phase);
     return;
-  }
-  if (step.kind === "awaiting_predecessor" && hasNoDrainingPredecessor(b.state.envoys)) {
-    return terminateNextEnvoy(b, phase);
   }
   if (step.kind !== "awaiting_successor" || sentAtMs < step.sinceMs) return;
   const timeoutMs = successorWaitTimeoutMs(b);
@@ -341,7 +308,7 @@ function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen
   if (seen.handoffUnderWay !== true && mayCome) return b.setTimer("observe_peers", STANDBY_POLL_MS);
   if (seen.handoffUnderWay !== true || waitedMs >= timeoutMs) return beginShutdownDrain(b, phase);
   if (step.hasReportedWait) return;
-  b.report({ kind: "successor_awaited", epoch: last.number, timeoutMs });
+  b.report({ kind: "successor_awaited", epoch: newest.number, timeoutMs });
   b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
 }
 
@@ -354,9 +321,8 @@ function beginFinalPeerCheck(b: StepBuilder, phase: Stopping, { attempt }: Epoch
   b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: VERIFY_LOCK_MS });
 }
 
-function pollPeers(b: StepBuilder, phase: Stopping): void {
-  const last = nextToTerminate(b, phase)?.epoch;
-  if (b.settings.crossPod && last !== undefined) pollPeersAndScheduleNextPoll(b, last);
+function pollPeers(b: StepBuilder, { newest }: Stopping): void {
+  if (b.settings.crossPod && newest !== undefined) pollPeersAndScheduleNextPoll(b, newest);
 }
 
 /** Continues as an ordinary shutdown after the peer's successor that it waited for has disappeared. */
@@ -398,8 +364,5 @@ function onChildExited(b: StepBuilder, phase: Stopping, attempt: number, exit: E
   if (phase.after !== undefined && phase.step.kind !== "terminating" && isQuit(b, exit)) return stopAfterEnvoyQuit(b);
   const rest = { ...phase, newest: undefined };
   b.setPhase(rest);
-  // Wait for the child that is being killed: it may still be attached to the predecessor.
-  if (phase.child !== undefined) return;
-  // The predecessor has no successor left, so epochd must terminate it and can do so safely.
-  terminateNextEnvoy(b, rest);
+  if (phase.child === undefined) continueShutdownWithoutStartingChild(b, rest);
 }

@@ -5,13 +5,13 @@
  * @module
  */
 
-import { type Child, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
+import { type Exit, formatExit } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { Phase } from "../model/state.ts";
-import { backoffMs, KILL_AFTER_MS, REVIVAL_LOCK_MS } from "../model/timing.ts";
-import { buildEpochExitedFact, killChild, reportSegmentRepair, terminateEnvoy } from "../envoys/termination.ts";
+import { backoffMs, REVIVAL_LOCK_MS } from "../model/timing.ts";
+import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "./enter_serving.ts";
 import {
   beginEpochStart,
@@ -22,13 +22,10 @@ import {
 } from "./recovery.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
-import { trackPeerEpoch } from "../drain/peer_epoch.ts";
-import { killThirdGenerations, trackDrainingPredecessor, untrackPredecessor } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { isHotRestartSocketFreeForEpoch, startStandIn, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
-import { reportTakeoverLive } from "../coordination/takeover.ts";
-import { hasPeerSuccessor } from "../envoys/running.ts";
+import { onPeerSucceeded } from "../coordination/takeover.ts";
+import { acceptingEpochs, hasOwnDrainingEpoch } from "../envoys/running.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;
@@ -108,10 +105,7 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
   }
 }
 
-/**
- * Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because only the holder may start a
- * successor of the draining predecessor. The lock is unnecessary once the predecessor has exited.
- */
+/** Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because a peer may be doing the same. */
 function handleHandoffLockStep(
   b: StepBuilder,
   phase: Starting,
@@ -124,20 +118,15 @@ function handleHandoffLockStep(
     return b.addEffects({ kind: "observe_peers", probeLock: false });
   }
   if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.sentAtMs < step.lockedAtMs) return;
-  const { predecessor } = b.state.envoys;
-  if (predecessor === undefined) return startEpochAfterSuccessorCleanup(b, goal);
-  const { epoch } = predecessor;
-  if (hasPeerSuccessor(b.state, epoch, event.observation)) {
-    return b.requestPhase({
-      kind: "hand_over",
-      epoch,
-      drained: untrackPredecessor(b),
-      stop: undefined,
-      hasClosedListeners: true,
-    });
+  const { observation } = event;
+  if (acceptingEpochs(observation).length > 0 || observation.launches?.unfinished !== undefined) {
+    const epoch = b.state.draining.find(({ process }) => process !== undefined)?.process;
+    return b.requestPhase(epoch === undefined ? { kind: "join", tries: goal.tries } : { kind: "supersede", epoch });
   }
   const mayWait = b.nowMs - step.sinceMs < b.settings.liveTimeoutMs;
-  if (b.state.handoffLock || !mayWait) return spawnEpoch(b, goal, step.attempt);
+  // A peer may have left epochs with higher numbers.
+  const number = Math.max(goal.number, (observation.epochs[0]?.number ?? 0) + 1);
+  if (b.state.handoffLock || !mayWait) return spawnEpoch(b, { ...goal, number }, step.attempt);
   b.setPhase({ ...phase, step: { ...step, lockedAtMs: undefined } });
   b.addEffects({ kind: "take_handoff_lock", attempt: step.attempt, waitMs: REVIVAL_LOCK_MS });
 }
@@ -154,23 +143,17 @@ function handleEventWhileEnvoyInitialises(
     case "nothing":
       return;
     case "going":
-      b.setPhase({ ...phase, step: outcome.seen });
-      if (step.lastResponse === undefined && outcome.seen.lastResponse !== undefined) {
-        ensureStandInForDeadParent(b, goal, outcome.seen.child);
-      }
-      return;
+      return b.setPhase({ ...phase, step: outcome.seen });
     case "live":
-      ensureStandInForDeadParent(b, goal, outcome.epoch);
       if (goal.gapSinceMs !== undefined) {
         b.report({ kind: "service_gap", epoch: outcome.epoch.number, refusedMs: b.nowMs - goal.gapSinceMs });
       }
       if (goal.drained !== undefined) reportColdRestartLive(b, goal.drained, outcome.epoch.number);
-      restartDrainDeadline(b, outcome.epoch, goal.tries + 1);
-      trackPeerEpoch(b, reportTakeoverLive(b, goal, outcome.epoch), outcome.epoch);
+      onPeerSucceeded(b, goal, outcome.epoch);
       return enterServingAtLive(b, {
         epoch: outcome.epoch,
         isRequested: goal.cause === "drained" || goal.takeover !== undefined,
-        rejoins: goal.peerEpoch === undefined ? undefined : goal.tries,
+        revivals: goal.cause === "revival" ? goal.tries + 1 : goal.cause === "join" ? goal.tries : undefined,
       });
     case "not_spawned":
       if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
@@ -179,21 +162,6 @@ function handleEventWhileEnvoyInitialises(
       b.setPhase({ ...phase, step: { kind: "ending", child: step.child, refusal: outcome.refusal } });
       return killChild(b, step.child);
   }
-}
-
-/**
- * Starts a stand-in process that responds on a dead parent's hot restart socket. The child may have attached to that
- * parent and would abort without a response.
- */
-function ensureStandInForDeadParent(b: StepBuilder, { cause, number }: StartGoal, child: Child | Epoch): void {
-  const { predecessor, standIn: now } = b.state.envoys;
-  if (cause === "revival" && predecessor === undefined && now === undefined) startStandIn(b, number - 1, child);
-}
-
-/** Restarts the predecessor's drain deadline from the parent shutdown time of its new successor. */
-function restartDrainDeadline(b: StepBuilder, { plan }: Epoch, revivals: number): void {
-  const { predecessor } = b.state.envoys;
-  if (predecessor !== undefined) trackDrainingPredecessor(b, { ...predecessor, revivals }, plan);
 }
 
 function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
@@ -245,34 +213,12 @@ function handleDiagnosticPreflightResult(
   }
 }
 
-/**
- * Skips the backoff of the first restart after a crash, if it only waited for the hot restart socket that epoch 0
- * needs. The stand-in process for a dead Envoy was holding that socket.
- */
-function skipRestartBackoffIfPossible(b: StepBuilder, goal: StartGoal): void {
-  const startsAtEpochZero = goal.cause === "crash" || goal.cause === "drained";
-  if (!startsAtEpochZero || b.state.crashesAtMs.length > 1 || b.state.envoys.predecessor !== undefined) return;
-  stopStandInHoldingEpochSocket(b, 0);
-  if (!isHotRestartSocketFreeForEpoch(b.state, 0)) return;
-  beginEpochZero(b, goal);
-}
-
 /** Handles an event during the backoff between two start attempts. */
 export function handleRestartBackoff(b: StepBuilder, phase: Pausing, event: Event): void {
   const { goal } = phase;
-  const { predecessor } = b.state.envoys;
-  if (event.kind === "stand_in_ended") return skipRestartBackoffIfPossible(b, goal);
-  if (event.kind !== "timer") return;
-  if (event.name === "kill" && predecessor !== undefined && goal.cause === "crash") {
-    return terminateEnvoy(b, predecessor.epoch, "predecessor", "SIGKILL", KILL_AFTER_MS);
-  }
-  if (event.name !== "backoff") return;
+  if (event.kind !== "timer" || event.name !== "backoff") return;
   if (goal.cause === "join") return b.requestPhase({ kind: "join", tries: goal.tries });
-  if (goal.cause === "revival") return startEpochAfterSuccessorCleanup(b, goal);
-  if (predecessor === undefined) {
-    stopStandInHoldingEpochSocket(b, 0);
-    if (isHotRestartSocketFreeForEpoch(b.state, 0)) return beginEpochZero(b, goal);
-    killThirdGenerations(b);
-  }
-  b.setTimer("backoff", backoffMs(0));
+  if (goal.cause === "revival") return beginEpochStart(b, goal);
+  if (hasOwnDrainingEpoch(b.state)) b.setTimer("backoff", backoffMs(0));
+  else beginEpochZero(b, goal);
 }

@@ -48,6 +48,9 @@ export type Effect =
     readonly attempt: number;
     readonly epoch: number;
     readonly plan: Plan;
+    /** The epoch whose sockets the new one inherits, if there is one. */
+    readonly parent?: number;
+    readonly terminatesParentAfterMs?: number;
     /** A running Envoy with the same binary. Its /proc/PID/exe still works if the file has been replaced. */
     readonly sameBinaryAsPid?: number;
   }
@@ -66,17 +69,12 @@ export type Effect =
     /** Set before a handoff: also list the subscriptions that a `stats_matcher` hides, which is slow. */
     readonly isThorough?: true;
   }
-  /** Query a predecessor's remaining connections, from its sockets and from its successor's statistics. */
-  | {
-    readonly kind: "query_remaining_connections";
-    readonly attempt: number;
-    readonly admin: AdminAddress;
-    /** The successor's attempt id. Absent if a peer started the successor. */
-    readonly successor?: number;
-    readonly successorAdmin: AdminAddress;
-    /** True once the predecessor is known to have closed its listeners, which it never reopens. */
-    readonly hasClosedListeners: boolean;
-  }
+  /** Signal a draining epoch that this supervisor did not start, through its relay. */
+  | { readonly kind: "signal_peer_epoch"; readonly epoch: number; readonly signal: ChildSignal }
+  /** List the running epochs, and collect the statistics of those that are draining. */
+  | { readonly kind: "query_draining" }
+  /** Ask the newest Envoy whether it has UDP listeners. Every preflight does this too. */
+  | { readonly kind: "query_udp_listeners" }
   /** Query an epoch's request and error counters. */
   | ({ readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
   | { readonly kind: "query_connections"; readonly attempt: number; readonly admin: AdminAddress }
@@ -100,27 +98,6 @@ export type Effect =
    */
   | { readonly kind: "repair_segment"; readonly attempt: number }
   /**
-   * Start a stand-in process that responds on the hot restart socket of the dead `epoch` to its successor, until that
-   * successor sends Terminate.
-   */
-  | {
-    readonly kind: "stand_in";
-    readonly attempt: number;
-    readonly epoch: number;
-    readonly timeoutMs: number;
-    /**
-     * Set if the stand-in process for a dead parent Envoy is started just in case. It need not outlive this supervisor,
-     * since the next one starts its own.
-     */
-    readonly isPrecaution?: true;
-    /**
-     * Set if `epoch` is still running. The stand-in process reports when it is ready, and takes over the epoch's hot
-     * restart socket when the epoch exits.
-     */
-    readonly awaits?: true;
-  }
-  | { readonly kind: "end_stand_in"; readonly attempt: number }
-  /**
    * Acquire handoff.lock, which allows one starting Envoy at a time on a base id across supervisors. Times out after
    * `waitMs`.
    */
@@ -134,8 +111,8 @@ export type Effect =
   | ({ readonly kind: "publish" } & Published)
   /** Signal an Envoy whose supervisor has died. With `unlessLive`, only if it is still initialising. */
   | { readonly kind: "signal_orphan"; readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean }
-  /** Override these settings with the values of the peer being joined. Without values, clear the overrides. */
-  | { readonly kind: "adopt"; readonly concurrency?: number; readonly parentShutdownTimeMs?: number }
+  /** Use the concurrency of the peer being joined. Without a value, use the configured one again. */
+  | { readonly kind: "adopt"; readonly concurrency?: number }
   | { readonly kind: "write_marker"; readonly epoch: number }
   | { readonly kind: "remove_marker" }
   /** Delete all bootstrap snapshots except those with these digests. */

@@ -32,7 +32,7 @@ export interface Plan {
    */
   readonly proof?: string;
   /**
-   * The drain and parent shutdown times that are passed to this Envoy as flags. Changed settings apply only to later
+   * The drain time of this Envoy, and the time that its predecessor may drain. Changed settings apply only to later
    * epochs.
    */
   readonly drainTimeMs?: number;
@@ -51,7 +51,7 @@ export interface Exit {
   readonly why?: string;
 }
 
-/** Whether the exit code is 0. Envoy exits so after /quitquitquit, SIGTERM, SIGINT or its successor's Terminate. */
+/** Whether the exit code is 0. Envoy exits so after /quitquitquit, SIGTERM, SIGINT or a Terminate request. */
 export function isCleanExit({ code, signal }: Exit): boolean {
   return code === 0 && signal === undefined;
 }
@@ -74,6 +74,8 @@ export interface Child {
   readonly number: number;
   readonly plan: Plan;
   readonly spawnedAtMs: number;
+  /** How long after LIVE it sends Terminate: its --parent-shutdown-time-s. Absent for epoch 0. */
+  readonly terminatesParentAfterMs?: number;
   /** Absent until the spawn has completed. */
   readonly pid?: number;
 }
@@ -90,6 +92,12 @@ export interface Epoch extends Child {
 /** Extracts `1.40.0` from `<sha>/1.40.0/Clean/RELEASE/BoringSSL`. Returns text in any other format unchanged. */
 export function extractEnvoyReleaseNumber(text: string): string {
   return text.split("/")[1] ?? text;
+}
+
+/** Whether a version, in either form that {@link extractEnvoyReleaseNumber} takes, is this release or a later one. */
+export function isEnvoyAtLeast(version: string, major: number, minor: number): boolean {
+  const [ownMajor = 0, ownMinor = 0] = extractEnvoyReleaseNumber(version).split(".").map(Number);
+  return ownMajor > major || (ownMajor === major && ownMinor >= minor);
 }
 
 /** The fields of a /server_info response that identify an Envoy. */

@@ -10,6 +10,7 @@ import type { Refusal, RefusedBootstrap } from "./refusal.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { TrafficCounters } from "./traffic.ts";
 import type { Subscription } from "./xds.ts";
+import type { ObservedEpoch } from "./draining.ts";
 
 /**
  * What requested a new epoch.
@@ -49,6 +50,8 @@ export interface Trigger {
    * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
    */
   readonly drained?: boolean;
+  /** Set if it restores an earlier configuration. It then does not wait for draining epochs. */
+  readonly isConfigRollback?: boolean;
   /** Make this container (slot) of the pod serve instead of the other one. */
   readonly takeover?: boolean;
   /** Wait for the approval of the fleet's gate, if there is one. */
@@ -106,20 +109,6 @@ export interface Connections {
   readonly hasJustClosedOne?: true;
 }
 
-/** The listeners and connections that a draining Envoy still has. */
-export interface RemainingConnections {
-  /** True if the draining Envoy still has a listening TCP socket or a UDP listener. */
-  readonly listens: boolean;
-  /** The number of accepted sockets that are still open, according to the kernel. */
-  readonly sockets: number;
-  /** The active connections that the draining Envoy reported at its successor's last stats flush. Absent if hidden. */
-  readonly connections?: number;
-  /** A counter that increases with each stats flush of the successor. Absent if `connections` is. */
-  readonly flush?: number;
-  /** Set if the draining Envoy has had no clients since before its successor started. */
-  readonly isIdle?: true;
-}
-
 /** The names of all timers. There is one timer for each name, so setting it again restarts it. */
 export const TIMER_NAMES = [
   "admin_poll",
@@ -131,23 +120,19 @@ export const TIMER_NAMES = [
   "debounce",
   "debounce_max",
   "drain",
+  "drain_poll",
   "gate",
   "heartbeat",
-  "held",
   "inventory",
   "jitter",
   "kill",
   "marker",
-  "min_gap",
   "observe_peers",
   "poll",
   "pre_drain",
-  "predecessor",
   "proving",
   "recovery",
   "retry",
-  "stand_in",
-  "third_generation",
   "traffic",
   "trial",
   "watchdog",
@@ -197,8 +182,8 @@ export type EventData =
   | { readonly kind: "settings" }
   | { readonly kind: "stop"; readonly source: string }
   | { readonly kind: "reopen_logs" }
-  /** An operator asked to terminate the draining epoch now. */
-  | { readonly kind: "finish_drain" }
+  /** An operator asked to terminate a draining epoch now. */
+  | { readonly kind: "terminate_requested"; readonly epoch: number }
   | {
     readonly kind: "preflight_passed";
     readonly attempt: number;
@@ -251,16 +236,20 @@ export type EventData =
     readonly attempt: number;
     readonly sentAtMs: number;
     readonly traffic: TrafficCounters | undefined;
+    /** False if a later stats flush may still add counters of an older epoch to this Envoy's. */
+    readonly isAlone: boolean;
   }
-  /** A predecessor's remaining connections, or undefined if they cannot be determined. */
-  | { readonly kind: "held"; readonly attempt: number; readonly held: RemainingConnections | undefined }
+  | {
+    readonly kind: "draining_observed";
+    readonly sentAtMs: number;
+    readonly epochs: readonly ObservedEpoch[];
+    /** True if the memory limit of this supervisor's cgroup leaves no room for another Envoy. */
+    readonly isMemoryShort: boolean;
+  }
+  | { readonly kind: "udp_listeners"; readonly isPresent: boolean }
   | ({ readonly kind: "vitals"; readonly attempt: number } & ProcessCheckResult)
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
-  /** The stand-in process is ready to take over a draining Envoy's hot restart socket as soon as that Envoy exits. */
-  | { readonly kind: "stand_in_ready"; readonly attempt: number }
-  | { readonly kind: "stand_in_began"; readonly attempt: number; readonly pid: number }
-  | { readonly kind: "stand_in_ended"; readonly attempt: number; readonly end: StandInEnd }
   | { readonly kind: "marker"; readonly problem: string | undefined }
   | { readonly kind: "binary_not_kept"; readonly attempt: number; readonly problem: string }
   | { readonly kind: "links_written" }
@@ -280,16 +269,6 @@ export interface ProcessCheckResult {
    */
   readonly listens?: { readonly admin: boolean; readonly traffic: boolean };
 }
-
-/**
- * Why the stand-in process, which responds in place of an exited parent Envoy, has exited. `terminated`: the successor
- * sent Terminate. `failed`: it could not start, or it crashed.
- */
-export type StandInEnd =
-  | { readonly kind: "terminated" }
-  | { readonly kind: "bound_over" }
-  | { readonly kind: "name_taken"; readonly problem: string }
-  | { readonly kind: "failed"; readonly problem: string };
 
 /** The result of clearing the INITIALIZING flag in shared memory. `clean` means that the flag was not set. */
 export type RepairOutcome =

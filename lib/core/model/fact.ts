@@ -9,6 +9,7 @@ import type { Exit } from "./epoch.ts";
 import type { TriggerSource, ValidationShortcut, WatchedFile, WatchMode } from "./event.ts";
 import type { PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
+import type { CutReason } from "./draining.ts";
 
 /** An Envoy's role. A `child` is not LIVE yet, the `newest` epoch is serving, and a `predecessor` is draining. */
 export type Role = "child" | "newest" | "predecessor";
@@ -24,7 +25,7 @@ export type Fact =
   }
   | {
     readonly kind: "trigger_deferred";
-    readonly reason: "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
+    readonly reason: "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
     readonly waitMs?: number;
   }
   /** The gate did not approve: another node holds the lock, or the rollout has not reached this node. */
@@ -161,8 +162,8 @@ export type Fact =
     readonly lacks: readonly string[];
   }
   /**
-   * The result of comparing a new epoch's error rates with its predecessor's. `backInMs` is the longest wait until the
-   * rollback starts.
+   * The result of comparing a new epoch's error rates with its predecessor's. `isRolledBack` is set if a rollback
+   * follows.
    */
   | {
     readonly kind: "epoch_judged";
@@ -171,7 +172,7 @@ export type Fact =
     readonly requests: readonly string[];
     readonly outcome: "good" | "bad" | "none";
     readonly why: string;
-    readonly backInMs?: number;
+    readonly isRolledBack?: true;
   }
   /** The epoch after the rollback has as many errors, so the rolled-back bootstrap may be tried again. */
   | { readonly kind: "verdict_withdrawn"; readonly epoch: number; readonly handoff: number; readonly why: string }
@@ -198,36 +199,23 @@ export type Fact =
     readonly policy: "report" | "kill";
     readonly detail: string;
   }
-  | { readonly kind: "predecessor_overdue"; readonly epoch: number; readonly timeoutMs: number }
-  /**
-   * The predecessor is terminated early, because it has no connections and a stand-in process is ready to respond in
-   * its place.
-   */
-  | { readonly kind: "predecessor_empty"; readonly epoch: number; readonly drainedMs: number }
-  /** The predecessor is terminated on request, which closes its remaining connections. */
-  | { readonly kind: "drain_finished"; readonly epoch: number; readonly drainedMs: number }
-  /**
-   * The predecessor has no connections but drains for the full time, because the stand-in process that would respond in
-   * its place could not be started.
-   */
-  | { readonly kind: "predecessor_kept"; readonly epoch: number; readonly problem: string }
-  /**
-   * A stand-in process responds on the hot restart socket of an epoch that died while draining, which keeps that
-   * epoch's successor from aborting.
-   */
-  | { readonly kind: "stand_in_began"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
+  /** A draining epoch is terminated because no client would notice. Its idle HTTP connections are closed. */
   | {
-    readonly kind: "stand_in_ended";
+    readonly kind: "predecessor_empty";
     readonly epoch: number;
-    readonly why: "terminated" | "bound_over" | "not_needed";
-    readonly stoodMs: number;
+    readonly drainedMs: number;
+    readonly idleConnections: number;
   }
-  /**
-   * The stand-in process for a dead parent Envoy failed. `waitMs` is the backoff until the next attempt. It is absent
-   * after the last attempt.
-   */
-  | { readonly kind: "stand_in_failed"; readonly epoch: number; readonly problem: string; readonly waitMs?: number }
-  | { readonly kind: "third_generation"; readonly ends: number; readonly successor: number }
+  /** A draining epoch is terminated before it is empty. `connections` is undefined if it did not report them. */
+  | {
+    readonly kind: "drain_cut";
+    readonly epoch: number;
+    readonly why: CutReason;
+    readonly connections: number | undefined;
+    readonly drainedMs: number;
+  }
+  /** The successor did not take this many more of the UDP packets that the draining `epoch` forwarded. */
+  | { readonly kind: "udp_packets_dropped"; readonly epoch: number; readonly packets: number }
   | {
     readonly kind: "serving_epoch_died";
     readonly epoch: number;
@@ -242,7 +230,7 @@ export type Fact =
     readonly kind: "drain_began";
     readonly epoch: number;
     readonly timeoutMs: number;
-    readonly form: "fail_health" | "listeners" | "without_admin";
+    readonly form: "fail_health" | "listeners";
   }
   | { readonly kind: "drain_request_failed"; readonly epoch: number; readonly detail: string }
   | {
@@ -258,9 +246,8 @@ export type Fact =
   | { readonly kind: "handoff_lock_awaited"; readonly waitedMs: number }
   | {
     readonly kind: "predecessor_search_began";
-    readonly socketIndexes: readonly number[];
+    readonly epochs: readonly number[];
     readonly timeoutMs: number;
-    readonly why: string;
   }
   | {
     readonly kind: "predecessor_found";
@@ -271,7 +258,6 @@ export type Fact =
   | {
     readonly kind: "settings_adopted";
     readonly concurrency: number;
-    readonly parentShutdownTimeMs: number;
     readonly pod: string;
   }
   /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
@@ -284,9 +270,6 @@ export type Fact =
     readonly why: "not_live" | "stop";
   }
   | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
-  /** The peer's draining epoch crashed or was killed before our epoch sent it Terminate. */
-  | { readonly kind: "peer_lost"; readonly epoch: number; readonly drainedMs: number }
-  | { readonly kind: "peer_overdue"; readonly epoch: number; readonly timeoutMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
   | { readonly kind: "successor_awaited"; readonly epoch: number; readonly timeoutMs: number }
   | { readonly kind: "successor_vanished"; readonly epoch: number; readonly wasLive: boolean }
@@ -319,7 +302,7 @@ export type Fact =
 export type ExitCode = 0 | 1 | 3 | 4;
 
 /**
- * Why an epoch starts outside a handoff. `revival` restarts a dead epoch against its draining predecessor, `join`
+ * Why an epoch starts outside a handoff. `revival` restarts a dead epoch while older ones drain, `join`
  * succeeds a peer's epoch, and `drained` is a {@link ColdRestart}.
  */
 export type StartCause = "first" | "crash" | "revival" | "join" | "drained";

@@ -7,6 +7,7 @@
 import type { AdminAddress, Identity } from "./epoch.ts";
 import type { Traffic } from "./traffic.ts";
 import type { RejectionRecord } from "./xds.ts";
+import type { ObservedEpoch } from "./draining.ts";
 
 /** One of the two containers of a pod that can run Envoy. */
 export type PodSlot = "a" | "b";
@@ -33,15 +34,12 @@ export interface OwnerSlot {
 /** The content of owner.json, in which the serving supervisor describes itself to its peers. */
 export interface Owner {
   readonly epoch: number;
-  /** True if the supervisor is Ready: its epoch is serving and no peer's epoch is still draining. */
+  /** True if the supervisor is Ready: its epoch is serving and no older pod is still draining. */
   readonly ready: boolean;
   readonly admin: AdminAddress;
   readonly baseId: number;
   readonly concurrency: number;
   readonly drainTimeMs: number;
-  readonly parentShutdownTimeMs: number;
-  /** The pod's termination grace period, or 0 if it is unknown. */
-  readonly gracePeriodMs: number;
   readonly uid: number;
   /**
    * The value of /proc/sys/kernel/random/boot_id. A file from an earlier boot describes processes that no longer exist.
@@ -50,18 +48,6 @@ export interface Owner {
   /** A random id of the supervisor process. Pids are not unique across PID namespaces. */
   readonly instance: string;
   readonly pod: string;
-  /**
-   * The peer's draining epoch in whose place our stand-in process is ready to respond. The peer may terminate that
-   * epoch early.
-   */
-  readonly standsInFor?: number;
-  /** True if the epoch in `standsInFor` should be terminated now, even if it has connections. */
-  readonly endsNow?: boolean;
-  /**
-   * True once this epoch has been LIVE for its parent shutdown time plus a margin. An earlier epoch that is still
-   * running then is hung.
-   */
-  readonly isPredecessorOverdue?: boolean;
   /** The pods that this one has taken over from, newest first. If one of them restarts, it does not take over again. */
   readonly succeeds?: readonly string[];
   readonly version: string;
@@ -82,9 +68,6 @@ export type Published = Pick<
   | "admin"
   | "envoyVersion"
   | "proof"
-  | "standsInFor"
-  | "endsNow"
-  | "isPredecessorOverdue"
   | "xds"
   | "slot"
 >;
@@ -116,8 +99,8 @@ export interface PeerObservation {
   readonly hasSucceededUs?: true;
   /** True if owner.json was written since the machine booted. Absent without owner.json. */
   readonly sameBoot?: boolean;
-  /** The socket indexes (epoch modulo 3) whose hot restart parent socket is bound. Each proves a running Envoy. */
-  readonly socketIndexes: readonly number[];
+  /** The running Envoys of all supervisors, newest first. */
+  readonly epochs: readonly ObservedEpoch[];
   /** The /server_info response, if an admin endpoint responded. */
   readonly identity?: Pick<Identity, "epoch" | "state" | "hotRestartVersion" | "concurrency">;
   /** True if another supervisor holds handoff.lock, which means that it is starting an Envoy. */
@@ -155,7 +138,7 @@ export interface Orphan {
 export interface Launches {
   readonly unfinished?: StartingEnvoy;
   /**
-   * The orphans, newest first. Empty if a running supervisor has any Envoy on this base id, since it then handles them.
+   * The orphans, newest first. Empty if a running supervisor has an Envoy that is not draining, since it handles them.
    */
   readonly orphans: readonly Orphan[];
 }

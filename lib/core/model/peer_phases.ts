@@ -8,7 +8,7 @@
 import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
 import type { PeerObservation, PodSlot } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
-import type { Emptying, Predecessor, StartGoal, Takeover } from "./envoys.ts";
+import type { StartGoal, Takeover } from "./envoys.ts";
 import type { RejectionRecord } from "./xds.ts";
 
 /** The phase before a cross-pod start, in which the supervisor looks for a peer's epoch to succeed. */
@@ -18,8 +18,8 @@ export interface Joining {
   readonly sinceMs: number;
   readonly tries: number;
   readonly hasReportedWait: boolean;
-  /** The socket index of the newest Envoy, while waiting for a peer's handoff to finish. */
-  readonly newestSocketIndex: number | undefined;
+  /** The number of the newest Envoy, while waiting for a peer's handoff to finish. */
+  readonly newestEpoch: number | undefined;
   /** The epoch to start if no Envoy is running, or only the peer's epoch that this supervisor joined before. */
   readonly restartGoal: StartGoal | undefined;
   /** The worker count (--concurrency) that was copied from the peer's Envoy before the preflight. */
@@ -57,48 +57,41 @@ export interface Joining {
     | { readonly kind: "standing_back" };
 }
 
-/** The phase in which a peer's Envoy has attached as the successor of our epoch and will terminate it. */
+/** A requested shutdown, which is completed once the peer has taken over and our epochs have drained. */
+export interface PendingStop {
+  readonly reason: string;
+  readonly times: number;
+}
+
+/** The phase in which a peer's Envoy is starting as the successor of our epoch. */
 export interface HandingOver {
   readonly kind: "handing_over";
   readonly epoch: Epoch;
-  /**
-   * Set if the epoch was already draining for a successor of ours that died. That handoff is done when the epoch exits.
-   */
-  readonly drained: Predecessor | undefined;
-  /** A requested shutdown, which is completed once the successor has terminated the epoch. */
-  readonly stop: { readonly reason: string; readonly times: number } | undefined;
-  readonly sinceMs: number;
-  /** When the successor's hot restart socket appeared. */
-  readonly presentSinceMs: number | undefined;
-  /** True if the current successor is LIVE. */
-  readonly successorLive: boolean;
-  /** True if our epoch's listeners are closed or closing, because a successor was LIVE or a drain had begun. */
+  readonly stop: PendingStop | undefined;
+  /** True if the drain of a shutdown or a cold restart had already begun. */
   readonly hasClosedListeners: boolean;
-  /** When our epoch was first seen without a listening socket for traffic. */
-  readonly closedSinceMs: number | undefined;
   readonly vanishedSinceMs: number | undefined;
   /** True if our epoch still responded at the admin address in the last poll. */
   readonly stillHasAdmin: boolean;
-  /** The last check of our epoch's connections, if it is to be terminated as soon as it has none. */
-  readonly emptying: Emptying | undefined;
-  /** When to send SIGKILL, if the epoch has been told to terminate and is still running. */
-  readonly killAtMs: number | undefined;
   readonly repairStep: "locking" | "repairing" | undefined;
 }
 
-/** The phase after our epoch has exited and a peer's epoch serves. */
+/** The phase in which a peer's epoch serves. Our epochs are draining or have exited. */
 export interface Superseded {
   readonly kind: "superseded";
+  /** Our last serving epoch. */
   readonly epoch: Epoch;
-  readonly exit: Exit;
+  readonly stop?: PendingStop;
+  /** Set if the epoch exited cleanly before a successor was seen. Without a successor, that was a crash or a quit. */
+  readonly unexplainedExit?: Exit;
   readonly sinceMs: number;
-  /** True if a successor was seen while our epoch was still running. */
-  readonly attached: boolean;
-  /** True if a successor has been seen since our epoch exited. */
+  /** When the last of our epochs was seen to have exited. */
+  readonly drainedAtMs?: number;
+  /** True once a poll has confirmed the successor. */
   readonly verified: boolean;
   /** True while the ready marker is kept until the new pod is Ready, so that one of the two pods is always Ready. */
   readonly markerHeld: boolean;
-  readonly vanishedSinceMs: number | undefined;
+  readonly vanishedSinceMs?: number;
 }
 
 /** The requests for which of the pod's two Envoy containers (slots) should serve. */
@@ -140,7 +133,7 @@ export const NO_DESIRED_SLOT: DesiredSlot = {
   requested: undefined,
 };
 
-/** The phase of a container without an Envoy, while the pod's other container is serving or about to. */
+/** The phase of a container without a serving Envoy, while the pod's other container is serving or about to. */
 export interface StandingBy {
   readonly kind: "standing_by";
   readonly sinceMs: number;

@@ -24,7 +24,7 @@ export type RefusalName =
   | "control_plane_silent"
   | "digest_differs"
   | "disk_full"
-  | "drain_not_finished"
+  | "not_terminated"
   | "gate_closed"
   | "handoff_elsewhere"
   | "hot_restart_version_differs"

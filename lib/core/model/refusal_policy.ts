@@ -86,7 +86,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   binary_too_large: FAILED,
   digest_differs: FAILED,
   disk_full: FAILED,
-  drain_not_finished: FAILED,
+  not_terminated: FAILED,
   no_other_slot: FAILED,
   push_busy: FAILED,
   push_not_now: FAILED,

@@ -12,7 +12,7 @@ import {
   type StandingBy,
   type Superseded,
 } from "./peer_phases.ts";
-import type { ColdRestart, Envoys, Handoff, Health, StartGoal } from "./envoys.ts";
+import type { ColdRestart, DrainingEpoch, Handoff, Health, StartGoal } from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
@@ -23,7 +23,7 @@ import type { ErrorRateCheck, Samples } from "./traffic.ts";
 import type { Rejection } from "./xds.ts";
 
 /** Why queued triggers cannot start their handoff yet. */
-export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
+export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
 
 /** The queued triggers, merged into one entry. The handoff reads the latest files when it starts. */
 export interface QueuedTriggers {
@@ -32,6 +32,7 @@ export interface QueuedTriggers {
   readonly when: "always" | "changed";
   readonly force: boolean;
   readonly drained?: boolean;
+  readonly isConfigRollback?: boolean;
   /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;
   readonly sinceMs: number;
@@ -92,6 +93,13 @@ export type ReplaceStep =
   /** Cold restart only: count the connections that will be closed. */
   | { readonly kind: "counting"; readonly attempt: number; readonly plan: Plan }
   | AwaitingControlPlane
+  /** Terminate draining epochs until the cgroup has memory for the successor. */
+  | {
+    readonly kind: "freeing_memory";
+    readonly attempt: number;
+    readonly plan: Plan;
+    readonly before: Inventory | undefined;
+  }
   /** Cross-pod only: acquire handoff.lock, then verify that no peer has started a successor. */
   | {
     readonly kind: "locking";
@@ -134,21 +142,22 @@ export type StopStep =
   | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly hasReportedWait: boolean }
   | { readonly kind: "pre_drain" }
   | { readonly kind: "draining"; readonly last: Connections | undefined; readonly quietPolls: number }
-  | { readonly kind: "awaiting_predecessor" }
   /** Cross-pod only: check for a peer's successor once more before SIGTERM, under handoff.lock if it is available. */
   | { readonly kind: "verifying"; readonly lockedAtMs: number | undefined }
   | { readonly kind: "terminating" }
+  /** The serving epoch has exited, and older ones are still draining. */
+  | { readonly kind: "awaiting_draining_epochs" }
   /** This supervisor's own Envoys have exited. Terminate those that dead supervisors left on this base id. */
   | {
     readonly kind: "ending_orphans";
     readonly sinceMs: number;
     readonly attempt: number | undefined;
-    readonly newest: Orphan | undefined;
+    readonly orphans: readonly Orphan[];
     readonly stage: "looking" | "draining" | "ending";
   };
 
 /**
- * What the service is doing. A phase holds the starting and serving Envoys; the draining ones are in {@link Envoys}.
+ * What the service is doing. A phase holds the starting and serving Envoys; the draining ones are in `State.draining`.
  */
 export type Phase =
   | { readonly kind: "idle" }
@@ -163,13 +172,13 @@ export type Phase =
   | StandingBy
   | { readonly kind: "ended"; readonly exitCode: ExitCode; readonly reason: string };
 
-/** The phase in which one epoch serves. Its predecessor may still be draining. */
+/** The phase in which one epoch serves. Older ones may still be draining. */
 export interface Serving {
   readonly kind: "serving";
   readonly epoch: Epoch;
   readonly health: Health;
-  /** How many times this epoch has been restarted as the successor of a peer's epoch. */
-  readonly rejoins?: number;
+  /** Set if the predecessor, which was reading the UDP sockets for this epoch, has died. A recovery handoff follows. */
+  readonly hasUnreadUdpSockets?: true;
   /** The predecessor's loaded resources, kept until they have been compared with this epoch's. */
   readonly compare: Inventory | undefined;
 }
@@ -190,7 +199,7 @@ export interface Stopping {
   readonly reason: string;
   /** Number of stop signals received. 0 if the stop has another cause. */
   readonly times: number;
-  /** A child that is not LIVE. It is killed first, so that no Envoy has an attached successor. */
+  /** A child that is not LIVE. It is killed first. */
   readonly child: Child | undefined;
   readonly newest: Epoch | undefined;
   /**
@@ -280,7 +289,16 @@ export interface State {
   readonly verdict: ErrorRateCheck | undefined;
   /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
-  readonly envoys: Envoys;
+  /** How many times the serving epoch has been restarted while older ones were draining. */
+  readonly revivals: number;
+  /** The draining epochs, newest first. */
+  readonly draining: readonly DrainingEpoch[];
+  /** When a shutdown terminates the draining epochs that it waits for. */
+  readonly stopDrainsAtMs: number | undefined;
+  /** True if the last poll of the draining epochs found no memory for another Envoy. */
+  readonly isMemoryShort: boolean;
+  /** Whether the newest Envoy had UDP listeners when it was last asked. Undefined if it has never responded. */
+  readonly hasUdpListeners: boolean | undefined;
   /**
    * True if the last shared memory repair failed. INITIALIZING may then still be set, which would make the next child
    * exit.
@@ -356,7 +374,11 @@ export const initialState: State = {
   traffic: undefined,
   verdict: undefined,
   crashesAtMs: [],
-  envoys: { predecessor: undefined, thirdGenerations: [], peerEpoch: undefined, standIn: undefined },
+  revivals: 0,
+  draining: [],
+  stopDrainsAtMs: undefined,
+  isMemoryShort: false,
+  hasUdpListeners: undefined,
   needsSegmentRepair: false,
   handoffLock: false,
   publishProblem: undefined,

@@ -3,10 +3,10 @@ import type { TimerName } from "./event.ts";
 import type { Fact } from "./fact.ts";
 import type { Settings } from "./settings.ts";
 import { allowedTimers } from "./timers.ts";
-import type { Envoys, Predecessor, StartGoal } from "./envoys.ts";
+import type { StartGoal } from "./envoys.ts";
 import type { Phase, State, Stopping } from "./state.ts";
 import type { Epoch, Exit } from "./epoch.ts";
-import type { HandingOver, StandbyEntry } from "./peer_phases.ts";
+import type { PendingStop, StandbyEntry } from "./peer_phases.ts";
 
 /** The result of handling one event: the next state, the effects to perform and the facts to report. */
 export interface Step {
@@ -49,10 +49,6 @@ export class StepBuilder {
     for (const name of before) if (!kept.includes(name)) this.stopTimer(name);
   }
 
-  setEnvoys(patch: Partial<Envoys>): void {
-    this.set({ envoys: { ...this.state.envoys, ...patch } });
-  }
-
   addEffects(...effects: Effect[]): void {
     this.effects.push(...effects);
   }
@@ -89,15 +85,14 @@ export type PhaseChange =
   /** Start epoch 0 as soon as no other Envoy conflicts with it. */
   | { readonly kind: "start_afresh"; readonly goal: StartGoal }
   | { readonly kind: "stop"; readonly stopping: Stopping }
-  /** A peer's successor has attached to `epoch`. `drained` is set if `epoch` was already our draining predecessor. */
+  /** A peer has started a successor of `epoch`. */
   | {
     readonly kind: "hand_over";
     readonly epoch: Epoch;
-    readonly stop: HandingOver["stop"];
-    readonly drained?: Predecessor;
+    readonly stop: PendingStop | undefined;
     readonly hasClosedListeners?: boolean;
   }
   /** Put this container on standby and leave serving to the pod's other Envoy container. */
   | ({ readonly kind: "stand_by" } & StandbyEntry)
-  /** The serving epoch exited cleanly, probably terminated by a peer's successor that has not been seen yet. */
-  | { readonly kind: "supersede"; readonly epoch: Epoch; readonly exit: Exit };
+  /** A peer's epoch serves instead of ours, or (with `unexplainedExit`) may do so. */
+  | { readonly kind: "supersede"; readonly epoch: Epoch; readonly unexplainedExit?: Exit };

@@ -5,25 +5,24 @@
  * @module
  */
 
-import type { Envoys } from "./envoys.ts";
 import type { TimerName } from "./event.ts";
 import type { Joining } from "./peer_phases.ts";
 import type { Phase, ReplaceStep, StartStep, State, StopStep } from "./state.ts";
 
 /** Returns the timers that may run in this state. */
 export function allowedTimers(state: State): readonly TimerName[] {
-  const { phase, envoys } = state;
+  const { phase, draining } = state;
   return [
     ...timersAllowedForTriggers(state),
-    ...timersAllowedForDrainingEnvoys(envoys),
-    ...timersAllowedInPhase(phase, envoys),
+    ...timersIf(draining.length > 0, "drain_poll"),
+    ...timersAllowedInPhase(phase),
   ];
 }
 
 function timersAllowedForTriggers({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
   return [
     ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
-    ...timersIf(pending !== undefined, "jitter", "min_gap"),
+    ...timersIf(pending !== undefined, "jitter"),
     ...timersIf(retry !== undefined, "retry"),
     ...timersIf(trial !== undefined, "trial"),
     ...timersIf(gate?.activity === "backoff", "gate"),
@@ -31,15 +30,7 @@ function timersAllowedForTriggers({ debouncing, gate, pending, retry, trial }: S
   ];
 }
 
-function timersAllowedForDrainingEnvoys({ predecessor, thirdGenerations, standIn }: Envoys): readonly TimerName[] {
-  return [
-    ...timersIf(predecessor !== undefined, "predecessor", "held"),
-    ...timersIf(thirdGenerations.length > 0, "third_generation"),
-    ...timersIf(standIn !== undefined && standIn.step.kind !== "ending", "stand_in"),
-  ];
-}
-
-function timersAllowedInPhase(phase: Phase, { predecessor, thirdGenerations }: Envoys): readonly TimerName[] {
+function timersAllowedInPhase(phase: Phase): readonly TimerName[] {
   switch (phase.kind) {
     case "idle":
     case "ended":
@@ -47,7 +38,7 @@ function timersAllowedInPhase(phase: Phase, { predecessor, thirdGenerations }: E
     case "starting":
       return timersAllowedInStartStep(phase.step);
     case "pausing":
-      return ["backoff", ...timersIf(predecessor !== undefined || thirdGenerations.length > 0, "kill")];
+      return ["backoff"];
     case "serving":
       return ["watchdog", "observe_peers", "recovery", "inventory", "traffic"];
     case "replacing":
@@ -91,6 +82,7 @@ function timersAllowedInHandoffStep(step: ReplaceStep): readonly TimerName[] {
       return ["admin_poll"];
     case "preflight":
     case "counting":
+    case "freeing_memory":
     case "locking":
     case "repairing":
       return [];
@@ -114,9 +106,9 @@ function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
     case "terminating":
       return ["kill"];
     case "ending_orphans":
-      return step.stage === "draining" ? ["drain"] : timersIf(step.newest !== undefined, "kill");
+      return step.stage === "draining" ? ["drain"] : timersIf(step.orphans.length > 0, "kill");
     case "awaiting_successor":
-    case "awaiting_predecessor":
+    case "awaiting_draining_epochs":
     case "verifying":
       return [];
   }

@@ -4,9 +4,6 @@
  * @module
  */
 
-import type { Plan } from "./epoch.ts";
-import type { Settings } from "./settings.ts";
-
 /**
  * Initial interval of polling a child for LIVE. A hot restart takes at least 170 ms (Envoy 1.38.3 to 1.40.0), so this
  * adds at most 6 %.
@@ -19,9 +16,6 @@ export const POLL_FAST_FOR_MS = 2_000;
 
 /** Delay between SIGTERM and SIGKILL. Envoy normally exits within a second of SIGTERM. */
 export const KILL_AFTER_MS = 5_000;
-
-/** How long after the parent shutdown time a predecessor that is still running counts as overdue. */
-export const PREDECESSOR_MARGIN_MS = 10_000;
 
 /** How long the admin endpoint may refuse connections after a failed handoff before it counts as lost. */
 export const ADMIN_CHECK_MS = 1_000;
@@ -42,29 +36,22 @@ export const CONNECTIONS_POLL_MS = 250;
 /** Consecutive polls without connections that end a drain early. Four polls take one second. */
 export const QUIET_POLLS = 4;
 
-/**
- * Initial interval of checking whether a predecessor still has connections. Most have none soon after their successor
- * is LIVE.
- */
-export const EMPTY_POLL_FIRST_MS = 250;
-/**
- * Longest interval of checking whether a predecessor still has connections. Each check costs its successor's main
- * thread some time.
- */
-export const EMPTY_POLL_MAX_MS = 800;
+/** Initial interval of polling a draining epoch. Most are empty soon after their successor is LIVE. */
+export const DRAIN_POLL_FIRST_MS = 250;
+/** Longest interval of polling a draining epoch. Each poll makes its main thread export all of its statistics. */
+export const DRAIN_POLL_MAX_MS = 2_000;
+/** Envoy's upper limit for `stats_flush_interval`. */
+export const MAX_STATS_FLUSH_MS = 300_000;
 /**
  * How long a predecessor must be without connections before it is terminated. Envoy buffers gRPC access logs for this
  * long and drops them at exit.
  */
 export const EMPTY_FOR_MS = 1_000;
 
-/**
- * LIVE timeout of a child whose parent has died. It either starts as fast as a first epoch, or waits for the parent and
- * aborts.
- */
+/** LIVE timeout of a child whose parent has died. It is short, because nothing serves meanwhile. */
 export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
-/** Attempts to restart a dead successor while its predecessor is draining. */
+/** Attempts to restart a dead successor while older epochs are draining. */
 export const REVIVAL_TRIES = 3;
 /** The maximum number of consecutive handoffs to replace an epoch that has lost its admin endpoint. */
 export const RECOVERY_TRIES = 5;
@@ -91,7 +78,7 @@ export function backoffMs(tries: number): number {
 
 /** Interval of the heartbeat file for peers. It matches that of the Go supervisor that uses the same protocol. */
 export const HEARTBEAT_MS = 1_000;
-/** Interval of polling for a peer's successor. One poll reads /proc/net/unix and two small files. */
+/** Interval of polling for a peer's successor. One poll reads a directory and two small files. */
 export const PEER_POLL_MS = 500;
 /** Interval of polling for peers while a decision waits for the result. */
 export const PEER_POLL_FAST_MS = 200;
@@ -135,34 +122,7 @@ export const VANISHED_SUCCESSOR_WAIT_MS = 5_000;
  * this is only two polls.
  */
 export const VANISHED_LIVE_SUCCESSOR_WAIT_MS = 500;
-/**
- * Attempts to start the stand-in process that responds in place of a dead parent Envoy. With `backoffMs` they fit into
- * the ten seconds for which an Envoy retries a missing parent (1.38.3 to 1.40.0).
- */
-export const STAND_IN_TRIES = 5;
-/**
- * Tolerance for a predecessor's exit time. LIVE is detected up to one poll late, so the exit can seem this much too
- * early.
- */
-export const EXIT_TIME_TOLERANCE_MS: number = POLL_SLOW_MS + 50;
-/** How long to expect a repeated Terminate message. Envoy resends it every second (1.38.3 to 1.40.0). */
-export const LATE_TERMINATE_MS = 2_500;
-/**
- * Time within which a successor that has closed its parent's listeners shows up as LIVE, by its admin endpoint or
- * heartbeat.
- */
-export const CLOSED_LISTENERS_WAIT_MS = 1_500;
 /** Timeout for acquiring handoff.lock for the last peer check of a shutdown. */
 export const VERIFY_LOCK_MS = 1_000;
-/**
- * How long after our Envoy has exited the new pod is assumed to be Ready, if its supervisor only writes the heartbeat
- * file. epochd reports its readiness in owner.json, but the Go supervisor that it interoperates with does not.
- */
-export const READY_BY_HEARTBEAT_MS = 3_000;
 /** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
 export const READY_HANDOVER_MS = 30_000;
-
-/** Returns how long after a successor's LIVE its predecessor counts as overdue. */
-export function predecessorDrainTimeoutMs({ parentShutdownTimeMs }: Settings, successor: Plan): number {
-  return Math.max(parentShutdownTimeMs, successor.parentShutdownTimeMs ?? 0) + PREDECESSOR_MARGIN_MS;
-}

@@ -63,7 +63,7 @@ export interface TrafficCounters extends Traffic {
 /** A traffic query's result, with a timestamp. */
 export interface Sample extends TrafficCounters {
   readonly atMs: number;
-  /** True if no parent is draining, so that the counters are this Envoy's alone. */
+  /** True if no stats flush after this sample adds counters of an older epoch. */
   readonly isAlone: boolean;
 }
 
@@ -90,8 +90,6 @@ export interface VerdictSettings {
   readonly maxErrorRatio: number;
   /** The duration from which a request counts as slow. 0 disables this check. */
   readonly slowRequestMs: number;
-  /** If true, a rollback does not wait for a draining predecessor, and closes its connections. */
-  readonly interruptDrain: boolean;
 }
 
 /** The progress of the error rate check of one new epoch, including any rollback. */

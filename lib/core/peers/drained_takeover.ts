@@ -11,7 +11,7 @@ import type { PeerObservation } from "../model/peer_observation.ts";
 import type { DrainedTakeover, StandingBy } from "../model/peer_phases.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
-import { PREDECESSOR_MARGIN_MS } from "../model/timing.ts";
+import { KILL_AFTER_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
 import { beginJoining } from "./joining.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
@@ -67,7 +67,7 @@ export function onColdRestartTakeoverPreflightResult(
 
 /**
  * Starts Envoy once the Envoy in the pod's other container has exited. Fails the takeover if that takes longer than
- * that Envoy's drain plus that of its predecessor.
+ * that Envoy's drain.
  */
 export function startEnvoyOnceOtherContainerHasStopped(
   b: StepBuilder,
@@ -75,13 +75,13 @@ export function startEnvoyOnceOtherContainerHasStopped(
   { takeover, plan, sinceMs }: DrainedTakeover & { readonly plan: Plan },
   seen: PeerObservation,
 ): void {
-  if (seen.socketIndexes.length === 0) {
+  if (seen.epochs.length === 0) {
     const gapSinceMs = b.nowMs;
     const goal = { cause: "drained", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
     return beginJoining(b, 0, { restartGoal: goal, takeover, gapSinceMs });
   }
-  const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = b.settings;
-  const timeoutMs = preDrainDelayMs + drainTimeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
+  const { preDrainDelayMs, drainTimeMs } = b.settings;
+  const timeoutMs = preDrainDelayMs + drainTimeMs + 4 * KILL_AFTER_MS;
   if (b.nowMs - sinceMs < timeoutMs) return b.setPhase({ ...phase, isServed: true });
   const why = `the other slot did not stop epoch ${takeover.from} within ${timeoutMs / 1000} s`;
   failTakeoverAndReturnToStandby(b, takeover, refusal("handoff_elsewhere", why));

@@ -10,7 +10,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Plan } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Joining } from "../model/peer_phases.ts";
-import type { PeerEpoch, StartGoal } from "../model/envoys.ts";
+import type { StartGoal } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import {
   CONTROL_PLANE_POLL_MS,
@@ -19,19 +19,18 @@ import {
   OBSERVATION_MAX_AGE_MS,
   PEER_POLL_FAST_MS,
   PEER_POLL_MS,
-  PREDECESSOR_MARGIN_MS,
   PREDECESSOR_SEARCH_MS,
 } from "../model/timing.ts";
 import { beginEpochStart } from "../lifecycle/recovery.ts";
 import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
 import { waitForOrKillPeersStartingEnvoy } from "../drain/orphans.ts";
-import { classifyObservation, decideJoin, epochToJoin, type JoinDecision, newestSocketIndex } from "./join_table.ts";
+import { decideJoin, hasFreshHeartbeat } from "./join_decision.ts";
 import { reportSegmentRepair } from "../envoys/termination.ts";
-import { startStandInForOrphan } from "../drain/stand_in.ts";
 import { beginFirstStart } from "../lifecycle/starting.ts";
 import { markServiceEnded } from "../lifecycle/shutdown.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 import { findPeerRejections, rejectionRefusal } from "../envoys/rejections.ts";
+import { acceptingEpochs } from "../envoys/running.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
@@ -54,7 +53,7 @@ export function beginJoining(
     sinceMs: b.nowMs,
     tries,
     hasReportedWait: false,
-    newestSocketIndex: undefined,
+    newestEpoch: undefined,
     restartGoal,
     takeover,
     gapSinceMs,
@@ -97,8 +96,6 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     if (orphan === "waiting") return;
     if (orphan !== "none") return failJoin(b, phase, 4, orphan);
     const { awaited: _, ...now } = phase;
-    // The wait for a dead supervisor's starting Envoy is over. Clearing `awaited` also stops any stand-in process that
-    // was started to respond in place of a dead parent.
     if (phase.awaited !== undefined) b.setPhase(now);
     return step.kind === "looking"
       ? decideStartFromFirstPeerPoll(b, now, event.observation)
@@ -118,11 +115,11 @@ export function handleJoining(b: StepBuilder, phase: Joining, event: Event): voi
     const { bootstrapDigest, binaryDigest } = plan;
     const tookMs = b.nowMs - step.beganAtMs;
     b.report({ kind: "preflight_passed", cached, known, filesUnchecked, tookMs, bootstrapDigest, binaryDigest });
-    const now: Joining = { ...phase, sinceMs: b.nowMs };
     const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
-    b.setPhase({ ...now, step: next });
+    const now: Joining = { ...phase, sinceMs: b.nowMs, step: next };
+    b.setPhase(now);
     // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
-    const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen) === "join_by_admin";
+    const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen)?.by === "admin";
     return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
   }
   if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
@@ -180,7 +177,8 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
     b.setPhase({ ...phase, step: { kind: "standing_back" } });
     return b.setTimer("observe_peers", PEER_POLL_MS);
   }
-  if (decideJoin(seen) === "fresh_start") {
+  const [newest] = seen.epochs;
+  if (newest === undefined) {
     if (restartGoal === undefined) return startWithoutPeer(b, phase, seen);
     // The peer's epoch that we had joined has exited too, so start at epoch 0.
     return beginEpochStart(
@@ -190,13 +188,14 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
         : { ...restartGoal, cause: "crash", number: 0, peerEpoch: undefined },
     );
   }
-  const peerEpoch = restartGoal?.peerEpoch;
-  if (restartGoal !== undefined && peerEpoch !== undefined && isOnlyRunningEpoch(seen, peerEpoch.epoch)) {
-    return repairSharedMemoryThenStart(b, phase, restartGoal);
+  const isServed = acceptingEpochs(seen).length > 0;
+  if (restartGoal !== undefined && !isServed && restartGoal.drained === undefined) {
+    const number = Math.max(restartGoal.number, newest.number + 1);
+    return repairSharedMemoryThenStart(b, phase, { ...restartGoal, cause: "join", number, peerEpoch: newest.number });
   }
   abandonColdRestart(b, phase, "superseded");
   // The pod's other container started Envoy first, so this one goes on standby.
-  if (b.settings.slot !== undefined && takeover === undefined) {
+  if (b.settings.slot !== undefined && takeover === undefined && isServed) {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
   adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined, tries }, seen);
@@ -207,8 +206,7 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
  * the old bootstrap and stall the rollout.
  */
 function isReplacedByLivePod(seen: PeerObservation): boolean {
-  return seen.hasSucceededUs === true && seen.socketIndexes.length > 0 &&
-    classifyObservation(seen).heartbeat === "fresh";
+  return seen.hasSucceededUs === true && acceptingEpochs(seen).length > 0 && hasFreshHeartbeat(seen);
 }
 
 /**
@@ -220,41 +218,25 @@ function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { o
   beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
 }
 
-function isOnlyRunningEpoch({ socketIndexes }: PeerObservation, epoch: number): boolean {
-  return socketIndexes.length === 1 && socketIndexes[0] === epoch % 3;
-}
-
-/**
- * Adopts the peer's settings and requests the preflight.
- *
- * Concurrency must be equal in all epochs. The child's parent shutdown time decides when the parent exits (measured: a
- * parent with 3 s under a child with 9 s exited after 9.2 s), so it is limited to the peer's grace period.
- */
+/** Adopts the peer's concurrency, which must be equal in all epochs, and requests the preflight. */
 function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { identity } = seen;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const concurrency = identity?.concurrency ?? owner?.concurrency;
   if (concurrency !== undefined) {
-    const graceMs = owner?.gracePeriodMs ?? 0;
-    const limitMs = graceMs > 0 ? Math.max(1_000, floorToSeconds(graceMs - PREDECESSOR_MARGIN_MS / 2)) : Infinity;
-    const parentShutdownTimeMs = Math.min(b.settings.parentShutdownTimeMs, limitMs);
-    const pod = owner?.pod ?? "unknown";
-    b.report({ kind: "settings_adopted", concurrency, parentShutdownTimeMs, pod });
-    b.addEffects({ kind: "adopt", concurrency, parentShutdownTimeMs });
+    b.report({ kind: "settings_adopted", concurrency, pod: owner?.pod ?? "unknown" });
+    b.addEffects({ kind: "adopt", concurrency });
   }
   const { attempt } = phase;
   b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};
   // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
-  const proven = decideJoin(seen) === "join_by_admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
+  const proven = decideJoin(seen)?.by === "admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
-  // A requested takeover uses the current bootstrap, as a restart does. A takeover from a container that is shutting
-  // down keeps that container's bootstrap.
-  const snapshot = takeover === undefined
-    ? b.state.firstSnapshot
-    : takeover.isPeerStopping
-    ? seen.owner?.slot?.bootstrap
-    : undefined;
+  // A requested takeover uses the current bootstrap, as a restart does. A failover, or a takeover from a container that
+  // is shutting down, keeps that container's bootstrap.
+  const kept = b.settings.slot && seen.owner?.slot?.bootstrap;
+  const snapshot = takeover === undefined ? kept ?? b.state.firstSnapshot : takeover.isPeerStopping ? kept : undefined;
   b.addEffects({
     kind: "preflight",
     attempt,
@@ -268,55 +250,37 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   });
 }
 
-function floorToSeconds(ms: number): number {
-  return Math.floor(ms / 1_000) * 1_000;
-}
-
 function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
   const decision = decideJoin(seen);
   const { tries } = phase;
   const { plan } = step;
-  const goal: StartGoal = {
-    cause: "first",
-    number: 0,
-    plan,
-    peerEpoch: undefined,
-    gapSinceMs: undefined,
-    tries,
-    takeover: phase.takeover,
-  };
-  if (decision === "fresh_start") return startWithoutPeer(b, phase, seen);
-  if (phase.newestSocketIndex !== undefined && !seen.socketIndexes.includes(phase.newestSocketIndex)) {
+  if (decision === undefined) return startWithoutPeer(b, phase, seen);
+  const { epoch, by } = decision;
+  if (epoch < (phase.newestEpoch ?? 0)) {
     b.setPhase({ ...phase, step: { kind: "giving_way" } });
     return b.setTimer("observe_peers", LOCK_YIELD_MS);
   }
-  const timeoutMs = predecessorSearchTimeoutMs(b, seen);
+  const timeoutMs = decision.mustWait ? predecessorSearchTimeoutMs(b, seen) : 0;
   // The control plane is checked after this wait, so do not start the wait again.
   const hasWaited = phase.hasReportedWait && step.controlPlane === "there";
-  const mayWait = !hasWaited && decision.startsWith("wait") && b.nowMs - phase.sinceMs < timeoutMs;
-  if (mayWait) {
-    if (!phase.hasReportedWait) {
-      b.report({ kind: "predecessor_search_began", socketIndexes: seen.socketIndexes, timeoutMs, why: decision });
-    }
-    b.setPhase({
-      ...phase,
-      hasReportedWait: true,
-      newestSocketIndex: seen.socketIndexes.length > 1 ? newestSocketIndex(seen.socketIndexes) : undefined,
-    });
+  if ((!hasWaited && b.nowMs - phase.sinceMs < timeoutMs) || mustWaitForRoomToDrain(b, phase, seen)) {
+    const epochs = seen.epochs.map(({ number }) => number);
+    const reported = { epochs, timeoutMs: decision.mustWait ? timeoutMs : b.settings.drainTimeMs };
+    if (!phase.hasReportedWait) b.report({ kind: "predecessor_search_began", ...reported });
+    b.setPhase({ ...phase, hasReportedWait: true, newestEpoch: epoch });
     return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   }
   const hasNewConcurrency = seen.identity?.concurrency !== undefined && seen.identity.concurrency !== phase.adopted;
   // Repeat the preflight with the peer's concurrency. Without owner.json, its admin address was unknown until the
   // bootstrap was read.
   if (hasNewConcurrency) return adoptSettingsAndPreflight(b, phase, seen);
-  const epoch = epochToJoin(seen, decision) ?? 0;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   // Without a record, the peer's epoch is known to be static, or was not started by epochd.
   const record = owner?.epoch === epoch ? owner.xds : undefined;
-  const orphan = seen.launches?.orphans.find((one) => one.epoch % 3 === epoch % 3);
+  const orphan = seen.launches?.orphans.find((one) => one.epoch === epoch);
   const published = record && orphan ? { rejections: record.rejections } : record;
-  // Do not delay the join by querying a silent admin endpoint: that Envoy may be blocked on a dead parent.
-  const needsXdsCheck = epochNumberSourceFor(decision) === "admin"
+  // Do not delay the join by querying a silent admin endpoint: that Envoy may be hung.
+  const needsXdsCheck = by === "admin"
     ? published !== undefined || owner?.epoch !== epoch
     : (published?.rejections.length ?? 0) > 0;
   if (step.controlPlane === "unasked" && needsXdsCheck) {
@@ -333,17 +297,19 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
     b.setPhase({ ...phase, step: nextStep });
     return queryPeerControlPlane(b, phase.attempt, nextStep);
   }
-  if (orphan !== undefined && !startStandInForOrphan(b, epoch, seen)) {
-    return b.setTimer("observe_peers", PEER_POLL_FAST_MS);
-  }
-  b.report({ kind: "predecessor_found", epoch, by: epochNumberSourceFor(decision), pod: seen.owner?.pod });
-  const peerEpoch: PeerEpoch = {
-    epoch,
-    sinceMs: b.nowMs,
-    overdueAfterMs: peerEpochOverdueMs(b, seen),
-    orphanPid: orphan?.pid,
-  };
-  repairSharedMemoryThenStart(b, phase, { ...goal, cause: "join", number: epoch + 1, peerEpoch });
+  b.report({ kind: "predecessor_found", epoch, by, pod: seen.owner?.pod });
+  const { gapSinceMs, takeover } = phase;
+  const goal = { number: epoch + 1, plan, peerEpoch: epoch, gapSinceMs, tries, takeover };
+  repairSharedMemoryThenStart(b, phase, { ...goal, cause: "join" });
+}
+
+/** Whether this start would terminate a draining epoch before its `drain_time`. It never waits if nothing serves. */
+function mustWaitForRoomToDrain({ settings }: StepBuilder, { takeover }: Joining, seen: PeerObservation): boolean {
+  if (takeover?.isPeerStopping || takeover?.handoff.force || acceptingEpochs(seen).length === 0) return false;
+  const draining = seen.epochs.filter(({ drainingForMs }) => drainingForMs !== undefined);
+  return draining.some(({ drainingForMs = 0, sharesUdp }, index) =>
+    (sharesUdp || index >= settings.maxDrainingEpochs - 1) && drainingForMs < settings.drainTimeMs
+  );
 }
 
 function queryPeerControlPlane(b: StepBuilder, attempt: number, { admin }: StepOf<"awaiting_control_plane">): void {
@@ -412,10 +378,10 @@ function continueJoinIfPeerHasControlPlane(
   b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
 }
 
-function predecessorSearchTimeoutMs(b: StepBuilder, { socketIndexes, owner, identity }: PeerObservation): number {
-  if (socketIndexes.length > 1) {
-    return (owner?.parentShutdownTimeMs ?? b.settings.parentShutdownTimeMs) + PREDECESSOR_MARGIN_MS;
-  }
+function predecessorSearchTimeoutMs(b: StepBuilder, seen: PeerObservation): number {
+  const { identity } = seen;
+  // An Envoy that epochd did not start would terminate its own parent as soon as it gets a successor.
+  if (acceptingEpochs(seen).length > 1) return b.settings.parentShutdownTimeMs;
   // An Envoy that is still starting belongs to a supervisor that does not use handoff.lock.
   const starts = identity?.state === "INITIALIZING" || identity?.state === "PRE_INITIALIZING";
   return starts ? b.settings.liveTimeoutMs : PREDECESSOR_SEARCH_MS;
@@ -423,21 +389,9 @@ function predecessorSearchTimeoutMs(b: StepBuilder, { socketIndexes, owner, iden
 
 /**
  * Clears an INITIALIZING flag that a killed peer's child may have left, which would make our child exit. This is safe
- * because we hold the lock and the only running Envoy is serving.
+ * because we hold the lock and no other Envoy is starting.
  */
 function repairSharedMemoryThenStart(b: StepBuilder, phase: Joining, goal: StartGoal): void {
   b.setPhase({ ...phase, step: { kind: "repairing", goal } });
   b.addEffects({ kind: "repair_segment", attempt: phase.attempt });
-}
-
-/** Returns how long after our LIVE the peer's epoch counts as overdue. Our parent shutdown time applies. */
-function peerEpochOverdueMs(b: StepBuilder, seen: PeerObservation): number {
-  const grace = seen.owner?.gracePeriodMs ?? 0;
-  const ownMs = b.settings.parentShutdownTimeMs;
-  return (grace > 0 ? Math.min(ownMs, grace) : ownMs) + PREDECESSOR_MARGIN_MS;
-}
-
-function epochNumberSourceFor(decision: JoinDecision): "admin" | "beat" | "sockets" {
-  if (decision === "join_by_admin" || decision === "wait_then_by_admin") return "admin";
-  return decision === "join_by_beat" || decision === "wait_then_by_beat" ? "beat" : "sockets";
 }

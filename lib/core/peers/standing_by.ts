@@ -1,5 +1,5 @@
 /**
- * The `standing_by` phase of a container (slot) without an Envoy, in a pod with two Envoy containers. Decides when to
+ * The `standing_by` phase of a container (slot) without a serving Envoy, in a pod with two Envoy containers. Decides when to
  * take over or fail over; joining.ts then starts Envoy.
  *
  * @module
@@ -37,6 +37,8 @@ import {
   recordStandbyPreflightResult,
 } from "./standby_check.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
+import { acceptingEpochs } from "../envoys/running.ts";
+import { reviveOwnDrainingEpoch } from "../lifecycle/recovery.ts";
 
 /** The `--slot` settings: which of the pod's two Envoy containers this is, and whether failover is on. */
 type Slot = NonNullable<Settings["slot"]>;
@@ -70,7 +72,7 @@ function pollOtherEnvoyContainer(b: StepBuilder, queryAdmin: boolean): void {
   b.setTimer("observe_peers", STANDBY_POLL_MS);
 }
 
-/** Handles an event while this container is on standby and has no Envoy. */
+/** Handles an event while this container is on standby. */
 export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event): void {
   const { check, drained } = phase;
   const { slot } = b.settings;
@@ -88,7 +90,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
         return drained.plan &&
           startEnvoyOnceOtherContainerHasStopped(b, phase, { ...drained, plan: drained.plan }, event.observation);
       }
-      return event.observation.socketIndexes.length > 0
+      return acceptingEpochs(event.observation).length > 0
         ? takeOverOrKeepStandingBy(b, phase, slot, event.observation)
         : startEnvoyFromStandbyWhenDue(b, phase, slot, event.observation);
     case "preflight_passed":
@@ -109,7 +111,9 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
 function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObservation): void {
   const { owner, identity } = seen;
   // owner.json may describe an epoch that has exited.
-  const published = owner !== undefined && seen.socketIndexes.includes(owner.epoch % 3) ? owner.epoch : undefined;
+  const published = owner !== undefined && acceptingEpochs(seen).some(({ number }) => number === owner.epoch)
+    ? owner.epoch
+    : undefined;
   const epoch = identity?.epoch ?? published ?? phase.epoch;
   const hasFailed = phase.check.kind === "unable" && refusalPolicy(phase.check.refusal).decidedBy === "start";
   const now: StandingBy = {
@@ -150,7 +154,7 @@ function startEnvoyFromStandbyWhenDue(
   b: StepBuilder,
   phase: StandingBy,
   slot: Slot,
-  { owner, isStopRequested }: PeerObservation,
+  { owner, isStopRequested, epochs }: PeerObservation,
 ): void {
   const { requested } = b.state.desiredSlot;
   if (requested !== undefined) {
@@ -172,7 +176,10 @@ function startEnvoyFromStandbyWhenDue(
   }
   settleSlotRequestAfterOtherEnvoyDied(b, owner);
   cancelStandbyPreflight(b, phase);
-  beginJoining(b, 0, { gapSinceMs });
+  // If the other container's epoch has died while ours still drains, return to our own binary and bootstrap.
+  const own = b.state.draining.find(({ number }) => number === epochs[0]?.number)?.process;
+  if (own === undefined) beginJoining(b, 0, { gapSinceMs });
+  else reviveOwnDrainingEpoch(b, own, gapSinceMs ?? b.nowMs);
 }
 
 type TakeoverCause = Pick<Takeover, "isPeerStopping" | "traffic"> & {

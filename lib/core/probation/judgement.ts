@@ -5,7 +5,7 @@
  * @module
  */
 
-import { backoffMs, PREDECESSOR_MARGIN_MS, RECOVERY_TRIES } from "../model/timing.ts";
+import { backoffMs, RECOVERY_TRIES } from "../model/timing.ts";
 import { type Epoch, type Exit, formatExit, type Plan } from "../model/epoch.ts";
 import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
 import { refusal } from "../model/refusal.ts";
@@ -95,7 +95,7 @@ export function issueVerdictIfDue(b: StepBuilder): void {
   if (result.outcome === "none" && lacksSamplesDueToDrainingParent(b, sinceMs, terms)) {
     return b.set({ verdict: { ...verdict, before: verdict.before && withoutSlowRequestCounts(verdict.before) } });
   }
-  reportVerdict(b, verdict, result, drainLeftMs(b));
+  reportVerdict(b, verdict, result);
   const { back, plan, epoch } = verdict;
   if (result.outcome !== "bad" || back === undefined) return;
   const step = { kind: "going_back", verdict: result, atMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
@@ -153,10 +153,8 @@ export function closeObsoleteErrorRateCheck(b: StepBuilder): void {
   reportVerdict(b, verdict, { outcome: "none", why });
 }
 
-/**
- * Reports the verdict on a new epoch's error rates. `waitMs` is the delay until the rollback, if the verdict is bad.
- */
-function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, waitMs = 0): void {
+/** Reports the verdict on a new epoch's error rates. */
+function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict): void {
   const { epoch, handoff, requests, back } = verdict;
   const willRollBack = result.outcome === "bad" && back !== undefined;
   b.report({
@@ -165,20 +163,11 @@ function reportVerdict(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict,
     handoff,
     requests,
     ...result,
-    backInMs: willRollBack ? waitMs : undefined,
+    isRolledBack: willRollBack || undefined,
   });
   markErrorRateCheckFinished(b, verdict, result, b.nowMs);
   if (result.outcome === "bad") holdLockAfterFailure(b, refusal("verdict_bad", result.why));
   if (result.outcome === "none") extendCrashWatchBeforeNextNode(b);
-}
-
-/**
- * Returns how long a rollback waits for the draining predecessor, which another handoff would terminate immediately.
- */
-function drainLeftMs({ settings, state, nowMs }: StepBuilder): number {
-  const { predecessor } = state.envoys;
-  if (predecessor === undefined || settings.verdict?.interruptDrain === true) return 0;
-  return Math.max(0, predecessor.drainsSinceMs + predecessor.overdueAfterMs - PREDECESSOR_MARGIN_MS - nowMs);
 }
 
 function markErrorRateCheckFinished(b: StepBuilder, verdict: ErrorRateCheck, result: Verdict, atMs: number): void {

@@ -48,14 +48,14 @@ export function queryTraffic(b: StepBuilder): void {
 /** Stores a traffic sample, if the query succeeded, and schedules the next one. */
 export function onTrafficSample(
   b: StepBuilder,
-  { attempt, sentAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
+  { attempt, sentAtMs, traffic, isAlone }: Extract<Event, { kind: "traffic" }>,
 ): void {
   const { verdict: settings } = b.settings;
   const epoch = sampledEpoch(b);
   if (settings === undefined || epoch?.attempt !== attempt) return;
   const isKept = traffic !== undefined && sentAtMs >= epoch.liveAtMs;
   if (isKept) {
-    storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone: !hasDrainingParent(b.state) }, settings.windowMs);
+    storeSample(b, attempt, { ...traffic, atMs: b.nowMs, isAlone }, settings.windowMs);
   }
   const costMs = isKept ? Math.min(SHARE_OF_TIME * (b.nowMs - sentAtMs), settings.windowMs / LEAST_SAMPLES) : 0;
   b.setTimer(
@@ -131,8 +131,9 @@ function storeSample(b: StepBuilder, attempt: number, sample: Sample, windowMs: 
   b.set({ traffic: { attempt, all: [...before.slice(Math.max(0, first)), sample] } });
 }
 
-function hasDrainingParent({ envoys: { predecessor, peerEpoch } }: State): boolean {
-  return predecessor !== undefined || peerEpoch !== undefined;
+/** Whether an older epoch is draining, or has left counters that the serving epoch has not merged yet. */
+function hasDrainingParent({ draining, traffic }: State): boolean {
+  return draining.length > 0 || traffic?.all.at(-1)?.isAlone === false;
 }
 
 function sampleIntervalMs(state: State, windowMs: number): number {

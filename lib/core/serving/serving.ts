@@ -16,8 +16,7 @@ import {
 import { missingSubscriptions, queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
-import { sendSigcontToPredecessor } from "../drain/draining.ts";
-import { sendSigcontToOrphanedPeerEpoch } from "../drain/peer_epoch.ts";
+import { remainingDrainingEpochs, signalDrainingEpoch } from "../drain/draining.ts";
 import {
   healthAfterAdminResponse,
   healthAfterProcessCheck,
@@ -26,14 +25,13 @@ import {
 } from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
-import { lostAdminState, scheduleAdminRecovery } from "../handoff/failure.ts";
+import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { beginRecoveryHandoff } from "../handoff/begin.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { failTakeoverAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
-import { isHotRestartSocketFreeForEpoch, stopStandInHoldingEpochSocket } from "../drain/stand_in.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
@@ -46,10 +44,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       return onPeersObserved(b, phase, event.sentAtMs, event.observation);
     case "identity":
       if (event.attempt !== phase.epoch.attempt) return;
-      if (event.response.kind === "silent") {
-        sendSigcontToPredecessor(b);
-        sendSigcontToOrphanedPeerEpoch(b);
-      } else if (event.response.identity.epoch === phase.epoch.number) {
+      if (event.response.kind === "answered" && event.response.identity.epoch === phase.epoch.number) {
         recordHealthCheckFailureFromServerInfo(b, phase.epoch, event.response.identity);
       }
       return b.setPhase({
@@ -69,45 +64,42 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       if (event.name === "watchdog") sendWatchdogHealthQueries(b, phase);
       else if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, phase.epoch);
       else if (event.name === "inventory") queryLoadedResources(b, phase.epoch);
-      else if (event.name === "recovery" && phase.health.kind === "admin_lost") beginAdminRecovery(b, phase);
+      else if (event.name === "recovery" && phase.health.kind === "admin_lost") beginRecoveryHandoff(b, phase);
       return;
     default:
       return;
   }
 }
 
-function onServingEpochExited(b: StepBuilder, phase: Serving, exit: Exit): void {
-  const { epoch, rejoins = 0 } = phase;
-  const { peerEpoch, predecessor, standIn: now } = b.state.envoys;
-  // A successor that epochd does not know of also makes its parent exit cleanly. It may be a peer's, which the
-  // `superseded` phase checks, or one that was started by hand and has taken the admin endpoint.
-  const mayHavePeerSuccessor = b.settings.crossPod && predecessor === undefined && peerEpoch === undefined;
-  if (isQuit(b, exit) && !mayHavePeerSuccessor && lostAdminState(phase.health) === undefined) {
+function onServingEpochExited(b: StepBuilder, { epoch }: Serving, exit: Exit): void {
+  const { revivals } = b.state;
+  const [predecessor] = remainingDrainingEpochs(b.state);
+  // A peer may have taken over and terminated this epoch between two polls. The next poll shows whether one serves.
+  const hasPeerPredecessor = predecessor !== undefined && predecessor.process === undefined;
+  if (b.settings.crossPod && mayBeCleanExit(exit) && !hasPeerPredecessor) {
+    return b.requestPhase({ kind: "supersede", epoch, unexplainedExit: exit });
+  }
+  if (isQuit(b, exit)) {
     b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
     return stopAfterEnvoyQuit(b);
   }
-  if (!b.settings.crossPod || predecessor !== undefined) return onServingEpochDied(b, epoch, exit);
-  const takeover = peerEpoch?.takeover;
-  if (takeover?.isPeerStopping === false && b.settings.slot?.failover === true) {
+  if (!hasPeerPredecessor) return onServingEpochDied(b, epoch, exit);
+  const { number, takeover } = predecessor;
+  if (takeover?.isPeerStopping === false && number === epoch.number - 1 && b.settings.slot?.failover === true) {
     return failTakeoverAfterCrash(b, epoch, exit, takeover);
   }
-  const isOrphan = now?.step.kind === "given_up";
   // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted forever.
-  if ((peerEpoch !== undefined || isOrphan) && rejoins < REVIVAL_TRIES) {
-    return rejoinPeerAfterCrash(b, epoch, exit, peerEpoch, rejoins + 1);
-  }
-  // A peer's successor may have terminated the serving epoch between two polls. The next poll shows whether there is
-  // one.
-  if (mayBeCleanExit(exit) && peerEpoch === undefined) return b.requestPhase({ kind: "supersede", epoch, exit });
-  onServingEpochDied(b, epoch, exit);
+  const isJoined = number === epoch.number - 1 && revivals < REVIVAL_TRIES;
+  if (isJoined) rejoinPeerAfterCrash(b, epoch, exit, number, revivals + 1);
+  else onServingEpochDied(b, epoch, exit);
 }
 
-/** Checks whether a peer has started a successor. None can start while a peer's epoch is still draining. */
+/** Checks whether a peer has started a successor. */
 function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, seen: PeerObservation): void {
-  if (sentAtMs < epoch.liveAtMs || b.state.envoys.peerEpoch !== undefined) return;
-  if (hasPeerSuccessor(b.state, epoch, seen)) return b.requestPhase({ kind: "hand_over", epoch, stop: undefined });
+  if (sentAtMs < epoch.liveAtMs) return;
+  if (hasPeerSuccessor(epoch, seen)) return b.requestPhase({ kind: "hand_over", epoch, stop: undefined });
   const { slot } = b.settings;
-  if (seen.isStopRequested && slot !== undefined && b.state.envoys.predecessor === undefined) {
+  if (seen.isStopRequested && slot !== undefined) {
     return stopEnvoyForOtherContainerTakeover(b, epoch, slot.name);
   }
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
@@ -128,10 +120,7 @@ function updateHealthFromProcessCheck(b: StepBuilder, phase: Serving, seen: Proc
   if (health.kind === "admin_lost") {
     // Recover even with `on_lost_admin: keep`, which only protects an epoch that serves. This one accepts no
     // connections, but can still hand its sockets to a successor.
-    if (seen.alive && isDraining && health.recoveries < RECOVERY_TRIES) {
-      stopStandInHoldingEpochSocket(b, epoch.number + 1);
-      if (isHotRestartSocketFreeForEpoch(b.state, epoch.number + 1)) return beginRecoveryHandoff(b, phase);
-    }
+    if (seen.alive && isDraining && health.recoveries < RECOVERY_TRIES) return beginRecoveryHandoff(b, phase);
     // Wait for the watchdog timeout: a process that has just exited will be reaped in a moment.
     const sinceMs = alive ? undefined : health.unwellSinceMs ?? b.nowMs;
     const lost = { ...health, unwellSinceMs: sinceMs };
@@ -146,12 +135,6 @@ function updateHealthFromProcessCheck(b: StepBuilder, phase: Serving, seen: Proc
   if (health.kind !== "hung" || health.by !== "vitals" || !alive) return;
   b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
   scheduleAdminRecovery(b);
-}
-
-function beginAdminRecovery(b: StepBuilder, phase: Serving): void {
-  stopStandInHoldingEpochSocket(b, phase.epoch.number + 1);
-  if (isHotRestartSocketFreeForEpoch(b.state, phase.epoch.number + 1)) beginRecoveryHandoff(b, phase);
-  else scheduleAdminRecovery(b);
 }
 
 function sendWatchdogHealthQueries(b: StepBuilder, phase: Serving): void {
@@ -200,13 +183,16 @@ function reportMissingResources(
 }
 
 /**
- * Forwards a pending SIGUSR1 so that Envoy reopens its access logs. During a handoff the signal is deferred, so that it
+ * Forwards a pending SIGUSR1 so that every epoch reopens its access logs. During a handoff the signal is deferred, so that it
  * reaches a successor that opened its logs before the rotation.
  */
 export function forwardPendingLogReopenSignal(b: StepBuilder): void {
-  const { phase, reopenWanted } = b.state;
-  if (!reopenWanted || phase.kind !== "serving") return;
+  const { phase, reopenWanted, draining } = b.state;
+  const isOnlyDraining = (phase.kind === "superseded" || phase.kind === "standing_by") && draining.length > 0;
+  if (!reopenWanted || (phase.kind !== "serving" && !isOnlyDraining)) return;
   b.set({ reopenWanted: false });
-  b.addEffects({ kind: "signal", attempt: phase.epoch.attempt, signal: "SIGUSR1" });
-  b.report({ kind: "logs_reopened", epochs: [phase.epoch.number] });
+  const serving = phase.kind === "serving" ? [phase.epoch] : [];
+  for (const { attempt } of serving) b.addEffects({ kind: "signal", attempt, signal: "SIGUSR1" });
+  for (const entry of draining) signalDrainingEpoch(b, entry, "SIGUSR1");
+  b.report({ kind: "logs_reopened", epochs: [...serving, ...draining].map(({ number }) => number) });
 }

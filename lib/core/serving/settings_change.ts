@@ -6,7 +6,6 @@
 
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { WatchedFile } from "../model/event.ts";
-import { schedulePredecessorConnectionCheck } from "../drain/emptying.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { clearQueuedTriggersWaitReason } from "../handoff/scheduling.ts";
@@ -34,7 +33,6 @@ export function onSettingsChanged(b: StepBuilder): void {
       b.setTimer("deadline", Math.max(0, step.child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs));
     }
   }
-  schedulePredecessorConnectionCheck(b);
   clearQueuedTriggersWaitReason(b);
 }
 

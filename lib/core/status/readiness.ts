@@ -7,7 +7,6 @@
 import type { StepBuilder } from "../model/step_builder.ts";
 import { listenerProblem, queryListeningSockets } from "../envoys/listener_health.ts";
 import type { Epoch } from "../model/epoch.ts";
-import type { Envoys } from "../model/envoys.ts";
 import type { State } from "../model/state.ts";
 
 /** Returns the epoch that receives new connections, or undefined if no healthy epoch does. */
@@ -17,20 +16,20 @@ export function readyEpoch(state: State): Epoch | undefined {
 }
 
 function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
-  const { envoys, phase } = state;
+  const { phase } = state;
   switch (phase.kind) {
     case "serving":
-      return phase.health.kind === "hung" || isPeerStillReady(envoys) ? undefined : phase.epoch;
-    // This epoch's listeners stay open until a successor is LIVE. After that, readiness depends on the successor.
+      return phase.health.kind === "hung" || isOlderPodReady(state) ? undefined : phase.epoch;
+    // This epoch's listeners stay open until the successor is LIVE.
     case "handing_over":
-      return phase.hasClosedListeners && !phase.successorLive ? undefined : phase.epoch;
+      return phase.hasClosedListeners || isOlderPodReady(state) ? undefined : phase.epoch;
     case "superseded":
       return phase.markerHeld ? phase.epoch : undefined;
     // The epoch keeps serving until it is known whether a peer will take over.
     case "stopping":
-      return phase.step.kind === "awaiting_successor" && !isPeerStillReady(envoys) ? phase.newest : undefined;
+      return phase.step.kind === "awaiting_successor" && !isOlderPodReady(state) ? phase.newest : undefined;
     case "replacing":
-      return phase.health.kind === "hung" ? undefined : phase.from;
+      return phase.health.kind === "hung" || isOlderPodReady(state) ? undefined : phase.from;
     case "idle":
     case "standing_by":
     case "joining":
@@ -41,9 +40,9 @@ function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
   }
 }
 
-/** Whether a peer is still Ready, which it is while its Envoy drains. An orphan has no supervisor to report Ready. */
-function isPeerStillReady({ peerEpoch }: Envoys): boolean {
-  return peerEpoch !== undefined && peerEpoch.orphanPid === undefined;
+/** Whether the pod that this one replaces is still Ready. Kubernetes deletes it as soon as this one is. */
+function isOlderPodReady({ draining }: State): boolean {
+  return draining.some(({ isOfOlderPod }) => isOfOlderPod);
 }
 
 /**

@@ -21,8 +21,26 @@ export interface EpochStatus {
   readonly admin: string;
   readonly ageMs: number;
   readonly liveForMs?: number;
-  /** For a predecessor: the time until its successor terminates it, even if it still has connections. */
-  readonly endsInMs?: number;
+}
+
+/** The status of one draining epoch, whichever supervisor started it. */
+export interface DrainingStatus {
+  readonly epoch: number;
+  /** Absent if another supervisor started it. */
+  readonly pid?: number;
+  readonly drainingForMs: number;
+  /** The time until it is terminated, even if it still has connections. */
+  readonly endsInMs: number;
+  /** Absent, like the next two fields, before the first poll and while the epoch does not respond. */
+  readonly connections?: number;
+  /** The connections that are not idle HTTP connections. After `drain_time`, only these keep the epoch running. */
+  readonly busyConnections?: number;
+  /** The heap memory that Envoy has allocated. */
+  readonly memoryBytes?: number;
+  /** Set if the epoch runs until its deadline even when it is empty, because its successor shares its UDP sockets. */
+  readonly sharesUdp?: true;
+  /** Set once this supervisor has decided to terminate it. */
+  readonly isTerminating?: true;
 }
 
 /** The queued triggers, merged into one entry. */
@@ -30,7 +48,7 @@ export interface WaitingStatus {
   readonly sources: readonly TriggerSource[];
   readonly forMs: number;
   /** Why the triggers wait. Absent if no epoch is serving yet. */
-  readonly reason?: "handoff" | "predecessor_drains" | "hung" | "min_gap" | "jitter" | "gate";
+  readonly reason?: "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
   /** The gate's reason for not approving the change, or the error from contacting the gate. */
   readonly why?: string;
   /** The longest remaining wait, if it is known. */
@@ -84,22 +102,10 @@ export interface ServiceStatus {
   readonly epochs: readonly EpochStatus[];
   /** Set if this service's Envoys keep running when the supervisor dies. */
   readonly outlivesSupervisor?: true;
-  /** The kind of hot restart socket in use, if it differs from the setting. It cannot change across a handoff. */
-  readonly keptSockets?: "files" | "abstract";
-  /** The process that responds to the serving epoch in place of a predecessor that died while draining. */
-  readonly standIn?: { readonly epoch: number; readonly pid: number; readonly forMs: number };
-  /** With `drain: until_empty`: what keeps the predecessor from being terminated. Absent before the first check. */
-  readonly drain?: {
-    readonly epoch: number;
-    readonly heldBy: "connections" | "listener" | "unseen" | "nothing";
-    /** Absent if unknown. */
-    readonly connections?: number;
-    /**
-     * The error from starting the stand-in process, which must respond in the predecessor's place before the
-     * predecessor can be terminated early.
-     */
-    readonly problem?: string;
-  };
+  /** The draining epochs, newest first. Those of this supervisor are also in `epochs`. */
+  readonly draining: readonly DrainingStatus[];
+  /** Set if Envoy has UDP listeners, so that only one epoch can drain at a time. */
+  readonly hasUdpListeners?: true;
   /**
    * The result of the error rate check after the last handoff. Absent if `verdict_window` is 0s or there has been no
    * handoff.

@@ -4,10 +4,11 @@ import { type Child, type Epoch, extractEnvoyReleaseNumber } from "../model/epoc
 import { lastKnownResources } from "../envoys/inventory.ts";
 import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
-import type { StandIn } from "../model/envoys.ts";
+import type { DrainingEpoch } from "../model/envoys.ts";
+import { drainDeadlineMs } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
-import type { EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
+import type { DrainingStatus, EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
 import { runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
 import { pendingRollback } from "../probation/judgement.ts";
@@ -22,9 +23,9 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     step,
     ready: isReady(state),
     note,
-    epochs: epochStatuses(state, nowMs),
-    ...standInProcessStatus(state, nowMs),
-    ...drainStatus(state),
+    epochs: runningEnvoys(state).map(([child, role]) => epochStatus(child, role, nowMs)),
+    draining: state.draining.map((entry) => drainingStatus(state, entry, nowMs)),
+    hasUdpListeners: state.hasUdpListeners || undefined,
     verdict: state.verdict && verdictStatus(state, state.verdict, nowMs),
     ...gateStatus(state, nowMs),
     ...loadedResourcesStatus(state, nowMs),
@@ -63,7 +64,7 @@ function isRefusalCurrent(
     !isReplaced(binaryDigest, seen.binary);
 }
 
-function currentStep({ phase, envoys }: State): string | undefined {
+function currentStep({ phase, draining }: State): string | undefined {
   switch (phase.kind) {
     case "starting":
     case "replacing":
@@ -75,7 +76,7 @@ function currentStep({ phase, envoys }: State): string | undefined {
     case "superseded":
       return phase.markerHeld ? "awaiting_ready" : undefined;
     case "serving":
-      return envoys.predecessor === undefined && envoys.peerEpoch === undefined ? undefined : "predecessor_drains";
+      return draining.length === 0 ? undefined : "predecessor_drains";
     case "standing_by":
       return phase.drained?.plan === undefined ? phase.check.kind : "awaiting_end";
     case "pausing":
@@ -110,28 +111,22 @@ function queuedTriggersStatus(
     };
   }
   if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
-  if (reason !== "predecessor_drains" || phase.kind !== "serving") return common;
-  const predecessor = state.envoys.predecessor?.epoch.number ?? state.envoys.peerEpoch?.epoch;
-  const { liveAtMs, plan: { parentShutdownTimeMs: shutdownMs } } = phase.epoch;
+  return reason === "predecessor_drains" ? { ...common, epoch: state.draining.at(-1)?.number } : common;
+}
+
+function drainingStatus(state: State, entry: DrainingEpoch, nowMs: number): DrainingStatus {
+  const { number, process, sinceMs, usage, sharesUdp, cutReason, signalledAtMs } = entry;
   return {
-    ...common,
-    // This is an upper limit, since the predecessor may exit earlier.
-    startsInMs: shutdownMs === undefined ? undefined : Math.max(0, liveAtMs + shutdownMs - nowMs),
-    epoch: predecessor,
+    epoch: number,
+    pid: process?.pid,
+    drainingForMs: nowMs - sinceMs,
+    endsInMs: Math.max(0, Math.min(drainDeadlineMs(state, entry), state.stopDrainsAtMs ?? Infinity) - nowMs),
+    connections: usage?.connections,
+    busyConnections: usage?.busyConnections,
+    memoryBytes: usage?.memoryBytes,
+    sharesUdp: sharesUdp || undefined,
+    ...((cutReason ?? signalledAtMs) !== undefined && { isTerminating: true }),
   };
-}
-
-function standInProcessStatus({ envoys: { standIn } }: State, nowMs: number): Pick<ServiceStatus, "standIn"> {
-  if (standIn?.step.kind !== "standing" || standIn.isPrecaution) return {};
-  const { epoch, step: { pid, sinceMs } } = standIn;
-  return { standIn: { epoch, pid, forMs: nowMs - sinceMs } };
-}
-
-function drainStatus({ phase, envoys: { predecessor } }: State): Pick<ServiceStatus, "drain"> {
-  const drains = phase.kind === "handing_over" ? phase : predecessor;
-  if (drains?.emptying === undefined || drains.emptying.isFinishRequested) return {};
-  const { heldBy, connections, problem } = drains.emptying;
-  return { drain: { epoch: drains.epoch.number, heldBy, connections, problem } };
 }
 
 function verdictStatus(
@@ -189,13 +184,10 @@ function statusNote(state: State): string | undefined {
     if (problem === "listeners_removed") return "the control plane removed all listeners, connections are refused";
     if (problem === "health_failed") return "another program failed its health check";
   }
-  const { peerEpoch } = state.envoys;
-  if (phase.kind === "serving" && peerEpoch !== undefined && !isReady(state)) {
-    return `epoch ${peerEpoch.epoch} of another supervisor is draining; ready when it has exited`;
+  const older = state.draining.find(({ isOfOlderPod }) => isOfOlderPod);
+  if (phase.kind === "serving" && older !== undefined) {
+    return `epoch ${older.number} of another supervisor is draining; ready when it has exited`;
   }
-  const { standIn } = state.envoys;
-  const isAsPlanned = standIn?.early !== undefined && standIn.step.kind !== "given_up";
-  if (standIn !== undefined && !standIn.isPrecaution && !isAsPlanned) return describeStandInForDeadEpoch(standIn);
   if (phase.kind === "handing_over") return `epoch ${phase.epoch.number + 1} of another supervisor is taking over`;
   if (phase.kind === "superseded") return `epoch ${phase.epoch.number + 1} of another supervisor is serving`;
   if (phase.kind === "standing_by") return standbyNote(phase);
@@ -208,24 +200,6 @@ function standbyNote({ isServed, epoch, check, drained }: StandingBy): string {
   if (drained?.plan !== undefined) return `${serves} until it has drained, then this slot starts`;
   if (check.kind === "able") return `${serves}, this slot can take over`;
   return check.kind === "unable" ? `${serves}, this slot cannot take over: ${check.refusal.detail}` : serves;
-}
-
-function describeStandInForDeadEpoch({ epoch, step }: StandIn): string {
-  const died = `epoch ${epoch} died while draining`;
-  if (step.kind === "given_up") return `${died} and has no stand-in: epoch ${epoch + 1} will abort`;
-  return `${died}; a stand-in responds to epoch ${epoch + 1} in its place`;
-}
-
-function epochStatuses(state: State, nowMs: number): readonly EpochStatus[] {
-  const all = runningEnvoys(state);
-  const serving = all.find(([child, role]) => role === "newest" && "liveAtMs" in child)?.[0];
-  const shutdownMs = serving?.plan.parentShutdownTimeMs;
-  // The successor's --parent-shutdown-time-s applies, counted from the successor's LIVE.
-  const endsInMs = shutdownMs === undefined ? undefined : (serving as Epoch).liveAtMs + shutdownMs - nowMs;
-  return all.map(([child, role]) => ({
-    ...epochStatus(child, role, nowMs),
-    endsInMs: role === "predecessor" && endsInMs !== undefined ? Math.max(0, endsInMs) : undefined,
-  }));
 }
 
 function epochStatus(child: Child | Epoch, role: Role, nowMs: number): EpochStatus {

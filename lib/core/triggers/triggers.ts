@@ -38,6 +38,7 @@ export function runningOrStartingPlan(state: State): Plan | undefined {
         case "repairing":
           return phase.from.plan;
         case "awaiting_control_plane":
+        case "freeing_memory":
         case "locking":
           return phase.step.plan;
         case "initialising":
@@ -312,6 +313,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
         when: pending.when === "always" ? "always" : trigger.when,
         force: pending.force || trigger.force,
         drained: pending.drained || trigger.drained,
+        isConfigRollback: pending.isConfigRollback || trigger.isConfigRollback,
         // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
         isGated: pending.isGated && (trigger.source === "retry" || trigger.isGated),
         // An explicit request cancels the jitter delay.
@@ -328,6 +330,7 @@ function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number
     when: trigger.when,
     force: trigger.force,
     drained: trigger.drained,
+    isConfigRollback: trigger.isConfigRollback,
     isGated: trigger.isGated,
     sinceMs: b.nowMs,
     notBeforeMs: b.nowMs + jitterMs,

@@ -1,6 +1,6 @@
 /**
  * Locates the library that is preloaded into Envoy and builds its environment. The library saves Envoy's last stderr
- * message and changes its parent-death signal. Envoy still starts if the library is missing.
+ * message. Envoy still starts if the library is missing.
  *
  * @module
  */
@@ -69,33 +69,22 @@ function isOwnFileWithContent(path: string, bytes: Buffer): boolean {
   }
 }
 
-export interface Preloaded {
-  /** The file in which the library saves Envoy's last stderr message. */
-  readonly lastMessage: string;
-  /** If true, Envoy gets SIGKILL instead of SIGTERM when epochd dies. */
-  readonly followsSupervisor: boolean;
-}
-
 /**
  * Returns the environment variables that preload the library into Envoy. It is appended to LD_PRELOAD, because a
  * sanitizer must come first. An operator can set LD_PRELOAD to an empty string to disable preloading.
+ *
+ * @param lastMessage The file in which the library saves Envoy's last stderr message.
  */
 export function preloadEnv(
   library: string | undefined,
-  { lastMessage, followsSupervisor }: Preloaded,
+  lastMessage: string,
   present = Deno.env.get("LD_PRELOAD"),
 ): Record<string, string> {
   if (library === undefined || present === "") return {};
   return {
     LD_PRELOAD: present === undefined ? library : `${present}:${library}`,
     EPOCHD_LAST_MESSAGE: lastMessage,
-    ...(followsSupervisor ? envToKillEnvoyWithSupervisor() : {}),
   };
-}
-
-/** Makes the preloaded library request SIGKILL instead of SIGTERM for Envoy when this process dies. */
-export function envToKillEnvoyWithSupervisor(): Record<string, string> {
-  return { EPOCHD_SUPERVISOR_PID: String(Deno.pid) };
 }
 
 /** Whether the directory is on a `noexec` mount, from which the dynamic loader could not map the library. */

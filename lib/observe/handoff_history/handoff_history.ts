@@ -1,23 +1,22 @@
 import type { TriggerSource } from "../../core/model/event.ts";
 import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./handoff_tracker.ts";
 import { HandoffHistoryFile } from "./history_file.ts";
-import type { ConnectionCount } from "../telemetry_source.ts";
+import type { DrainingStatus } from "../../core/status/status.ts";
 import type { RecordedFact } from "../record.ts";
 
 export interface HandoffHistoryOptions {
   readonly pid: number;
   /** Returns the directory that holds a service's handoff history. */
   readonly getDirectory: (service: string) => string | undefined;
-  /** Reads connection counts from Envoy's admin interface, with a timeout. */
-  readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
+  readonly getDrainingEpochs: (service: string) => readonly DrainingStatus[];
   readonly onError: (problem: string) => void;
   /** Called with each completed entry as it is written. */
   readonly onWritten?: (entry: HandoffRecord) => void;
   readonly pollMs?: number;
 }
 
-/** How often to poll a draining predecessor's connection count, so that the last value before it exits is known. */
-const DEFAULT_POLL_MS = 2_000;
+/** How often to copy the connection counts from the status. An empty predecessor runs for one second. */
+const DEFAULT_POLL_MS = 250;
 const MAX_REQUESTERS = 500;
 
 const defaultRequesters: Readonly<Record<TriggerSource | "join", string>> = {
@@ -45,8 +44,7 @@ interface Requester {
 
 /**
  * Records the handoff history of running services. Adds the requester and the predecessor's connection counts to each
- * entry, and writes it when the handoff completes. Never delays a handoff: a count that Envoy does not return in time
- * is omitted.
+ * entry, and writes it when the handoff completes.
  */
 export class HandoffHistory {
   readonly #tracker = new HandoffTracker();
@@ -60,7 +58,8 @@ export class HandoffHistory {
   readonly observe = (record: RecordedFact): void => {
     for (const { kind, entry } of this.#tracker.apply(record)) {
       if (kind === "live") this.#startPollingConnections(entry);
-      else if (kind === "ended") this.#trackWrite(this.#finalizeAndAppendEntry(entry));
+      else this.#stopPollingConnections(entry);
+      if (kind === "ended") this.#trackWrite(this.#finalizeAndAppendEntry(entry));
     }
   };
 
@@ -71,6 +70,8 @@ export class HandoffHistory {
 
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
   async recent(services: readonly string[], limit: number): Promise<readonly HandoffRecord[]> {
+    // An entry that is being written is no longer in progress, and not yet in its file.
+    await Promise.all(this.#writing);
     const kept = await Promise.all(
       services.map((service) => this.#getOrCreateHistoryFile(service)?.readNewestEntries(limit) ?? []),
     );
@@ -81,40 +82,30 @@ export class HandoffHistory {
   /** Records handoffs that are still in progress as `cut_short`, and resolves when all entries are written. */
   async finishOpenEntriesAndFlush(): Promise<void> {
     for (const entry of this.#tracker.closeOpenEntriesAsCutShort()) {
+      this.#stopPollingConnections(entry);
       this.#trackWrite(this.#finalizeAndAppendEntry(entry));
     }
     await Promise.all(this.#writing);
   }
 
   #startPollingConnections(entry: OpenHandoffRecord): void {
-    void this.#sampleDrainingConnectionCount(entry).then((draining) => {
-      if (draining !== undefined) entry.connectionsAtDrain = draining;
-    });
-    this.#polls.set(
-      entry,
-      setInterval(() => void this.#sampleDrainingConnectionCount(entry), this.options.pollMs ?? DEFAULT_POLL_MS),
-    );
+    const { getDrainingEpochs, pollMs = DEFAULT_POLL_MS } = this.options;
+    const copyCounts = () => {
+      const drain = getDrainingEpochs(entry.service).find(({ epoch }) => epoch === entry.from);
+      entry.connectionsAtDrain ??= drain?.connections;
+      entry.connectionsAtEnd = drain?.busyConnections ?? entry.connectionsAtEnd;
+    };
+    this.#polls.set(entry, setInterval(copyCounts, pollMs));
   }
 
-  async #sampleDrainingConnectionCount(entry: OpenHandoffRecord): Promise<number | undefined> {
-    const draining = (await this.options.connectionCount(entry.service).catch(() => undefined))?.draining;
-    if (draining !== undefined && entry.outcome === "in_progress") entry.connectionsAtEnd = draining;
-    return draining;
+  #stopPollingConnections(entry: HandoffRecord): void {
+    clearInterval(this.#polls.get(entry));
+    this.#polls.delete(entry);
   }
 
   async #finalizeAndAppendEntry(entry: HandoffRecord): Promise<void> {
-    const { connectionsAtEnd } = entry;
-    const polls = this.#polls.get(entry);
-    clearInterval(polls);
-    this.#polls.delete(entry);
-    // After the parent exits, Envoy keeps reporting its connection count until the next stats flush. That is the most
-    // recent value available.
-    const last = entry.outcome === "done"
-      ? await this.options.connectionCount(entry.service).catch(() => undefined)
-      : undefined;
-    const atEnd = last?.draining !== undefined && last.draining > 0 ? last.draining : connectionsAtEnd;
     const { pid, onWritten } = this.options;
-    const completed = { ...this.#withRequester(entry), connectionsAtEnd: atEnd, pid };
+    const completed = { ...this.#withRequester(entry), pid };
     onWritten?.(completed);
     await this.#getOrCreateHistoryFile(entry.service)?.append(completed);
   }

@@ -1,9 +1,11 @@
 /**
- * Builds handoff history entries from facts. An entry is open from the start of a handoff until the predecessor exits.
+ * Builds handoff history entries from facts. An entry is open from the start of a handoff until the predecessor exits,
+ * so several can be open, and they close in any order.
  *
  * @module
  */
 
+import type { CutReason } from "../../core/model/draining.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import type { PodSlot } from "../../core/model/peer_observation.ts";
@@ -36,6 +38,7 @@ export interface HandoffRecord {
    */
   readonly reason?: string;
   readonly beganAt: string;
+  /** `cut_short`: the drain was cut (`cutReason`), or the supervisor exited before the handoff ended. */
   readonly outcome: "in_progress" | "done" | "failed" | "cut_short";
   readonly refusal?: Refusal;
   readonly bootstrapDigest?: string;
@@ -47,12 +50,15 @@ export interface HandoffRecord {
   readonly startMs?: number;
   readonly liveMs?: number;
   readonly drainMs?: number;
-  /**
-   * The predecessor's open connections when its drain began. `connectionsAtEnd` is the last count that Envoy reported
-   * before the predecessor exited, which can be up to `stats_flush_interval` old.
-   */
+  /** The predecessor's open connections when its drain began. */
   readonly connectionsAtDrain?: number;
+  /**
+   * With `cutReason`, the connections that were cut. Otherwise those that were in use at the last poll, which is 0 for
+   * a predecessor that was terminated because it was empty. Absent if unknown.
+   */
   readonly connectionsAtEnd?: number;
+  /** Why this supervisor terminated the predecessor although it had, or may have had, connections. */
+  readonly cutReason?: CutReason;
   /** PID of the supervisor that wrote the entry. */
   readonly pid?: number;
 }
@@ -61,7 +67,7 @@ export type OpenHandoffRecord = { -readonly [K in keyof HandoffRecord]: HandoffR
 
 /** A change to a handoff history entry, caused by a state machine event. */
 export interface RecordUpdate {
-  readonly kind: "began" | "live" | "ended";
+  readonly kind: "began" | "live" | "terminated" | "ended";
   readonly entry: OpenHandoffRecord;
 }
 
@@ -77,7 +83,7 @@ export class HandoffTracker {
   readonly #verdicts = new Map<string, string>();
 
   /**
-   * Updates the handoff history from one state machine event. Returns the entries that the event opened, marked LIVE or
+   * Updates the handoff history from one state machine event. Returns the entries that the event opened, advanced or
    * closed.
    */
   apply(record: RecordedFact): readonly RecordUpdate[] {
@@ -98,10 +104,10 @@ export class HandoffTracker {
         return [{ kind: "live", entry }];
       }
       case "handoff_done":
-        return this.#closeEntry(this.#findOpenEntry(service, fact.handoff), {
-          outcome: "done",
-          drainMs: roundToTenths(fact.drainedMs),
-        });
+        return this.#closeDrainedEntry(this.#findOpenEntry(service, fact.handoff), fact.drainedMs);
+      case "predecessor_empty":
+      case "drain_cut":
+        return this.#onPredecessorTerminated(service, fact);
       case "handoff_failed":
         return this.#closeEntry(this.#findOpenEntry(service, fact.handoff), {
           outcome: "failed",
@@ -167,7 +173,9 @@ export class HandoffTracker {
     const { service, fact } = record;
     const entry = this.#findOpenEntry(service, undefined);
     if (fact.kind === "start_began") {
-      const before = this.#closeEntry(entry, { outcome: "cut_short" });
+      // The joined epoch keeps draining if its successor is restarted after a crash.
+      const isStillDraining = entry?.liveMs !== undefined && fact.cause === "revival";
+      const before = isStillDraining ? [] : this.#closeEntry(entry, { outcome: "cut_short" });
       // A takeover between the two containers of one pod already has a history entry, opened by `handoff_began`.
       if (fact.cause !== "join" || this.#findEntryWithStartingSuccessor(service) !== undefined) return before;
       return [
@@ -178,11 +186,7 @@ export class HandoffTracker {
     if (entry === undefined) return undefined;
     switch (fact.kind) {
       case "peer_ended":
-        return this.#closeEntry(entry, { outcome: "done", drainMs: roundToTenths(fact.drainedMs) });
-      case "peer_lost":
-        return this.#closeEntry(entry, { outcome: "cut_short", drainMs: roundToTenths(fact.drainedMs) });
-      case "peer_overdue":
-        return this.#closeEntry(entry, { outcome: "cut_short" });
+        return fact.epoch === entry.from ? this.#closeDrainedEntry(entry, fact.drainedMs) : [];
       case "preflight_refused":
         if (entry.liveMs !== undefined) return undefined;
         return this.#closeEntry(entry, {
@@ -210,6 +214,22 @@ export class HandoffTracker {
       entry.binaryDigest = fact.binaryDigest;
     } else if (fact.kind === "preflight_refused") entry.preflightMs = roundToTenths(fact.tookMs);
     return [];
+  }
+
+  #onPredecessorTerminated(
+    service: string,
+    fact: Extract<Fact, { kind: "predecessor_empty" | "drain_cut" }>,
+  ): readonly RecordUpdate[] {
+    const entry = this.#entriesFor(service).find(({ from, liveMs }) => from === fact.epoch && liveMs !== undefined);
+    if (entry === undefined) return [];
+    entry.connectionsAtEnd = fact.kind === "drain_cut" ? fact.connections : 0;
+    if (fact.kind === "drain_cut" && fact.connections !== 0) entry.cutReason = fact.why;
+    return [{ kind: "terminated", entry }];
+  }
+
+  #closeDrainedEntry(entry: OpenHandoffRecord | undefined, drainedMs: number): readonly RecordUpdate[] {
+    const outcome = entry?.cutReason === undefined ? "done" : "cut_short";
+    return this.#closeEntry(entry, { outcome, drainMs: roundToTenths(drainedMs) });
   }
 
   #closeEntry(entry: OpenHandoffRecord | undefined, finalFields: Partial<HandoffRecord>): readonly RecordUpdate[] {

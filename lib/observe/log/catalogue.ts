@@ -14,9 +14,8 @@ const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 
 const deferredText = {
   handoff: "another handoff is in progress",
-  predecessor_drains: "the previous epoch is still draining",
+  predecessor_drains: "no more epochs can drain until the oldest has had its drain_time",
   hung: "the serving epoch is unresponsive",
-  min_gap: "min_gap has not elapsed since the last handoff",
   jitter: "waiting for the random jitter delay",
   gate: "waiting for approval from the fleet gate",
 } as const;
@@ -39,7 +38,7 @@ const withdrawnText = {
 const recoveryText = {
   exit: "epochd is exiting",
   restart: "starting a new Envoy",
-  revival: "restarting the same epoch while its predecessor is still draining",
+  revival: "restarting the same epoch while older ones are still draining",
   budget_used_up: "crash_budget is exhausted, so epochd is exiting",
   rollback: "rolling back to the last good bootstrap and binary",
   failover: "failing over to the pod's standby container",
@@ -53,10 +52,13 @@ const supersededText = {
 
 const orphanSignalText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
 
-const standInText = {
-  terminated: "the successor requested its termination",
-  bound_over: "its deadline passed",
-  not_needed: "no epoch needs it any more",
+const cutText = {
+  deadline: "parent_shutdown_time has passed",
+  limit: "no more epochs may drain",
+  memory: "the next epoch needs its memory",
+  request: "an operator requested it",
+  stop: "the service is stopping or restarting",
+  udp: "its successor now reads their UDP sockets",
 } as const;
 
 const sourceText = {
@@ -87,7 +89,6 @@ const startCauseText = {
 const drainFormText = {
   fail_health: "failing its health check",
   listeners: "closing its listeners gracefully",
-  without_admin: "only waiting, because its admin interface is unavailable",
 } as const;
 
 const drainEndText = { quiet: "idle", time_over: "drain_time elapsed", second_signal: "second stop request" } as const;
@@ -296,16 +297,13 @@ export const catalogue: LogDefinitions<Fact> = {
       requests: "list",
       outcome: "text",
       why: "text",
-      backInMs: "ms",
+      isRolledBack: "boolean",
     },
-    message: ({ epoch, outcome, why, backInMs }) => {
+    message: ({ epoch, outcome, why, isRolledBack }) => {
       if (outcome !== "bad") {
         return `${outcome === "good" ? "good" : "no"} verdict on the traffic of epoch ${epoch}: ${why}`;
       }
-      const after = backInMs === 0
-        ? "immediately"
-        : `once its predecessor has drained (within ${formatDuration(backInMs ?? 0)})`;
-      const consequence = backInMs === undefined ? "there is nothing to roll back to" : `rolling back ${after}`;
+      const consequence = isRolledBack ? "rolling back" : "there is nothing to roll back to";
       return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${consequence}`;
     },
   },
@@ -381,11 +379,6 @@ export const catalogue: LogDefinitions<Fact> = {
       `epoch ${fact.epoch} has been unresponsive for ${formatDuration(fact.unresponsiveMs)}; ` +
       `${fact.policy === "kill" ? "killing it" : "the service is not ready until it responds"}: ${fact.detail}`,
   },
-  predecessor_overdue: {
-    level: "warn",
-    fields: { epoch: "number", timeoutMs: "ms" },
-    message: (fact) => `draining epoch ${fact.epoch} did not exit within ${formatDuration(fact.timeoutMs)}; killing it`,
-  },
   gate_closed: {
     level: "info",
     fields: { why: "text" },
@@ -428,53 +421,23 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   predecessor_empty: {
     level: "info",
-    fields: { epoch: "number", drainedMs: "ms" },
-    message: (fact) =>
-      `draining epoch ${fact.epoch} has no connections left after ${
-        formatDuration(fact.drainedMs)
-      }; terminating it early, ` +
-      `with a stand-in process answering the hot restart RPCs of epoch ${fact.epoch + 1}`,
+    fields: { epoch: "number", drainedMs: "ms", idleConnections: "number" },
+    message: ({ epoch, drainedMs, idleConnections }) =>
+      `draining epoch ${epoch} has ${idleConnections === 0 ? "no" : "only idle HTTP"} connections left after ` +
+      `${formatDuration(drainedMs)}; terminating it`,
   },
-  drain_finished: {
+  drain_cut: {
+    level: ({ connections }) => connections === 0 ? "info" : "warn",
+    fields: { epoch: "number", why: "text", connections: "number", drainedMs: "ms" },
+    message: ({ epoch, why, connections, drainedMs }) =>
+      `terminating draining epoch ${epoch} after ${formatDuration(drainedMs)} because ${cutText[why]}; ` +
+      `connections cut: ${connections ?? "unknown"}`,
+  },
+  udp_packets_dropped: {
     level: "warn",
-    fields: { epoch: "number", drainedMs: "ms" },
-    message: (fact) =>
-      `terminating draining epoch ${fact.epoch} on request after ${
-        formatDuration(fact.drainedMs)
-      }, which closes its connections; ` + `a stand-in process answers the hot restart RPCs of epoch ${fact.epoch + 1}`,
-  },
-  predecessor_kept: {
-    level: "warn",
-    fields: { epoch: "number", problem: "text" },
-    message: (fact) =>
-      `cannot terminate draining epoch ${fact.epoch} early because no stand-in process could be started; ` +
-      `it may run until parent_shutdown_time: ${fact.problem}`,
-  },
-  stand_in_began: {
-    level: "warn",
-    fields: { epoch: "number", pid: "number", timeoutMs: "ms" },
-    message: (fact) =>
-      `draining epoch ${fact.epoch} exited early; started a stand-in process to answer the hot restart RPCs of ` +
-      `epoch ${fact.epoch + 1}, which would otherwise abort in about 10 s`,
-  },
-  stand_in_ended: {
-    level: "info",
-    fields: { epoch: "number", why: "text", stoodMs: "ms" },
-    message: (fact) =>
-      `the stand-in process for epoch ${fact.epoch} exited after ${formatDuration(fact.stoodMs)}: ${
-        standInText[fact.why]
-      }`,
-  },
-  stand_in_failed: {
-    level: "error",
-    fields: { epoch: "number", problem: "text", waitMs: "ms" },
-    message: (fact) =>
-      fact.waitMs === undefined
-        ? `cannot start a stand-in process for exited epoch ${fact.epoch}: ${fact.problem}; ` +
-          `epoch ${fact.epoch + 1} will abort in about 10 s`
-        : `cannot start a stand-in process for exited epoch ${fact.epoch}, retrying in ${
-          formatDuration(fact.waitMs)
-        }: ${fact.problem}`,
+    fields: { epoch: "number", packets: "number" },
+    message: ({ epoch, packets }) =>
+      `the successor of draining epoch ${epoch} is not taking its forwarded UDP packets; packets dropped: ${packets}`,
   },
   standby_began: {
     level: "info",
@@ -506,12 +469,6 @@ export const catalogue: LogDefinitions<Fact> = {
       `${
         formatEpoch(fact.epoch)
       } in the pod's other Envoy container is gone; failing over by starting Envoy in this one (slot ${fact.slot})`,
-  },
-  third_generation: {
-    level: "warn",
-    fields: { ends: "number", successor: "number" },
-    message: (fact) =>
-      `starting epoch ${fact.successor} terminates epoch ${fact.ends}, which is still draining; its open connections are closed`,
   },
   serving_epoch_died: {
     level: "error",
@@ -600,10 +557,10 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   predecessor_search_began: {
     level: "warn",
-    fields: { socketIndexes: "list", timeoutMs: "ms", why: "text" },
+    fields: { epochs: "list", timeoutMs: "ms" },
     message: (fact) =>
-      `an Envoy is already running on this base id (socket index ${fact.socketIndexes.join(", ")}); ` +
-      `waiting up to ${formatDuration(fact.timeoutMs)} to identify its supervisor before starting (${fact.why})`,
+      `the Envoys on this base id (epoch ${fact.epochs.join(", ")}) cannot be succeeded yet; ` +
+      `waiting up to ${formatDuration(fact.timeoutMs)} for one that serves, and for room to drain it`,
   },
   predecessor_found: {
     level: "info",
@@ -614,10 +571,8 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   settings_adopted: {
     level: "info",
-    fields: { concurrency: "number", parentShutdownTimeMs: "ms", pod: "text" },
-    message: (fact) =>
-      `using settings compatible with the Envoy of ${fact.pod}: concurrency ${fact.concurrency}, ` +
-      `parent shutdown time ${formatDuration(fact.parentShutdownTimeMs)}`,
+    fields: { concurrency: "number", pod: "text" },
+    message: (fact) => `using settings compatible with the Envoy of ${fact.pod}: concurrency ${fact.concurrency}`,
   },
   successor_attached: {
     level: "info",
@@ -671,22 +626,6 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} of the previous supervisor exited after draining for ${formatDuration(fact.drainedMs)}`,
-  },
-  peer_lost: {
-    level: "error",
-    fields: { epoch: "number", drainedMs: "ms" },
-    message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor exited unexpectedly ${
-        formatDuration(fact.drainedMs)
-      } into its drain; ` +
-      "its open connections were closed",
-  },
-  peer_overdue: {
-    level: "error",
-    fields: { epoch: "number", timeoutMs: "ms" },
-    message: (fact) =>
-      `epoch ${fact.epoch} of the previous supervisor is still running after ${formatDuration(fact.timeoutMs)}; ` +
-      "no longer waiting for it to exit",
   },
   orphan_awaited: {
     level: "warn",

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { shortDigest } from "../format.ts";
+import { formatDuration, shortDigest } from "../format.ts";
 import type { LogDefinitions } from "./log_definition.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
@@ -126,6 +126,13 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: ({ service, epoch, protections, fix }) =>
       `${service}: epoch ${epoch} hides statistics, so epochd cannot ${protections.join(", or ")}. To fix this: ${fix}`,
   },
+  drain_resets_streams: {
+    level: "warn",
+    fields: { service: "text", epoch: "number", drainTimeMs: "ms", fix: "text" },
+    message: ({ service, epoch, drainTimeMs, fix }) =>
+      `${service}: with a drain_time of ${formatDuration(drainTimeMs)}, epoch ${epoch} will reset its WebSocket and ` +
+      `CONNECT streams when it drains, as Envoy 1.40 and later do above 15 s. To fix this: ${fix}`,
+  },
   referenced_files_watched: {
     level: "info",
     fields: { service: "text", files: "list" },
@@ -178,6 +185,11 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { service: "text", problem: "text" },
     message: (fact) =>
       `${fact.service}: cannot update the Envoy binary store, so a restart may run a different binary: ${fact.problem}`,
+  },
+  relay_failed: {
+    level: "warn",
+    fields: { baseId: "number", epoch: "number", problem: "text" },
+    message: ({ epoch, problem }) => `the relay of epoch ${epoch} failed (${problem}); starting it again`,
   },
   launch_record_failed: {
     level: "warn",

@@ -101,6 +101,15 @@ export type SupervisorFact =
   }
   | { readonly kind: "binary_store_repaired"; readonly service: string; readonly what: string }
   | { readonly kind: "binary_store_failed"; readonly service: string; readonly problem: string }
+  /** With this drain time, the serving epoch will reset its WebSocket and CONNECT streams when it drains. */
+  | {
+    readonly kind: "drain_resets_streams";
+    readonly service: string;
+    readonly epoch: number;
+    readonly drainTimeMs: number;
+    readonly fix: string;
+  }
+  | { readonly kind: "relay_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoy accepts a bootstrap that epochd cannot parse. */
   | { readonly kind: "bootstrap_unparsed"; readonly path: string; readonly problem: string }
@@ -166,7 +175,7 @@ export type SupervisorFact =
   /** All services of the new supervisor are LIVE, and this supervisor's epochs are draining. */
   | { readonly kind: "upgrade_taken_over"; readonly pid: number; readonly version: string }
   | { readonly kind: "upgrade_failed"; readonly pid: number; readonly version: string; readonly problem: string }
-  /** This supervisor has no Envoys left, and the new supervisor is now the main process. */
+  /** The new supervisor is now the main process. This one only drains its epochs. */
   | { readonly kind: "upgrade_handed_over"; readonly pid: number }
   | { readonly kind: "supervisor_exited"; readonly exitCode: number }
   | { readonly kind: "bug"; readonly problem: string };

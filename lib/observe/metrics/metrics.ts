@@ -5,6 +5,7 @@
  */
 
 import client from "prom-client";
+import type { CutReason } from "../../core/model/draining.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
 import { addProcessMetrics } from "./process_metrics.ts";
@@ -17,7 +18,7 @@ import { runtime, version } from "../../base/version.ts";
  * Histogram buckets in seconds. An Envoy start takes 0.05 s to a minute, and a drain up to the parent shutdown time.
  */
 const START_BUCKETS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
-const DRAIN_BUCKETS = [0.5, 1, 5, 10, 20, 30, 45, 60, 120, 300, 600];
+const DRAIN_BUCKETS = [0.5, 1, 5, 10, 20, 30, 45, 60, 120, 300, 600, 900, 1800];
 
 const SOURCES: readonly TriggerSource[] = [
   "signal",
@@ -34,10 +35,12 @@ const SOURCES: readonly TriggerSource[] = [
   "verdict",
 ];
 
+const CUT_REASONS: readonly CutReason[] = ["deadline", "limit", "memory", "request", "stop", "udp"];
+
 export interface MetricsSources extends StatusSources {
   readonly droppedLogLines: () => number;
-  /** Returns the number of connections closed at the end of a drain since startup, by service. */
-  readonly connectionsCut: () => ReadonlyMap<string, number>;
+  /** Returns how often a relay of the service has died or could not be started. */
+  readonly relayFailures: (service: string) => number;
 }
 
 /** A Prometheus registry whose counters and histograms are updated by passing facts to `observe`. */
@@ -84,10 +87,20 @@ export class Metrics {
     "Checks of Envoy's shared memory after a failed start, by result: clean, cleared (INITIALIZING flag was set) or failed",
     ["service", "result"],
   );
-  readonly #standIns = this.#createCounter(
-    "epochd_stand_ins_total",
-    "Stand-in processes for Envoys that exited while draining, by result: began or failed",
-    ["service", "result"],
+  readonly #cutConnections = this.#createCounter(
+    "epochd_connections_cut_total",
+    "Connections known to be open when a draining epoch was terminated, by reason: deadline, limit, memory, request, stop or udp",
+    ["service", "reason"],
+  );
+  readonly #uncountedCuts = this.#createCounter(
+    "epochd_uncounted_cuts_total",
+    "Draining epochs that were terminated with an unknown number of connections, by reason",
+    ["service", "reason"],
+  );
+  readonly #droppedPackets = this.#createCounter(
+    "epochd_udp_packets_dropped_total",
+    "UDP packets that a draining epoch forwarded and its successor did not take",
+    ["service"],
   );
   readonly #verdicts = this.#createCounter(
     "epochd_verdicts_total",
@@ -154,19 +167,15 @@ export class Metrics {
   constructor(private readonly sources: MetricsSources) {
     this.#registerBuildInfo();
     addStatusGauges(this.registry, sources);
-    const { droppedLogLines, connectionsCut, status } = sources;
+    const { droppedLogLines, relayFailures, status } = sources;
     new client.Counter({
-      name: "epochd_connections_cut_total",
-      help: "Downstream connections still open on a draining Envoy when its parent shutdown time expired",
+      name: "epochd_relay_restarts_total",
+      help: "Times epochd started a relay again, because it had died or could not be started",
       labelNames: ["service"],
       registers: [this.registry],
       collect() {
         this.reset();
-        const cut = connectionsCut();
-        // Include removed services, so that their counters do not disappear.
-        for (const service of new Set([...Object.keys(status()), ...cut.keys()])) {
-          this.inc({ service }, cut.get(service) ?? 0);
-        }
+        for (const service of Object.keys(status())) this.inc({ service }, relayFailures(service));
       },
     });
     new client.Counter({
@@ -222,12 +231,13 @@ export class Metrics {
         return this.#repairs.inc({ service, result: fact.cleared ? "cleared" : "clean" });
       case "segment_repair_failed":
         return this.#repairs.inc({ service, result: "failed" });
-      case "stand_in_began":
-        return this.#standIns.inc({ service, result: "began" });
-      case "stand_in_failed":
-        return this.#standIns.inc({ service, result: "failed" });
       case "epoch_judged":
         return this.#verdicts.inc({ service, outcome: fact.outcome });
+      case "drain_cut":
+        if (fact.connections === undefined) return this.#uncountedCuts.inc({ service, reason: fact.why });
+        return this.#cutConnections.inc({ service, reason: fact.why }, fact.connections);
+      case "udp_packets_dropped":
+        return this.#droppedPackets.inc({ service }, fact.packets);
       case "service_gap":
         return this.#gap.observe({ service }, fact.refusedMs / 1000);
       case "marker_failed":
@@ -272,13 +282,17 @@ export class Metrics {
       for (const result of ["live", "failed"]) this.#handoffs.inc({ service, source, result }, 0);
       for (const answer of ["accepted", "coalesced", "dropped"]) this.#triggers.inc({ service, source, answer }, 0);
     }
+    for (const reason of CUT_REASONS) {
+      for (const counter of [this.#cutConnections, this.#uncountedCuts]) counter.inc({ service, reason }, 0);
+    }
     for (const outcome of ["good", "bad", "none"]) this.#verdicts.inc({ service, outcome }, 0);
-    for (const result of ["began", "failed"]) this.#standIns.inc({ service, result }, 0);
     for (const result of ["clean", "cleared", "failed"]) this.#repairs.inc({ service, result }, 0);
     for (const answer of ["exit", "restart", "revival", "budget_used_up", "rollback", "failover"]) {
       this.#deaths.inc({ service, answer }, 0);
     }
-    for (const counter of [this.#spawns, this.#markers, this.#late, this.#hung]) counter.inc({ service }, 0);
+    for (const counter of [this.#spawns, this.#markers, this.#late, this.#hung, this.#droppedPackets]) {
+      counter.inc({ service }, 0);
+    }
     for (const each of [this.#live, this.#preflight, this.#handoff, this.#drain, this.#gap]) each.zero({ service });
   }
 

@@ -1,6 +1,6 @@
 import client from "prom-client";
 import type { Role } from "../../core/model/fact.ts";
-import type { ServiceStatus } from "../../core/status/status.ts";
+import type { DrainingStatus, ServiceStatus } from "../../core/status/status.ts";
 
 const ROLES: readonly Role[] = ["child", "newest", "predecessor"];
 const PHASES: readonly ServiceStatus["phase"][] = [
@@ -17,20 +17,26 @@ const PHASES: readonly ServiceStatus["phase"][] = [
   "ended",
 ];
 
+/** The gauges that have a series for each draining epoch: name, help, and the value unless it is unknown. */
+const DRAINING_GAUGES: readonly [string, string, (epoch: DrainingStatus) => number | undefined][] = [
+  ["age_seconds", "How long the epoch has been draining", ({ drainingForMs }) => drainingForMs / 1000],
+  ["deadline_seconds", "Time left until the draining epoch is terminated", ({ endsInMs }) => endsInMs / 1000],
+  ["connections", "Open connections of the draining epoch. Absent if unknown", ({ connections }) => connections],
+  ["memory_bytes", "Heap memory of the draining epoch. Absent if unknown", ({ memoryBytes }) => memoryBytes],
+];
+
 export interface StatusSources {
   /** Returns the current status of each service. Called on every scrape. */
   readonly status: () => Readonly<Record<string, ServiceStatus>>;
-  /** Returns the connection count of draining predecessors, by service. Queries Envoy with a timeout. */
-  readonly connectionsDraining: () => Promise<Readonly<Record<string, number>>>;
 }
 
 /** Registers gauges for the current state of each service. Their values are computed on every scrape. */
-export function addStatusGauges(registry: client.Registry, { status, connectionsDraining }: StatusSources): void {
+export function addStatusGauges(registry: client.Registry, { status }: StatusSources): void {
   const gauge = (
     name: string,
     help: string,
     labels: readonly string[],
-    collect: (metric: client.Gauge) => void | Promise<void>,
+    collect: (metric: client.Gauge) => void,
   ): void => {
     new client.Gauge({
       name,
@@ -39,7 +45,7 @@ export function addStatusGauges(registry: client.Registry, { status, connections
       registers: [registry],
       collect() {
         this.reset();
-        return collect(this);
+        collect(this);
       },
     });
   };
@@ -139,14 +145,25 @@ export function addStatusGauges(registry: client.Registry, { status, connections
   );
   gauge(
     "epochd_connections_draining",
-    "Downstream connections still open on the draining Envoy; they are closed at its parent shutdown time. Absent if unknown",
+    "Open connections of all draining epochs, whichever supervisor started them. Absent if unknown",
     [],
-    async (metric) => {
-      for (const [service, count] of Object.entries(await connectionsDraining())) {
-        metric.set({ service }, count);
-      }
+    (metric) => {
+      forEachService((service, { draining }) => {
+        const total = draining.reduce((sum, { connections = NaN }) => sum + connections, 0);
+        if (!Number.isNaN(total)) metric.set({ service }, total);
+      });
     },
   );
+  for (const [name, help, read] of DRAINING_GAUGES) {
+    gauge(`epochd_draining_epoch_${name}`, help, ["epoch"], (metric) => {
+      forEachService((service, { draining }) => {
+        for (const one of draining) {
+          const value = read(one);
+          if (value !== undefined) metric.set({ service, epoch: one.epoch }, value);
+        }
+      });
+    });
+  }
   gauge(
     "epochd_refused_contents",
     "Refused bootstraps and binaries that epochd will not retry automatically",

@@ -1,4 +1,5 @@
 import type { ServiceStatus } from "../../core/status/status.ts";
+import { summarizeDrain } from "../draining_text.ts";
 import { sanitiseLine } from "../format.ts";
 
 /** The subset of the runtime's `SupervisorStatus` that is reported to the service manager. */
@@ -13,11 +14,11 @@ export interface ManagedStatus {
 }
 
 /** Maximum length in characters, since `systemctl status` shows a single line. */
-const MAX_LENGTH = 400;
+const MAX_LENGTH = 600;
 
 /**
- * Formats the sd_notify STATUS= text: the serving epoch, any handoff or upgrade in progress, and the last refusal. It
- * contains no elapsed times, so it changes only when the state does.
+ * Formats the sd_notify STATUS= text: the serving and the draining epochs, any handoff or upgrade in progress, and the
+ * last refusal. It changes with time only while an epoch drains.
  */
 export function formatStatusLine(status: ManagedStatus, lastRefusal: string | undefined): string {
   const services = Object.entries(status.services);
@@ -33,10 +34,10 @@ export function formatStatusLine(status: ManagedStatus, lastRefusal: string | un
   return sanitiseLine([...texts, ...upgrading, ...failed, ...refused].join("; ")).slice(0, MAX_LENGTH);
 }
 
-function formatServiceStatus({ phase, step, ready, note, epochs }: ServiceStatus): string {
+function formatServiceStatus({ phase, step, ready, note, epochs, draining }: ServiceStatus): string {
   const newest = epochs.find(({ role }) => role === "newest");
   const child = epochs.find(({ role }) => role === "child");
-  const drains = epochs.filter(({ role }) => role === "predecessor").map(({ epoch }) => `epoch ${epoch} draining`);
+  const drains = draining.map(summarizeDrain);
   const serves = newest === undefined
     ? `${phase.replaceAll("_", " ")}${step === undefined ? "" : ` (${step.replaceAll("_", " ")})`}`
     : phase === "stopping"
@@ -50,5 +51,5 @@ function formatServiceStatus({ phase, step, ready, note, epochs }: ServiceStatus
     ]
     : [];
   const readiness = !ready && newest !== undefined && phase !== "stopping" ? ["not ready"] : [];
-  return [serves, ...handoff, ...drains, ...readiness, ...(note === undefined ? [] : [note])].join(", ");
+  return [serves, ...handoff, ...readiness, ...(note === undefined ? [] : [note]), ...drains].join(", ");
 }

@@ -26,6 +26,8 @@ export interface SystemdNotifierOptions {
 /** Interval for sending EXTEND_TIMEOUT_USEC during startup and shutdown. */
 const EXTEND_EVERY_MS = 5_000;
 const EXTEND_BY_USEC = 20_000_000;
+/** Interval for refreshing the times and counts of draining epochs in STATUS. */
+const REFRESH_STATUS_MS = 5_000;
 /** Poll interval for detecting that this supervisor has become the main process. Well below any watchdog timeout. */
 const MAIN_PROCESS_POLL_MS = 200;
 
@@ -44,20 +46,22 @@ export class SystemdNotifier {
   #isHandedOver = false;
   /**
    * Whether systemd treats this process as the unit's main process. False during an upgrade of epochd, until the
-   * previous supervisor has exited.
+   * previous supervisor has handed over.
    */
   #isMainProcess = true;
   #lastRefusal: string | undefined;
   #lastSentStatus = "";
   #lastSendError = "";
   #isUpdateScheduled = false;
+  #hasDrainingEpochs = false;
 
   constructor(readonly options: SystemdNotifierOptions) {
     this.#startingServices = new Set(Object.keys(options.status().services));
     this.#isMainProcess = options.isMain();
     const { watchdogMs } = options;
     this.#startInterval(EXTEND_EVERY_MS, () => this.#extendStartOrStopTimeout());
-    if (!this.#isMainProcess) this.#startInterval(MAIN_PROCESS_POLL_MS, () => this.#claimMainPidIfPredecessorExited());
+    this.#startInterval(REFRESH_STATUS_MS, () => this.#hasDrainingEpochs && this.#scheduleUpdate());
+    if (!this.#isMainProcess) this.#startInterval(MAIN_PROCESS_POLL_MS, () => this.#claimMainPidAfterHandover());
     if (watchdogMs !== undefined) {
       this.#pingWatchdogOnceQueuesRespond();
       this.#startInterval(Math.max(1, watchdogMs / 2), () => this.#pingWatchdogOnceQueuesRespond());
@@ -130,6 +134,7 @@ export class SystemdNotifier {
   #sendReadyAndStatusIfChanged(): void {
     if (!this.#isMainProcess || this.#isHandedOver) return;
     const status = this.options.status();
+    this.#hasDrainingEpochs = Object.values(status.services).some(({ draining }) => draining.length > 0);
     const lines: string[] = [];
     if (!this.#isReady && !this.#isStopping && this.#haveAllStarted(status)) {
       this.#isReady = true;
@@ -187,10 +192,10 @@ export class SystemdNotifier {
   }
 
   /**
-   * Announces this process as the main process once the previous supervisor is gone, in case it was killed before it
-   * could send MAINPID. A service manager that only accepts notifications from the main process ignores this.
+   * Announces this process as the main process once the previous supervisor has handed over or exited. If that was
+   * killed before it could send MAINPID, a service manager that accepts only the main process ignores this.
    */
-  #claimMainPidIfPredecessorExited(): void {
+  #claimMainPidAfterHandover(): void {
     if (this.#isMainProcess || !this.options.isMain()) return;
     this.#isMainProcess = true;
     this.#send(`MAINPID=${this.options.pid}`);

@@ -84,6 +84,7 @@ function buildHandoffAttributes(entry: HandoffRecord): readonly Attribute[] {
     "epochd.envoy.version.to": entry.envoyVersion,
     "epochd.connections.at_drain": entry.connectionsAtDrain,
     "epochd.connections.at_end": entry.connectionsAtEnd,
+    "epochd.cut_reason": entry.cutReason,
   };
   return Object.entries(values).flatMap(([key, value]) => value === undefined ? [] : [encodeAttribute(key, value)]);
 }

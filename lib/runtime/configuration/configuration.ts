@@ -298,6 +298,7 @@ export class Configuration {
       const triggered = runningServices.trigger(name, toTriggerSource(source), {
         force,
         gated: needsFleetGateApproval(source),
+        ...(source === "rollback" ? { isConfigRollback: true } : {}),
       });
       if (triggered !== undefined) requests[name] = triggered.request;
     }

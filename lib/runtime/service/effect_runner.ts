@@ -6,8 +6,8 @@ import type {
   BinarySymlinks,
   ChildProcess,
   Clock,
+  DrainingEpochs,
   FleetGate,
-  InspectPredecessor,
   PodState,
   Preflight,
   PreflightOutcome,
@@ -15,8 +15,6 @@ import type {
   ReadyMarker,
   RefusedBootstraps,
   SharedMemorySegment,
-  StandIn,
-  StandIns,
   Stats,
 } from "./ports.ts";
 import { performPersistentStateEffect } from "./persistent_effects.ts";
@@ -30,8 +28,7 @@ export interface ServicePorts {
   readonly stats: Stats;
   readonly preflight: Preflight;
   readonly segment: SharedMemorySegment;
-  readonly standIns: StandIns;
-  readonly inspectPredecessor: InspectPredecessor;
+  readonly draining: DrainingEpochs;
   /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
@@ -44,7 +41,7 @@ export interface ServicePorts {
   /**
    * Copies, from another supervisor's running Envoy, the settings that must be the same for all epochs of a base id.
    */
-  readonly adopt: (adopted: { readonly concurrency?: number; readonly parentShutdownTimeMs?: number }) => void;
+  readonly adopt: (adopted: { readonly concurrency?: number }) => void;
 }
 
 /**
@@ -54,7 +51,6 @@ export interface ServicePorts {
 export class EffectRunner {
   readonly #children = new Map<number, ChildProcess>();
   readonly #preflights = new Map<number, AbortController>();
-  readonly #standIns = new Map<number, StandIn>();
   /**
    * Queries in flight, keyed by the kind of query and the Envoy process that it is about. The value is the next query
    * to run, if one arrived in the meantime.
@@ -108,29 +104,22 @@ export class EffectRunner {
           this.submit({ kind: "inventory", attempt, sentAtMs, inventory });
         });
       }
-      case "query_remaining_connections": {
-        const { attempt, admin, successor, successorAdmin, hasClosedListeners } = effect;
-        return this.#runQueryOrReplaceQueuedOne(`held ${attempt}`, async () => {
-          const pid = this.#getEnvoyPid(attempt);
-          const by = successor === undefined ? undefined : this.#getEnvoyPid(successor);
-          if (pid === undefined || (successor !== undefined && by === undefined)) return;
-          this.submit({
-            kind: "held",
-            attempt,
-            held: await this.ports.inspectPredecessor(
-              { pid, admin },
-              { pid: by, admin: successorAdmin },
-              hasClosedListeners,
-            ),
-          });
+      case "signal_peer_epoch":
+        return this.ports.draining.signal(effect.epoch, effect.signal);
+      case "query_draining":
+        return this.#runQueryOrReplaceQueuedOne(effect.kind, async () => {
+          const sentAtMs = this.clock.nowMs();
+          this.submit({ kind: "draining_observed", sentAtMs, ...await this.ports.draining.observe() });
         });
-      }
+      case "query_udp_listeners":
+        return this.#runQueryOrReplaceQueuedOne(effect.kind, () => this.#queryUdpListeners());
       case "query_traffic": {
         const { attempt, admin } = effect;
         return this.#runQueryOrReplaceQueuedOne(`traffic ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
+          const isAlone = !this.ports.draining.mayMergeCounters();
           const traffic = await this.ports.stats.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
-          this.submit({ kind: "traffic", attempt, sentAtMs, traffic });
+          this.submit({ kind: "traffic", attempt, sentAtMs, traffic, isAlone });
         });
       }
       case "query_connections": {
@@ -165,10 +154,6 @@ export class EffectRunner {
           (outcome) => ({ kind: "segment_repaired", attempt, outcome }),
         );
       }
-      case "stand_in":
-        return this.#startParentStandInProcess(effect);
-      case "end_stand_in":
-        return this.#standIns.get(effect.attempt)?.stop();
       case "adopt":
         return this.ports.adopt(effect);
       case "take_handoff_lock":
@@ -320,7 +305,9 @@ export class EffectRunner {
     const { kind: _, attempt, joining = false, ...request } = effect;
     const abort = new AbortController();
     this.#preflights.set(attempt, abort);
-    this.ports.preflight.run({ ...request, joining }, abort.signal)
+    // The successor's flags depend on the UDP listeners, so that result must arrive first.
+    Promise.all([this.ports.preflight.run({ ...request, joining }, abort.signal), this.#queryUdpListeners()])
+      .then(([outcome]) => outcome)
       .catch((error): PreflightOutcome => {
         this.onBug(effect.kind, error);
         const detail = `preflight threw an exception, see the bug event in the log: ${describeError(error)}`;
@@ -343,23 +330,12 @@ export class EffectRunner {
       });
   }
 
-  #startParentStandInProcess({ attempt, ...asked }: Extract<Effect, { kind: "stand_in" }>): void {
-    const standIn = this.ports.standIns.begin(asked, () => this.submit({ kind: "stand_in_ready", attempt }));
-    this.#standIns.set(attempt, standIn);
-    const started = standIn.began.then((pid) => {
-      if (pid !== undefined) this.submit({ kind: "stand_in_began", attempt, pid });
-    });
-    // Wait for both the start and the exit of the stand-in (the helper process that replaces a dead hot restart
-    // parent), so that `stand_in_began` precedes `stand_in_ended` even if it exits immediately.
-    Promise.all([standIn.end, started]).then(([end]) => {
-      this.#standIns.delete(attempt);
-      this.submit({ kind: "stand_in_ended", attempt, end });
-    }).catch((error) => this.onBug("stand_in", error));
+  async #queryUdpListeners(): Promise<void> {
+    const isPresent = await this.ports.draining.hasUdpListeners();
+    if (isPresent !== undefined) this.submit({ kind: "udp_listeners", isPresent });
   }
 
-  #spawnEnvoy(effect: Extract<Effect, { kind: "spawn" }>): void {
-    const { attempt, epoch, plan, sameBinaryAsPid } = effect;
-    const request = { epoch, plan, sameBinaryAsPid };
+  #spawnEnvoy({ kind: _, attempt, ...request }: Extract<Effect, { kind: "spawn" }>): void {
     const spawned = this.ports.processes.spawn(request);
     if (spawned.kind === "failed") return this.submit({ kind: "spawn_failed", attempt, refusal: spawned.refusal });
     const { process } = spawned;

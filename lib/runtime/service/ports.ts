@@ -12,9 +12,7 @@ import type {
   IdentityResult,
   Inventory,
   ProcessCheckResult,
-  RemainingConnections,
   RepairOutcome,
-  StandInEnd,
   ValidationShortcut,
   WatchMode,
 } from "../../core/model/event.ts";
@@ -23,6 +21,7 @@ import type { Refusal, RefusedBootstrap } from "../../core/model/refusal.ts";
 import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
+import type { ObservedEpoch } from "../../core/model/draining.ts";
 
 /** Source of time and timers. Deadlines use the monotonic clock, and the wall clock is only for display. */
 export interface Clock {
@@ -37,11 +36,12 @@ export interface Clock {
 export interface SpawnRequest {
   readonly epoch: number;
   readonly plan: Plan;
+  /** The epoch whose sockets the new one inherits. */
+  readonly parent?: number;
+  /** Replaces the plan's --parent-shutdown-time-s. */
+  readonly terminatesParentAfterMs?: number;
   readonly sameBinaryAsPid?: number;
 }
-
-/** The kind of Envoy's hot restart sockets: files in the state directory, or names in the abstract namespace. */
-export type SocketKind = "files" | "abstract";
 
 export type SpawnResult =
   | { readonly kind: "spawned"; readonly process: ChildProcess }
@@ -49,11 +49,6 @@ export type SpawnResult =
 
 export interface ChildProcess {
   readonly pid: number;
-  /**
-   * The kind of hot restart sockets in use, if it differs from the configured kind. The kind can only change at epoch
-   * 0.
-   */
-  readonly keptSockets?: SocketKind;
   /** Returns the address that this Envoy's admin has bound, or undefined if it has not reported one yet. */
   readonly readAdminAddress?: () => AdminAddress | undefined;
   /** Resolves when the process has been reaped. Never rejects. */
@@ -180,36 +175,6 @@ export interface RefusedBootstraps {
   readAll(): Promise<readonly RefusedBootstrap[]>;
 }
 
-/**
- * A helper process (stand-in) that answers an Envoy's hot restart RPCs in place of its parent Envoy, which has exited.
- */
-export interface StandIn {
-  /**
-   * Resolves to the stand-in process's PID once it answers hot restart RPCs in place of the exited Envoy, or to
-   * undefined if it never starts.
-   */
-  readonly began: Promise<number | undefined>;
-  readonly end: Promise<StandInEnd>;
-  stop(): void;
-}
-
-export interface StandIns {
-  /**
-   * Starts a stand-in: a process that answers hot restart RPCs in place of an exited epoch, until the timeout. With
-   * `awaits`, the epoch is still running: `onReady` is called once the stand-in is prepared, and the stand-in takes
-   * over the epoch's socket when the epoch exits.
-   */
-  begin(
-    options: {
-      readonly epoch: number;
-      readonly timeoutMs: number;
-      readonly isPrecaution?: true;
-      readonly awaits?: true;
-    },
-    onReady?: () => void,
-  ): StandIn;
-}
-
 /** An Envoy process and its current or former admin address. */
 export interface EnvoyEndpoint {
   /** Absent if another supervisor started the process. */
@@ -217,15 +182,16 @@ export interface EnvoyEndpoint {
   readonly admin: AdminAddress;
 }
 
-/**
- * Returns the connections and listening sockets that a predecessor still holds, or undefined if that cannot be
- * determined. The last argument is true if it is already known to have stopped listening.
- */
-export type InspectPredecessor = (
-  predecessor: EnvoyEndpoint & { readonly pid: number },
-  successor: EnvoyEndpoint,
-  hasStoppedListening: boolean,
-) => Promise<RemainingConnections | undefined>;
+/** Queries and signals the Envoys of a base id through their relays, whichever supervisor started them. */
+export interface DrainingEpochs {
+  /** Lists the running epochs, with the usage of the draining ones, and keeps their counters for the serving epoch. */
+  observe(): Promise<{ readonly epochs: readonly ObservedEpoch[]; readonly isMemoryShort: boolean }>;
+  signal(epoch: number, signal: ChildSignal): void;
+  /** Resolves to whether the newest Envoy has UDP listeners, or to undefined if that is unknown. */
+  hasUdpListeners(): Promise<boolean | undefined>;
+  /** Whether a later stats flush of the serving epoch may add counters of an older one. */
+  mayMergeCounters(): boolean;
+}
 
 /**
  * Keeps or reverts the binary store's `current` and `previous` symlinks after a push or rollback of the Envoy binary.

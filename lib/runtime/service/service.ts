@@ -8,7 +8,7 @@ import { transition } from "../../core/transition.ts";
 import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "./shown_digests.ts";
 import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
-import { drainingEpochNumber, explainWhyDrainCannotBeForcedToEnd } from "../../core/drain/emptying.ts";
+import { findEpochToTerminate } from "../../core/drain/draining.ts";
 import { currentServingEpoch } from "../../core/envoys/running.ts";
 import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
@@ -71,13 +71,12 @@ export class Service {
     this.#enqueueAndProcessQueue({ event });
   }
 
-  /** Terminates the draining epoch early. Returns that epoch, or a refusal. */
-  finishDrain(): { readonly epoch: number } | { readonly refusal: Refusal } {
-    const epoch = drainingEpochNumber(this.#state);
-    const refusal = explainWhyDrainCannotBeForcedToEnd(this.#state, this.#settings);
-    if (refusal !== undefined) return { refusal };
-    this.submit({ kind: "finish_drain" });
-    return { epoch: epoch! };
+  /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
+  terminateDrainingEpoch(epoch: number): Refusal | undefined {
+    const found = findEpochToTerminate(this.#state, epoch);
+    if ("name" in found) return found;
+    this.submit({ kind: "terminate_requested", epoch });
+    return undefined;
   }
 
   /** Queues new settings. Events that are already queued are still processed with the old settings. */
@@ -94,20 +93,6 @@ export class Service {
     return currentServingEpoch(this.#state);
   }
 
-  /** The draining epoch, if this supervisor started it. */
-  get predecessor(): Epoch | undefined {
-    return this.#state.envoys.predecessor?.epoch;
-  }
-
-  /**
-   * Whether the serving epoch still has a hot restart parent: a predecessor started by this supervisor, or a stand-in
-   * process that answers hot restart RPCs in place of an exited one.
-   */
-  get hasParent(): boolean {
-    const { predecessor, standIn } = this.#state.envoys;
-    return predecessor !== undefined || standIn !== undefined;
-  }
-
   /** The state of the last push or rollback of the Envoy binary, or undefined once it is permanent or reverted. */
   get switched(): BinarySwitch["kind"] | undefined {
     return this.#state.switched?.kind;
@@ -118,11 +103,9 @@ export class Service {
       deriveStatus(this.#state, this.#options.clock.nowMs()),
       this.#options.shownDigest,
     );
-    const keptSockets = this.runningChildren.at(-1)?.keptSockets;
     return {
       ...status,
       ...(this.#settings.onSupervisorDeath === "serve" ? { outlivesSupervisor: true } : {}),
-      keptSockets,
     };
   }
 

@@ -66,6 +66,8 @@ export class Upgrade implements UpgradeControl {
   #partialSuccessor: Successor | undefined;
   #isBusy = false;
   #isStopping = false;
+  #isHandedOver = false;
+  #handover: Promise<void> | undefined;
 
   constructor(readonly ports: UpgradePorts) {}
 
@@ -75,6 +77,11 @@ export class Upgrade implements UpgradeControl {
 
   get status(): UpgradeStatus | undefined {
     return this.#status;
+  }
+
+  /** Whether the new supervisor is the main process now, so that this one only drains its epochs. */
+  get isHandedOver(): boolean {
+    return this.#isHandedOver;
   }
 
   async begin(executable: string, caller: string, dryRun: boolean): Promise<UpgradeOutcome> {
@@ -117,13 +124,33 @@ export class Upgrade implements UpgradeControl {
    * otherwise. After a stop request, waits for it to exit.
    */
   async handOverOrTerminateSuccessor(isFullyTakenOver: boolean): Promise<void> {
+    await this.#handover;
     const successor = this.#successor;
     if (this.#isStopping) return void await Promise.all([successor?.exit, this.#partialSuccessor?.exit]);
     if (successor === undefined) return;
     if (!isFullyTakenOver) return successor.signal("SIGTERM");
+    await this.#handOver(successor);
+  }
+
+  /** Called when all services are superseded. Hands over if the new supervisor has confirmed that it serves them. */
+  async handOverIfTakenOver(): Promise<void> {
+    if (this.#successor === undefined || this.#isStopping || this.#status?.phase !== "taken_over") return;
+    await this.#handOver(this.#successor);
+  }
+
+  /** Called when this supervisor runs a service again, because the new supervisor's Envoy has disappeared. */
+  failIfHandedOver(): void {
+    if (!this.#isHandedOver) return;
+    this.#isHandedOver = false;
+    this.#markFailed("the new supervisor stopped serving after it had taken over");
+  }
+
+  #handOver(successor: Successor): Promise<void> {
     this.#successor = undefined;
-    await successor.release();
-    this.ports.log({ kind: "upgrade_handed_over", pid: successor.pid });
+    this.#isHandedOver = true;
+    return this.#handover = successor.release().then(() =>
+      this.ports.log({ kind: "upgrade_handed_over", pid: successor.pid })
+    );
   }
 
   async #checkAndSpawnNewSupervisor(executable: string, dryRun: boolean): Promise<UpgradeOutcome> {
@@ -228,12 +255,13 @@ export class Upgrade implements UpgradeControl {
   }
 
   #takeoverTimeoutMs(): number {
-    const all = Object.values(this.ports.services());
-    return MARGIN_MS + Math.max(
-      ...all.map(({ liveTimeoutMs, parentShutdownTimeMs, controlPlaneWaitMs }) =>
-        liveTimeoutMs + parentShutdownTimeMs + controlPlaneWaitMs
-      ),
-    );
+    const { services } = this.ports.status();
+    const timeouts = Object.entries(this.ports.services()).map(([name, config]) => {
+      // The new epoch may have to wait for the oldest draining epoch, and for one that shares UDP sockets.
+      const waits = services[name]?.draining.map(({ sharesUdp, endsInMs }) => sharesUdp ? endsInMs : 0) ?? [];
+      return config.liveTimeoutMs + Math.max(config.drainTimeMs, ...waits) + config.controlPlaneWaitMs;
+    });
+    return MARGIN_MS + Math.max(...timeouts);
   }
 }
 

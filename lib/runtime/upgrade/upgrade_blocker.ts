@@ -10,8 +10,8 @@ export interface ProcessEnvironment {
   readonly parentInit?: string;
   /** True if systemd started this process as a unit's main process without NOTIFY_SOCKET. */
   readonly isSystemdMainWithoutNotify: boolean;
-  /** An upgrade started this supervisor, and the previous one has not exited yet. */
-  readonly isPredecessorRunning?: boolean;
+  /** An upgrade started this supervisor, and the previous one has not handed over yet. */
+  readonly isAwaitingHandover?: boolean;
 }
 
 /** Init programs that exit when their child does, which stops the container. */
@@ -21,7 +21,7 @@ const containerInits: ReadonlySet<string> = new Set(["tini", "docker-init", "dum
 export function findUpgradeBlocker(
   services: Readonly<Record<string, ServiceConfig>>,
   statuses: Readonly<Record<string, ServiceStatus>>,
-  { pid, inPod, parentInit, isSystemdMainWithoutNotify, isPredecessorRunning }: ProcessEnvironment,
+  { pid, inPod, parentInit, isSystemdMainWithoutNotify, isAwaitingHandover }: ProcessEnvironment,
 ): UpgradeRefusal | undefined {
   if (inPod || pid === 1 || (parentInit !== undefined && containerInits.has(parentInit))) {
     const where = inPod ? "in a Kubernetes pod" : pid === 1 ? "as PID 1" : `as the child of ${parentInit}`;
@@ -48,11 +48,17 @@ export function findUpgradeBlocker(
     }
   }
   // Refuse while the previous upgrade is unfinished. Its `epochd upgrade` command installs its executable when the old
-  // supervisor exits, and could overwrite the one from this upgrade.
-  if (isPredecessorRunning) {
-    return { name: "busy", detail: "another upgrade is still draining the previous supervisor: wait for it to finish" };
+  // supervisor has handed over, and could overwrite the one from this upgrade.
+  if (isAwaitingHandover) {
+    return {
+      name: "busy",
+      detail: "another upgrade is still taking over from the previous supervisor: wait for it to finish",
+    };
   }
+  const isAnyServing = Object.values(statuses).some(({ phase }) => phase === "serving");
   for (const [name, { phase, epochs, note }] of Object.entries(statuses)) {
+    // After a partial takeover, the epochs of the services that moved may still be draining here.
+    if (phase === "superseded" && isAnyServing) continue;
     if (phase === "replacing") {
       return {
         name: "busy",

@@ -77,14 +77,14 @@ export class SlotsPod {
   }
 
   /**
-   * Returns whether the slot's container is on standby and runs the image in the pod spec. The image is checked because
-   * the old container still responds briefly after an image change.
+   * Returns whether the slot's container is on standby, has no draining epoch, and runs the image in the pod spec. The
+   * image is checked because the old container still responds briefly after an image change.
    */
   async canTakeOver(slot: Slot): Promise<boolean> {
     const { wanted, runs } = await this.fetchDesiredAndRunningImage(slot);
     if (wanted !== runs) return false;
-    const { phase, step } = await this.status(slot) ?? {};
-    return phase === "standing_by" && step === "able";
+    const { phase, step, epochs } = await this.status(slot) ?? {};
+    return phase === "standing_by" && step === "able" && epochs.length === 0;
   }
 
   async untilCanTakeOver(slot: Slot): Promise<void> {

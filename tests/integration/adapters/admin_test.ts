@@ -71,7 +71,7 @@ for (const version of ENVOY_VERSIONS) {
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: the successor reports its parent's connections until the parent exits`, async () => {
-    await using envoy = new RealEnvoy(version, { flags: { drainTimeMs: 1000, parentShutdownTimeMs: 2000 } });
+    await using envoy = new RealEnvoy(version, { flags: { parentShutdownTimeMs: 600_000 } });
     const parent = await envoy.startLive(0);
     using _held = await openKeepAliveConnection(envoy.listenPort);
     await envoy.startLive(1);
@@ -79,7 +79,7 @@ for (const version of ENVOY_VERSIONS) {
       "the successor reports the parent's connection",
       async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 1,
     );
-    deepStrictEqual(await parent.exit, { code: 0 });
+    deepStrictEqual(await envoy.terminate(parent), { code: 0 });
     await until(
       "the parent's connection is no longer reported",
       async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 0,

@@ -10,6 +10,7 @@ import { isAlive, LaunchRecords, signalProcess } from "../../../lib/adapters/pro
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
 import { explainWhyEnvoyCannotOutliveEpochd } from "../../../lib/native/launch/launcher.ts";
 import { ensureLauncherBuilt } from "../../../tools/native/launcher.ts";
+import { NO_RELAYS } from "../../support/envoy/no_relays.ts";
 import { environmentOf, processesWithArgument, readProcessInfo } from "../../support/system/procfs.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { until, within } from "../../support/until.ts";
@@ -119,6 +120,7 @@ Deno.test("launching a non-executable file fails with the same refusal as a dire
     const spawned = new EnvoyProcesses({
       getFlags: () => ({ baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] }),
       hasDigest: () => true,
+      relays: NO_RELAYS,
       starter: launch,
     }).spawn({
       epoch: 1,
@@ -171,7 +173,9 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   } ]; do sleep 0.05; done; printf wrk:worker_0 > /proc/$$/comm; while sleep 0.05; do :; done`;
   const young = launch.start("/bin/sh", ["-c", work], {}, 1);
   const findUnfinishedEpoch = async (initializing: boolean) =>
-    (await openLaunchedProcessRecords(dir, { initializing }).findOrphanedAndStartingEnvoys([0, 1])).unfinished?.epoch;
+    (await openLaunchedProcessRecords(dir, { initializing }).findOrphanedAndStartingEnvoys([{ number: 1 }, {
+      number: 0,
+    }])).unfinished?.epoch;
   // Epoch 1 still counts as starting although INITIALIZING is clear, because Envoy binds its sockets before it sets
   // that flag.
   assert.equal(await findUnfinishedEpoch(false), 1);
@@ -184,11 +188,12 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   await within("the exit of epoch 1", young.exit);
   assert.equal(await findUnfinishedEpoch(true), undefined);
   // The launched processes are not orphans, because their supervisor (this test process) is still running.
-  assert.deepEqual((await openLaunchedProcessRecords(dir).findOrphanedAndStartingEnvoys([0])).orphans, []);
-  await openLaunchedProcessRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [0]);
+  assert.deepEqual((await openLaunchedProcessRecords(dir).findOrphanedAndStartingEnvoys([{ number: 0 }])).orphans, []);
+  await openLaunchedProcessRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [{ number: 0 }]);
   assert.ok(readProcessInfo(old.pid) !== undefined);
   assert.equal(
-    (await openLaunchedProcessRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([0])).unfinished,
+    (await openLaunchedProcessRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([{ number: 0 }]))
+      .unfinished,
     undefined,
   );
   old.signal("SIGKILL");

@@ -5,7 +5,7 @@ import { ENVOY_FLAGS } from "../../../lib/config/rules/envoy_flags.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
-import { argvOf, environmentOf } from "../../support/system/procfs.ts";
+import { environmentOf } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
@@ -35,14 +35,13 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { flags: { userArgs } });
     const parent = await envoy.startLive(0);
     const child = await envoy.startLive(1);
-    strictEqual(argvOf(child.pid).includes("--skip-hot-restart-on-no-parent"), true);
     strictEqual(environmentOf(child.pid)["RESTART_EPOCH"], "1");
     // The parent may accept one more connection before it closes its listeners.
     await until("new connections reach epoch 1", async () => {
       const { headers } = await fetchOnce({ port: envoy.listenPort }, { path: "/direct" });
       return headers.get("x-epoch") === "1";
     });
-    deepStrictEqual(await parent.exit, { code: 0 });
+    deepStrictEqual(await envoy.terminate(parent), { code: 0 });
   });
 
   Deno.test(`EnvoyProcesses, Envoy ${version}: the running binary can be started again after its file is replaced or deleted`, async () => {
@@ -56,11 +55,11 @@ for (const version of ENVOY_VERSIONS) {
     Deno.renameSync(envoy.dir.write("new", "#!/bin/sh\nexit 3\n"), path);
     const second = await envoy.startLive(1, { plan, sameBinaryAsPid: parent.pid });
     strictEqual(Deno.statSync(`/proc/${second.pid}/exe`).ino, inode);
-    deepStrictEqual(await parent.exit, { code: 0 });
+    deepStrictEqual(await envoy.terminate(parent), { code: 0 });
     Deno.removeSync(path);
     const third = await envoy.startLive(2, { plan, sameBinaryAsPid: second.pid });
     strictEqual(Deno.statSync(`/proc/${third.pid}/exe`).ino, inode);
-    deepStrictEqual(await second.exit, { code: 0 });
+    deepStrictEqual(await envoy.terminate(second), { code: 0 });
   });
 
   Deno.test(`EnvoyProcesses, Envoy ${version}: epoch 1 starts even if its parent is dead`, async () => {
@@ -86,7 +85,7 @@ Deno.test("EnvoyProcesses: a truncated Envoy binary is refused instead of being 
   strictEqual(inspection.kind === "unusable" && inspection.why, "not_executable");
   bytes.set([183, 0], 18);
   Deno.writeFileSync(path, bytes, { mode: 0o755 });
-  const spawned = new EnvoyProcesses({ getFlags: () => envoy.flags, hasDigest: () => true })
+  const spawned = new EnvoyProcesses({ relays: envoy.relays, getFlags: () => envoy.flags, hasDigest: () => true })
     .spawn({ epoch: 0, plan: { ...envoy.plan, binaryPath: path } });
   deepStrictEqual(spawned.kind === "failed" && spawned.refusal, {
     name: "binary_wrong_architecture",

@@ -8,7 +8,10 @@ import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
 import type { EpochFlags } from "../../../lib/adapters/envoy/argv.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
 import { SharedMemory } from "../../../lib/adapters/envoy/shared_memory.ts";
-import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
+import { EpochDirectories } from "../../../lib/adapters/relay/epoch_directories.ts";
+import { Relays } from "../../../lib/adapters/relay/relays.ts";
+import { relayExecutablePath } from "../../../lib/native/relay/location.ts";
+import type { AdminAddress, Exit, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildProcess } from "../../../lib/runtime/service/ports.ts";
 import { freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
@@ -33,7 +36,12 @@ export class RealEnvoy implements AsyncDisposable {
   readonly listenPort = freePort();
   readonly admin = new EnvoyAdmin();
   readonly stats = new EnvoyStats(this.admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 }));
-  readonly segment = new SharedMemory(this.baseId, { exitWaitMs: 0 });
+  readonly segment = new SharedMemory(this.baseId, { stateDir: this.dir.path, exitWaitMs: 0 });
+  readonly relays = new Relays({
+    directories: new EpochDirectories(this.dir.path, this.baseId),
+    program: relayExecutablePath,
+    onFailure() {},
+  });
   readonly plan: Plan;
   readonly flags: EpochFlags;
   private readonly processes: EnvoyProcesses;
@@ -67,11 +75,15 @@ export class RealEnvoy implements AsyncDisposable {
       binaryPath: envoyPath(version),
       admin: address,
     };
-    this.processes = new EnvoyProcesses({ getFlags: () => this.flags, hasDigest: () => this.isStill });
+    this.processes = new EnvoyProcesses({
+      relays: this.relays,
+      getFlags: () => this.flags,
+      hasDigest: () => this.isStill,
+    });
   }
 
   start(epoch: number, { plan, sameBinaryAsPid }: StartOptions = {}): ChildProcess {
-    const request = { epoch, plan: { ...this.plan, ...plan } };
+    const request = { epoch, parent: epoch > 0 ? epoch - 1 : undefined, plan: { ...this.plan, ...plan } };
     const spawned = this.processes.spawn(sameBinaryAsPid === undefined ? request : { ...request, sameBinaryAsPid });
     if (spawned.kind === "failed") throw new Error(`${spawned.refusal.name}: ${spawned.refusal.detail}`);
     this.children.push(spawned.process);
@@ -92,9 +104,14 @@ export class RealEnvoy implements AsyncDisposable {
     return child;
   }
 
+  /** Terminates a predecessor, as the core would, and returns its exit status. */
+  terminate(child: ChildProcess): Promise<Exit> {
+    child.signal("SIGTERM");
+    return within(`the exit of Envoy ${child.pid}`, child.exit);
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
-    // Kill the latest epoch first, because a child aborts when its parent dies, but not the reverse.
-    for (const child of this.children.toReversed()) {
+    for (const child of this.children) {
       child.signal("SIGKILL");
       await within(`the exit of Envoy ${child.pid}`, child.exit);
     }

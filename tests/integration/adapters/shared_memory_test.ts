@@ -40,7 +40,7 @@ for (const version of ENVOY_VERSIONS) {
     Deno.kill(first.pid, "SIGCONT");
     const second = await envoy.startLive(1);
     strictEqual(await isEpochAlive(second.pid, 1), true);
-    await first.exit;
+    await envoy.terminate(first);
     strictEqual(await isEpochAlive(first.pid, 0), false);
     strictEqual(await isEpochAlive(second.pid, 1), true);
     second.signal("SIGKILL");

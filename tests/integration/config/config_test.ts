@@ -39,7 +39,8 @@ Deno.test("a PATCH of one service hot restarts only that service and drops no re
   assert.notEqual(await waitForSingleEnvoyPid(fixture.edge), before[0]);
   assert.equal(getSingleEnvoyPid(fixture.core), before[1]);
   const args = Deno.readTextFileSync(`/proc/${getSingleEnvoyPid(fixture.edge)}/cmdline`).split("\0");
-  assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "3");
+  // Envoy's own timer is 300 s later than epochd's deadline.
+  assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "303");
   assert.match(fixture.readConfig(), /^# two services\n[^]*parent_shutdown_time: 3s\n[^]*watchdog: 5s\n/);
   const fixed = await callApi(epochd, "PATCH", "/v1/config/services/edge", { base_id: 7, drain_time: "2s" });
   assert.deepEqual([fixed.status, fixed.body.fields[0].field], [409, "services.edge.base_id"]);
@@ -151,7 +152,6 @@ Deno.test("changing envoy_config through the API moves the file watch to the new
   Deno.copyFileSync(fixture.edge.bootstrapPath, second);
   const changed = await callApi(epochd, "PATCH", "/v1/config/services/edge?wait=drained", {
     envoy_config: second,
-    min_gap: "0s",
   });
   assert.equal(changed.status, 200, JSON.stringify(changed.body));
   fixture.edge.editBootstrap("not watched");
@@ -184,9 +184,9 @@ Deno.test("a rollback restores log.level and the previous Envoy flags", async ()
   assert.deepEqual([set.code, set.stderr], [0, ""]);
   const back = await epochd.command("rollback", "--wait", "--json");
   assert.equal(back.code, 0, back.stderr);
-  assert.equal(JSON.parse(back.stdout).services.edge.outcome, "drained");
+  assert.equal(JSON.parse(back.stdout).services.edge.outcome, "live");
   const args = Deno.readTextFileSync(`/proc/${await waitForSingleEnvoyPid(fixture.edge)}/cmdline`).split("\0");
-  assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "2");
+  assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "302");
   assert.match(fixture.readConfig(), /level: info/);
   const list = await epochd.command("rollback", "--list");
   assert.equal(list.stdout.trimEnd().split("\n").length, 4);

@@ -8,8 +8,8 @@ import type { Epochd } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
 import {
+  assertExitedCleanly,
   assertNoFailures,
-  assertTerminatedBySuccessors,
   createFixture,
   findEvents,
   type Fixture,
@@ -37,7 +37,7 @@ Deno.test("editing the bootstrap triggers a handoff that drops no request", asyn
   assertNoFailures(report);
   assert.deepEqual(report.generations, ["first", "second", "third"]);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), ["bootstrap", "bootstrap"]);
-  assertTerminatedBySuccessors(epochd, [0, 1]);
+  assertExitedCleanly(epochd, [0, 1]);
 });
 
 Deno.test("edits within the debounce time cause one handoff with the last content", async () => {
@@ -111,7 +111,7 @@ Deno.test("a ConfigMap update triggers a handoff only if the bootstrap's content
   await epochd.waitForEvent("trigger_dropped", ({ refusal }) => refusal === "unchanged");
   assertNoFailures(await traffic.stop());
   assert.equal(findEvents(epochd, "handoff_began").length, 2);
-  assertTerminatedBySuccessors(epochd, [0, 1]);
+  assertExitedCleanly(epochd, [0, 1]);
 });
 
 Deno.test("a deleted bootstrap is logged and ignored, and its replacement triggers a handoff", async () => {

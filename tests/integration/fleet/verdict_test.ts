@@ -65,7 +65,7 @@ Deno.test("verdict: twice the load and an ill upstream condemn no epoch, 503 for
   const result = await epochd.command("restart", "--wait=verdict");
   assert.equal(result.code, 0, result.stderr);
   assert.match(result.stdout, /no verdict: epoch 5 is serving: \d+ requests, expected at least 20/);
-  assert.deepEqual(findEvents(epochd, "epoch_ending", "serving_epoch_died", "third_generation"), []);
+  assert.deepEqual(findEvents(epochd, "epoch_ending", "serving_epoch_died"), []);
 });
 
 Deno.test("verdict: an epoch that is as slow as the one before stays, a slower one goes back", async () => {

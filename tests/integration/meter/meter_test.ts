@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { chooseLoadGenerator, startBackgroundHttpLoad } from "../../../bench/meter/load/load.ts";
 import { meterMarkdown, plotScenario } from "../../../bench/meter/results/markdown.ts";
+import { EPOCHD_DEFAULT_TIMES } from "../../../bench/meter/options.ts";
 import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
@@ -50,6 +51,13 @@ Deno.test("epochd-bench finds no drops when one supervisor hands off to another"
   const [roll] = (await runDropMeterScenarios({ ...SHORT_RUN, scenarios: ["roll"] }, ignoreProgress)).scenarios;
   assert.deepEqual(roll?.marks.map(({ kind }) => kind), ["handoff", "handoff"]);
   assert.deepEqual([roll?.drops, roll?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
+});
+
+Deno.test("epochd-bench finds no drops with epochd's default settings", async () => {
+  const options = { ...SHORT_RUN, ...EPOCHD_DEFAULT_TIMES, handoffs: 1, requestsPerSecond: 100 };
+  const [restart] = (await runDropMeterScenarios(options, ignoreProgress)).scenarios;
+  assert.deepEqual(restart?.marks.map(({ kind }) => kind), ["handoff"]);
+  assert.deepEqual([restart?.drops, restart?.losses.filter(({ limit }) => limit === undefined)], [0, []]);
 });
 
 for (const tool of new Set(["deno", chooseLoadGenerator()] as const)) {

@@ -6,7 +6,6 @@
  */
 import assert from "node:assert/strict";
 import { parseExposition } from "../../../bench/continuity/exposition.ts";
-import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { REQUESTS } from "../../../bench/continuity/run.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
 import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/http_client.ts";
@@ -14,8 +13,6 @@ import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, createFixture, waitForHandoff } from "../fixture.ts";
-
-await ensureStandInExecutableBuilt();
 
 const HANDOFFS = 3;
 const REQUEST_TIME_COUNT = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
@@ -35,7 +32,8 @@ Deno.test(`counters include each request exactly once and never decrease across 
     await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 1_000 } });
     const epochd = await fixture.start({
       envoyPath: envoyPath(version),
-      drainTimeMs: 1_000,
+      // Idle connections keep every predecessor running for this long.
+      drainTimeMs: 3_000_000,
       parentShutdownTimeMs: 3_600_000,
     });
     const seen = new Map<string, number>();
@@ -54,27 +52,28 @@ Deno.test(`counters include each request exactly once and never decrease across 
         sent++;
       }
     };
-    let before = await HttpConnection.open(fixture.listener);
-    await sendRequests(before, 50);
+    const untilAllAreCounted = () =>
+      until("all requests are counted", async () => (await scrapeAndAssertMonotonic()).get(REQUESTS) === sent);
+    const connections = [await HttpConnection.open(fixture.listener)];
+    await sendRequests(connections[0]!, 50);
     assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
     for (let number = 1; number <= HANDOFFS; number++) {
-      await sendRequests(before, 7);
+      // What the draining epochs count now has not reached the serving epoch when that is replaced.
+      for (const connection of connections) await sendRequests(connection, 7);
       epochd.signal("SIGHUP");
       await waitForHandoff(epochd, number);
-      // This scrape blocks until epochd has carried the counters over to the new epoch.
-      assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
-      await sendRequests(before, 5);
-      const next = await HttpConnection.open(fixture.listener);
-      await sendRequests(next, 3);
-      await until("all requests are counted", async () => (await scrapeAndAssertMonotonic()).get(REQUESTS) === sent);
-      before.close();
-      before = next;
-      assert.equal((await epochd.command("drain", "--finish")).code, 0);
-      await waitForHandoff(epochd, number, "done");
-      await sendRequests(before, 2);
-      assert.equal((await scrapeAndAssertMonotonic()).get(REQUESTS), sent);
+      // The first scrape blocks until epochd has carried the counters over to the new epoch.
+      await untilAllAreCounted();
+      connections.push(await HttpConnection.open(fixture.listener));
+      for (const connection of connections) await sendRequests(connection, 3);
+      await untilAllAreCounted();
     }
-    before.close();
+    for (const connection of connections) {
+      await sendRequests(connection, 2);
+      connection.close();
+    }
+    for (let number = 1; number <= HANDOFFS; number++) await waitForHandoff(epochd, number, "done");
+    await untilAllAreCounted();
     assert.ok(
       seen.get(REQUEST_TIME_COUNT)! > 0 && seen.get(REQUEST_TIME_COUNT)! <= sent,
       "the histogram may miss a draining epoch's last requests but must not overcount",
@@ -106,7 +105,6 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
       "the predecessor's last requests are counted",
       async () => await readRequestCounter() >= sent - tolerance,
     );
-    assert.equal((await epochd.command("drain", "--finish")).code, 0);
     await waitForHandoff(epochd, number, "done");
   }
   const counted = await readRequestCounter();

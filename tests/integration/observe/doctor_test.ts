@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { adminRequest } from "../../support/envoy/admin.ts";
 import { runEpochd, startEpochd } from "../../support/epochd.ts";
-import { createFixture } from "../fixture.ts";
+import { createFixture, findEvents, waitForHandoff } from "../fixture.ts";
 
 interface Finding {
   readonly check: string;
@@ -46,6 +46,19 @@ Deno.test("doctor lists its checks and reports no failure for a healthy Envoy", 
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
+Deno.test("the log and doctor warn of a drain_time with which Envoy 1.40 resets WebSockets", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ drainTimeMs: 30_000, parentShutdownTimeMs: 60_000 });
+  assert.match(String((await epochd.waitForEvent("drain_resets_streams")).fix), /drain_time to 15s/);
+  assert.equal(createFindingLookup((await epochd.command("doctor", "--json")).stdout)("websockets").verdict, "warn");
+  const static_layer = { "envoy.reloadable_features.use_connection_event_drain": false };
+  fixture.editBootstrap({ change: (it) => it.layered_runtime = { layers: [{ name: "flags", static_layer }] } });
+  await waitForHandoff(epochd, 1);
+  fixture.editBootstrap({ generation: "without the flag" });
+  await epochd.waitForEvent("drain_resets_streams", ({ epoch }) => epoch === 2);
+  assert.deepEqual(findEvents(epochd, "drain_resets_streams").map(({ epoch }) => epoch), [0, 2]);
+});
+
 Deno.test("doctor reports a stale INITIALIZING flag and an invalid bootstrap", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ extraArguments: ["--no-watch-config"] });
@@ -79,7 +92,7 @@ Deno.test("without a supervisor, doctor checks the flags that `epochd run` would
   assert.equal(held.code, 1);
   const getFinding = createFindingLookup(held.stdout);
   assert.equal(getFinding("base_id").verdict, "fail");
-  assert.match(getFinding("base_id").found, new RegExp(`held by process ${epochd.envoyPids()[0]} \\(envoy\\)`));
+  assert.match(getFinding("base_id").found, new RegExp(`held by process .*\\b${epochd.envoyPids()[0]} \\(envoy\\)`));
   // Use a second bootstrap, because the running Envoy holds the first one's ports.
   await using other = createFixture();
   const flags = flagsWith(other.bootstrapPath);
@@ -96,7 +109,7 @@ Deno.test("without a supervisor, doctor checks the flags that `epochd run` would
     ![...Deno.readDirSync(fixture.directory.path)].some(({ name }) => name === "other"),
     "doctor must not create the state directory",
   );
-  const wrong = await runEpochd(["doctor", ...flags, "--drain-time", "50s"]);
+  const wrong = await runEpochd(["doctor", ...flags, "--drain-time", "50s", "--parent-shutdown-time", "45s"]);
   assert.equal(wrong.code, 1);
   assert.match(wrong.stdout, /fail {2}configuration .*parent-shutdown-time/);
   assert.equal((await runEpochd(["doctor", "--base-idd", "1"])).code, 2);

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { fetchStats } from "../../support/envoy/admin.ts";
+import type { HandoffRecord } from "../../../lib/observe/handoff_history/handoff_tracker.ts";
 import { startCollector } from "../../support/peers/collector.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand } from "../../support/epochd.ts";
@@ -72,7 +72,7 @@ Deno.test("metrics count the first start, a successful handoff and a refused one
   assert.equal(getMetric("child_exits_total", ',role="predecessor",how="clean"'), 1);
   assert.equal(getMetric("epoch_start_seconds_count"), 2);
   assert.equal(getMetric("drain_seconds_count"), 1);
-  assert.ok(getMetric("drain_seconds_sum") > 2.5, text);
+  assert.ok(getMetric("drain_seconds_sum") >= 1, text);
   assert.deepEqual([getMetric("ready"), getMetric("refused_contents"), getMetric("epoch", ',envoy_version="1.40.0"')], [
     1,
     1,
@@ -84,44 +84,40 @@ Deno.test("metrics count the first start, a successful handoff and a refused one
 
 Deno.test("history records a handoff's caller, versions, durations and connections, and is readable after epochd exits", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start(SHORT_DRAIN);
-  const held = [0, 1].map(() => holdStream({ target: fixture.listener, chunks: 400, everyMs: 50, stallMs: 20_000 }));
+  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 600_000 });
+  const held = [0, 1].map(() => holdStream({ target: fixture.listener }));
   await Promise.all(held.map(({ opened }) => opened));
-  const readConnectionCount = async () =>
-    (await fetchStats(fixture.admin, "^server\\.total_connections$")).get("server.total_connections");
-  await until("Envoy's stats include both streams", async () => await readConnectionCount() === 2);
   const result = await epochd.command("restart", "--wait");
   assert.equal(result.code, 0, result.stderr);
-  const past = await until("the handoff is in the history", async () => {
-    const { stdout } = await epochd.command("history", "--kind", "handoff", "--json");
-    const [entry] = JSON.parse(stdout);
-    return entry?.outcome === "done" ? entry : undefined;
-  });
-  const { from, to, source, who, envoyVersion, fromVersion, connectionsAtDrain, connectionsAtEnd, pid } = past;
+  const waitForFirstHandoff = (what: string, matches: (entry: HandoffRecord) => boolean) =>
+    until(what, async () => {
+      const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/history?kind=handoff" });
+      return (JSON.parse(body).handoffs as HandoffRecord[]).find((entry) => entry.handoff === 1 && matches(entry));
+    });
+  await waitForFirstHandoff("the drain's connections are known", (entry) => entry.connectionsAtDrain === 2);
+  // The second handoff ends before the first.
+  epochd.signal("SIGHUP");
+  await waitForHandoff(epochd, 2, "done");
+  const open = await epochd.command("history");
+  assert.match(open.stdout, /envoy 1 -> 2 +done +signal +SIGHUP .*, 0 cut/);
+  assert.match(open.stdout, /envoy 0 -> 1 +in progress +api +uid .*, pid \d+ \(\S+\) +LIVE after .*, 2 left/);
+  const draining = await scrapeMetrics(epochd);
+  assert.ok(findSeriesValue(draining, 'epochd_draining_epoch_deadline_seconds{service="envoy",epoch="0"}') > 400);
+  assert.equal((await epochd.command("terminate", "0")).code, 0);
+  const past = await waitForFirstHandoff("the handoff has ended", ({ outcome }) => outcome === "cut_short");
+  const { from, to, source, who, envoyVersion, fromVersion, connectionsAtEnd, cutReason, pid } = past;
   assert.deepEqual({ from, to, source, who }, { from: 0, to: 1, source: "api", who: "unix socket" });
   assert.deepEqual([fromVersion, envoyVersion, pid], ["1.40.0", "1.40.0", epochd.pid]);
-  // Both streams outlast the drain and are cut at the parent shutdown time, which connectionsAtEnd records.
-  assert.deepEqual([connectionsAtDrain, connectionsAtEnd], [2, 2]);
-  assert.ok(past.drainMs > 2_500 && past.liveMs > 10 && past.preflightMs > 0, JSON.stringify(past));
-  assert.equal(findSeriesValue(await scrapeMetrics(epochd), 'epochd_connections_cut_total{service="envoy"}'), 2);
-  for (const stream of held) stream.abandon();
-  epochd.signal("SIGHUP");
-  await waitForHandoff(epochd, 2);
-  // Pause the new epoch so that it cannot terminate its predecessor while the command runs.
-  const { pid: newest } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
-  Deno.kill(Number(newest), "SIGSTOP");
-  const open = await epochd.command("history").finally(() => Deno.kill(Number(newest), "SIGCONT"));
-  assert.match(open.stdout, /envoy 1 -> 2 +in progress +signal +SIGHUP/);
-  assert.match(
-    open.stdout,
-    /envoy 0 -> 1 +done +api +uid .*, pid \d+ \(\S+\) +LIVE after .*, drained .*, 2 connections drained, 2 cut, Envoy 1\.40\.0/,
-  );
+  assert.deepEqual([connectionsAtEnd, cutReason], [2, "request"]);
+  assert.ok(past.drainMs! > 1_000 && past.liveMs! > 10 && past.preflightMs! > 0, JSON.stringify(past));
+  const cutSeries = 'epochd_connections_cut_total{service="envoy",reason="request"}';
+  assert.equal(findSeriesValue(await scrapeMetrics(epochd), cutSeries), 2);
   assert.match(open.stdout, /configuration 1 +runs +start/);
   epochd.signal("SIGTERM");
   await epochd.exit;
   const without = await epochd.command("history", "--state-dir", epochd.stateDir);
   assert.match(without.stdout, /envoy 1 -> 2 +done +signal/);
-  assert.match(without.stdout, /envoy 0 -> 1 +done/);
+  assert.match(without.stdout, /envoy 0 -> 1 +cut short .*, 2 connections drained, 2 cut \(request\), Envoy 1\.40\.0/);
 });
 
 Deno.test("the Envoy binary's SHA-256 appears in status, history, log and metrics once it is computed", async () => {
@@ -178,9 +174,8 @@ Deno.test("events prints past events, and --follow exits with 0 on SIGINT or whe
 
 Deno.test("status --watch on a pipe prints one line per change, with connection counts and drain time left", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 5_000 });
-  // Keep the stream open until its Envoy exits, so that the watch sees it during the drain however late it polls.
-  const stream = holdStream({ target: fixture.listener, chunks: 1_000, everyMs: 50, stallMs: 20_000 });
+  const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 600_000 });
+  const stream = holdStream({ target: fixture.listener });
   await stream.opened;
   const watching = startCliCommand(epochd, "status", "--watch");
   await until(
@@ -191,15 +186,15 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
   await until(
     "the watch shows the draining predecessor",
     () =>
-      /serving \(predecessor_drains\), ready, newest 1 \(\d+ connections\), predecessor 0 \(1 connections\), epoch 0 ends in \d+(\.\d)? m?s/
+      /serving \(predecessor_drains\), ready, newest 1 \(\d+ connections\), predecessor 0 \(1 connections\); epoch 0 draining for .* \(1 connection, \d+ MiB, deadline in \d+m\d+s\)/
         .test(watching.stdout),
   ).catch((error) => assert.fail(`${error}\n${watching.stdout}`));
+  await stream.finish();
   await waitForHandoff(epochd, 1, "done");
   await until(
     "the watch shows only the new epoch",
     () => /serving, ready, newest 1 \(\d+ connections\)\n$/.test(watching.stdout),
   );
-  stream.abandon();
   assert.ok(!watching.stdout.includes("\x1b"), "piped output must contain no escape sequences");
   watching.kill("SIGINT");
   assert.equal((await watching.waitForExit()).code, 0);
@@ -212,7 +207,7 @@ Deno.test("each handoff exports one trace, and a failing collector is logged onc
     ...SHORT_DRAIN,
     environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint },
   });
-  assert.equal((await epochd.command("restart", "--wait")).code, 0);
+  assert.equal((await epochd.command("restart", "--wait=drained")).code, 0);
   fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
   await epochd.waitForEvent("handoff_failed");
   await until(
@@ -229,7 +224,7 @@ Deno.test("each handoff exports one trace, and a failing collector is logged onc
     ["preflight", 2],
   ]);
   const drain = spans.find(({ name }) => name === "drain")!;
-  assert.ok(drain.tookMs > 2_500 && drain.tookMs < 60_000, String(drain.tookMs));
+  assert.ok(drain.tookMs >= 1_000 && drain.tookMs < 60_000, String(drain.tookMs));
   assert.equal(spans[4]?.attributes["epochd.refusal"], "bootstrap_invalid");
   collector.respond = () => new Response("", { status: 503 });
   fixture.editBootstrap({ generation: "good again" });
@@ -244,7 +239,9 @@ Deno.test("status --watch on a terminal uses the alternate screen and restores i
   ignore: !existsSync("/usr/bin/script"),
 }, async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start({ drainTimeMs: 2_000, parentShutdownTimeMs: 4_000 });
+  const epochd = await fixture.start({ drainTimeMs: 2_000, parentShutdownTimeMs: 600_000 });
+  const stream = holdStream({ target: fixture.listener });
+  await stream.opened;
   const command = [...epochdCommand(), "status", "--watch", "--api-socket", epochd.apiSocket].join(" ");
   const child = new Deno.Command("/usr/bin/script", {
     args: ["-qfec", `stty rows 30 columns 140; exec ${command}`, "/dev/null"],
@@ -260,6 +257,7 @@ Deno.test("status --watch on a terminal uses the alternate screen and restores i
   await until("the table is drawn", () => seen.includes("CONNECTIONS"));
   epochd.signal("SIGHUP");
   await until("the drain countdown is shown", () => /epoch 0 drains .*#.*ends in \d/.test(seen));
+  await stream.finish();
   await waitForHandoff(epochd, 1, "done");
   await until(
     "the completed handoff is shown",

@@ -1,5 +1,5 @@
 /**
- * Kills and pauses supervisors, their helper processes (epochd-launch, epochd-stand-in) and draining Envoys in random
+ * Kills and pauses supervisors, their helper processes (epochd-launch, epochd-relay) and draining Envoys in random
  * order under load. Set EPOCHD_CHAOS_SEED for another sequence and EPOCHD_CHAOS_ROUNDS for a longer one.
  *
  * @module
@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
-import { argvOf, isAlive } from "../../support/system/procfs.ts";
+import { listRelays } from "../../support/envoy/relays.ts";
 import { pause, until } from "../../support/until.ts";
 import { Random } from "../../property/world/random.ts";
 import { assertNoFailures } from "../fixture.ts";
@@ -56,6 +56,8 @@ class ChaosRun {
     this.history.push(
       `${name}, supervisors ${this.running.map(({ pid }) => pid)}, epochs ${[...this.host.findEnvoys().keys()]}`,
     );
+    // A stream keeps the serving epoch running after a handoff, so that there are draining Envoys to kill.
+    await this.host.node.openStream();
     await inject();
     await this.ensureSupervisor();
     await pause(this.random.between(0, 2_500));
@@ -75,8 +77,8 @@ class ChaosRun {
       for (const pid of this.running.flatMap((one) => one.findEnvoyExitWatcherPids())) killIfAlive(pid);
       await Promise.resolve();
     },
-    "kill stand-ins": async () => {
-      for (const pid of findStandInPids(this.host)) killIfAlive(pid);
+    "kill relays": async () => {
+      for (const { pid } of listRelays(this.host.node.baseId)) killIfAlive(pid);
       await Promise.resolve();
     },
     freeze: async () => {
@@ -147,7 +149,7 @@ Deno.test(`random kills and pauses fail no request and leave no process behind (
   assert.equal(await chaos.running[0]!.stop(), 0);
   await until("no Envoy is left", () => host.findEnvoys().size === 0);
   await until("no launcher is left", () => host.findLaunchers().length === 0);
-  await until("no stand-in is left", () => findStandInPids(host).length === 0);
+  await until("no relay is left", () => listRelays(host.node.baseId).length === 0);
   await until("no socket is left", () => listHotRestartSockets(host.node.baseId).length === 0);
 });
 
@@ -159,20 +161,6 @@ async function isReady(one: SupervisorProcess): Promise<boolean> {
     // The API is unavailable because the supervisor is starting or has just exited.
     return false;
   }
-}
-
-/**
- * Returns the pids of the epochd-stand-in processes (which respond on a dead Envoy's hot restart socket) for this base
- * id.
- */
-function findStandInPids({ node: { baseId } }: HostFixture): number[] {
-  return listRunningPids().filter((pid) =>
-    argvOf(pid)[0]?.includes("epochd-stand-in") && argvOf(pid)[1] === String(baseId)
-  );
-}
-
-function listRunningPids(): number[] {
-  return [...Deno.readDirSync("/proc")].map(({ name }) => Number(name)).filter((pid) => pid > 0 && isAlive(pid));
 }
 
 function killIfAlive(pid: number): void {

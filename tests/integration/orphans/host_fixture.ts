@@ -100,7 +100,6 @@ export async function createHostFixture(
       ["--base-id", String(node.baseId)],
       ["--concurrency", "1"],
       ["--drain-time", "1s"],
-      ["--parent-shutdown-time", "2s"],
       ["--state-dir", node.stateDir],
       ["--api-socket", apiSocket],
       ["--ready-marker", marker],

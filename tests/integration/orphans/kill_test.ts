@@ -55,9 +55,7 @@ Deno.test(`killing and restarting epochd ${KILLS} times fails no request and bre
 if (!ARE_STATS_OFF) {
   Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
     await using host = await createHostFixture();
-    // Give epochd enough time to read the predecessor's counters on a busy machine.
-    const options = { flags: ["--parent-shutdown-time", "15s"] };
-    let epochd = await host.startServing(options);
+    let epochd = await host.startServing();
     const sendRequests = async (times: number) => {
       for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
     };
@@ -70,7 +68,7 @@ if (!ARE_STATS_OFF) {
     for (const sent of [25, 30]) {
       await epochd.kill();
       await sendRequests(5);
-      epochd = await host.startServing(options);
+      epochd = await host.startServing();
       assert.equal(await readRequestCounter(), sent);
     }
   });
@@ -83,8 +81,8 @@ Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers 
   await epochd.kill();
   const next = await host.startServing();
   assert.deepEqual(next.eventsNamed("orphan_awaited", "orphan_ending"), []);
-  const hasEnvoyLogged = (words: string) => epochd.log.envoyLines.some((line) => line.includes(words));
-  await until("the orphaned Envoy has logged its shutdown", () => hasEnvoyLogged("shutting down due to child"));
+  await next.waitForEvent("predecessor_empty");
+  await until("the orphaned Envoy has exited", () => !host.findEnvoys().has(0));
   assertNoFailures(await traffic.stop());
   assert.equal(await next.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);

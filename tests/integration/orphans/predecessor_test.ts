@@ -1,50 +1,95 @@
 /**
- * Tests recovery when epochd and one of its Envoys are killed together, with --on-supervisor-death serve.
+ * Tests draining epochs that outlive epochd, and Envoys that are killed together with it, with --on-supervisor-death serve.
  *
  * @module
  */
 
 import assert from "node:assert/strict";
-import { isAlive, processesWithArgument } from "../../support/system/procfs.ts";
+import { findRelayPid, listRelays } from "../../support/envoy/relays.ts";
+import { runEpochd } from "../../support/epochd.ts";
+import { isAlive } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../fixture.ts";
-import { createHostFixture } from "./host_fixture.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createHostFixture, type HostFixture } from "./host_fixture.ts";
 
-const LONG_DRAIN = { flags: ["--parent-shutdown-time", "60s", "--drain-time", "30s"] };
+Deno.test("draining epochs survive kill -9 of epochd, and the next one adopts and terminates them", async () => {
+  await using host = await createHostFixture({ statsFlushIntervalMs: 500 });
+  const options = { flags: ["--max-draining-epochs", "10"] };
+  const first = await host.startServing(options);
+  const traffic = host.node.startTraffic();
+  const streams = [await host.node.openStream()];
+  for (const epoch of [1, 2, 3]) {
+    first.signal("SIGHUP");
+    await first.waitForEvent("handoff_live", ({ to }) => to === epoch);
+    streams.push(await host.node.openStream());
+  }
+  await first.kill();
+  // Epoch 1 also loses its relay, which the next epochd must replace.
+  Deno.kill(findRelayPid(host.node.baseId, 1)!, "SIGKILL");
+  const second = await host.startServing(options);
+  await second.waitForEvent("ready_changed", ({ ready }) => ready === true);
+  assert.deepEqual(second.eventsNamed("predecessor_search_began"), []);
+  for (const epoch of [1, 3]) {
+    await assertStreamCompletes(streams[epoch]!);
+    await second.waitForEvent("predecessor_empty", (event) => event.epoch === epoch);
+    await until(`epoch ${epoch} has exited`, () => !host.findEnvoys().has(epoch));
+  }
+  assertNoFailures(await traffic.stop());
+  const { code, stderr } = await runEpochd(["terminate", "0", "--api-socket", second.apiSocket]);
+  assert.equal(code, 0, stderr);
+  assert.equal((await streams[0]!.outcome).kind, "broken");
+  assert.equal(await second.stop(), 0);
+  assert.deepEqual(second.eventsNamed("drain_cut").map(({ epoch, why }) => [epoch, why]), [[0, "request"], [
+    2,
+    "stop",
+  ]]);
+  await assertNothingIsLeft(host);
+});
 
-/** Traffic without keep-alive clients, whose connections would die with the killed Envoy. */
-const NEW_CONNECTIONS = { keepAliveClients: 0, newConnectionClients: 2 };
+Deno.test("the next epochd restores the service without cutting streams if only draining epochs are left", async () => {
+  await using host = await createHostFixture();
+  const first = await host.startServing();
+  const held = await host.node.openStream();
+  first.signal("SIGHUP");
+  await first.waitForEvent("handoff_live");
+  await first.kill();
+  Deno.kill(host.findEnvoys().get(1)!, "SIGKILL");
+  const second = await host.startServing();
+  await assertStreamCompletes(await host.node.openStream());
+  await assertStreamCompletes(held);
+  await second.waitForEvent("predecessor_empty", ({ epoch }) => epoch === 0);
+  assert.equal(await second.stop(), 0);
+  await assertNothingIsLeft(host);
+});
 
 Deno.test("after epochd and the draining Envoy are killed, the next epochd takes over without failed requests", async () => {
   await using host = await createHostFixture();
-  const first = await host.startServing(LONG_DRAIN);
-  const traffic = host.node.startTraffic(NEW_CONNECTIONS);
+  const first = await host.startServing();
+  await host.node.openStream();
   first.signal("SIGHUP");
   await first.waitForEvent("handoff_live");
   const draining = host.findEnvoys().get(0)!;
   await first.kill();
   Deno.kill(draining, "SIGKILL");
   await until("the draining Envoy has exited", () => !isAlive(draining));
+  const traffic = host.node.startTraffic();
   const second = await host.startServing();
   await second.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assertNoFailures(await traffic.stop());
   assert.deepEqual(second.eventsNamed("epoch_live").map(({ epoch }) => epoch), [2]);
   assert.equal(await second.stop(), 0);
-  assert.deepEqual([...host.findEnvoys()], []);
-  await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
+  await assertNothingIsLeft(host);
 });
 
-Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks the next epoch 0", async () => {
+Deno.test("after epochd and both Envoys are killed, their relays exit and the next epochd starts epoch 0", async () => {
   await using host = await createHostFixture();
-  const first = await host.startServing(LONG_DRAIN);
+  const first = await host.startServing();
+  await host.node.openStream();
   first.signal("SIGHUP");
   await first.waitForEvent("handoff_live");
-  Deno.kill(host.findEnvoys().get(0)!, "SIGKILL");
-  await first.waitForEvent("stand_in_began");
-  const serving = host.findEnvoys().get(1)!;
   await first.kill();
-  Deno.kill(serving, "SIGKILL");
-  await until("no stand-in is left", () => findStandInPids(host.node.baseId).length === 0);
+  for (const pid of host.findEnvoys().values()) Deno.kill(pid, "SIGKILL");
+  await until("no relay is left", () => listRelays(host.node.baseId).length === 0);
   const second = await host.startServing();
   assert.deepEqual(second.eventsNamed("epoch_exited", "epoch_live").map(({ event, epoch }) => [event, epoch]), [
     ["epoch_live", 0],
@@ -52,7 +97,7 @@ Deno.test("after epochd and both Envoys are killed, no leftover stand-in blocks 
   assert.equal(await second.stop(), 0);
 });
 
-Deno.test("after epochd and the serving Envoy are killed in a handoff, the next epochd does not wait for the stuck child", async () => {
+Deno.test("after epochd and the serving Envoy are killed in a handoff, the next epochd serves", async () => {
   await using host = await createHostFixture();
   const first = await host.startServing();
   // Pausing the parent makes the child block on its first hot restart request.
@@ -68,6 +113,9 @@ Deno.test("after epochd and the serving Envoy are killed in a handoff, the next 
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-function findStandInPids(baseId: number): number[] {
-  return processesWithArgument(String(baseId), "0");
+async function assertNothingIsLeft({ findEnvoys, node }: HostFixture): Promise<void> {
+  assert.deepEqual([...findEnvoys()], []);
+  await until("no relay is left", () => listRelays(node.baseId).length === 0);
+  const names = [...Deno.readDirSync(`${node.stateDir}/sockets-${node.baseId}`)];
+  assert.deepEqual(names.filter(({ isDirectory }) => isDirectory), []);
 }

@@ -7,11 +7,11 @@
 import assert from "node:assert/strict";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
-import { isAlive, readProcessInfo } from "../../support/system/procfs.ts";
+import { isAlive } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
-import { assertNoFailures } from "../fixture.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createHostFixture } from "./host_fixture.ts";
 
 for (
@@ -77,7 +77,6 @@ Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_
     ],
   );
   assert.ok(!isAlive(pid));
-  // Epoch 0 must exit on its successor's Terminate request, without a signal from epochd.
   await until("epoch 0 has exited", () => !isAlive(serves));
   await third.waitForEvent("ready_changed", ({ ready }) => ready === true);
   assertNoFailures(await traffic.stop());
@@ -108,19 +107,23 @@ Deno.test("the next epochd starts at epoch 0 if the orphaned Envoy has died", as
 
 Deno.test("stopping epochd before it has taken over terminates the orphaned Envoys and exits with 0", async () => {
   await using host = await createHostFixture();
-  const first = await host.startServing({ flags: ["--parent-shutdown-time", "30s"] });
+  const first = await host.startServing();
+  await host.node.openStream();
   first.signal("SIGHUP");
   await first.waitForEvent("handoff_live");
   await first.kill();
   assert.equal(host.findEnvoys().size, 2);
-  // The new supervisor cannot take over until the older of the two Envoys has exited.
-  const second = await host.start();
+  // At the limit, the new supervisor cannot take over until the draining epoch has had its drain time.
+  const second = await host.start({ flags: ["--max-draining-epochs", "1", "--drain-time", "600s"] });
   await second.waitForEvent("predecessor_search_began");
+  second.signal("SIGTERM");
+  await second.waitForEvent("drain_began");
   assert.equal(await second.stop(), 0);
   assert.deepEqual(second.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
     [1, "SIGTERM", "stop"],
+    [0, "SIGTERM", "stop"],
   ]);
-  await until("no Envoy is left", () => host.findEnvoys().size === 0);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("launch records from an earlier boot are ignored", async () => {
@@ -143,12 +146,15 @@ Deno.test("a supervisor takes the service back when the supervisor that replaced
   await using host = await createHostFixture();
   const first = await host.startServing();
   const traffic = host.node.startTraffic();
+  // The first supervisor exits with its last epoch.
+  const held = await host.node.openStream();
   const second = await host.start({ flags: ["--ready-marker", host.node.directory.at("run/other")] });
   await second.waitForEvent("epoch_live");
   await second.kill();
   await first.waitForEvent("successor_attached");
   await first.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
   await first.waitForEvent("ready_changed", ({ ready, epoch }) => ready === true && epoch === 2);
+  await assertStreamCompletes(held);
   assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
@@ -173,18 +179,20 @@ Deno.test("a supervisor kills the stuck Envoy left by a killed second supervisor
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-Deno.test("epochd resumes a paused orphaned predecessor so that it does not block its successor", async () => {
-  await using host = await createHostFixture();
+Deno.test("a paused orphaned predecessor blocks neither its successor nor a stop", async () => {
+  await using host = await createHostFixture({ statsFlushIntervalMs: 200 });
   const first = await host.startServing();
+  await host.node.openStream();
   await first.kill();
-  const orphan = host.findEnvoys().get(0)!;
-  const second = await host.startServing({ flags: ["--parent-shutdown-time", "20s"] });
-  const traffic = host.node.startTraffic();
-  Deno.kill(orphan, "SIGSTOP");
-  await until("the orphan is paused", () => readProcessInfo(orphan)?.state === "T");
-  await until("the orphan is resumed", () => readProcessInfo(orphan)?.state !== "T");
-  assertNoFailures(await traffic.stop());
+  const second = await host.startServing();
+  await until("the orphan drains", () => first.log.envoyLines.some((line) => line.includes("closing and draining")));
+  Deno.kill(host.findEnvoys().get(0)!, "SIGSTOP");
+  second.signal("SIGHUP");
+  await second.waitForEvent("handoff_done");
+  await assertStreamCompletes(await host.node.openStream());
   assert.deepEqual(second.eventsNamed("epoch_hung", "serving_epoch_died"), []);
+  assert.equal(await second.stop(), 0);
+  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("with --on-supervisor-death end, epochd exits with 3 and names the orphan that holds its base id", async () => {

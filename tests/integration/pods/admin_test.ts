@@ -16,11 +16,11 @@ const RESTRICTED: Partial<BootstrapOptions> = { change: (it) => it.admin.allow_p
 
 Deno.test("pods identify each other's Envoy by its admin, whether that is added, on port 0 or restricted", async () => {
   await using node = createNodeFixture();
-  let previous = node.startPod("first", { bootstrap: NO_ADMIN });
+  let previous = node.startPod("first", { bootstrap: NO_ADMIN, watchdog: "30s" });
   await previous.waitForReady();
   const traffic = node.startTraffic();
   for (const [epoch, bootstrap] of [NO_ADMIN, ANY_PORT, RESTRICTED, RESTRICTED, ANY_PORT].entries()) {
-    const pod = node.startPod(`pod-${epoch}`, { bootstrap });
+    const pod = node.startPod(`pod-${epoch}`, { bootstrap, watchdog: "30s" });
     await pod.waitForReady();
     assert.deepEqual(pod.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[epoch, "admin"]]);
     assert.equal(await previous.stop(), 0);

@@ -1,77 +1,66 @@
 /**
- * Tests a predecessor that hangs after another pod has taken over. For a single supervisor, see
+ * Tests an old pod whose Envoy or supervisor hangs after another pod has taken over. For a single supervisor, see
  * faults/scenarios/hang.ts.
  *
  * @module
  */
 
 import assert from "node:assert/strict";
-import { readListenerPresence } from "../../../lib/adapters/sockets/listening_sockets.ts";
-import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { freezeMainThread } from "../../support/system/deadlock.ts";
+import { isAlive } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
-import { createNodeFixture } from "./support/node_fixture.ts";
+import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { PodOptions } from "./support/pod.ts";
 
-await ensureStandInExecutableBuilt();
+/** A successor requests its predecessor's statistics at each flush, and must not hang with it. */
+const FAST_FLUSH = { statsFlushIntervalMs: 500 };
 
-/** Disables stats flushes. A LIVE successor queries its parent on each flush, and would hang with it. */
-const NO_FLUSH = { statsFlushIntervalMs: 240_000 };
-
-/** Starts two pods and waits until only the second one accepts connections. */
-async function startTwoPodsAndHandOff(
-  node: ReturnType<typeof createNodeFixture>,
-  given: Pick<PodOptions, "parentShutdownTime" | "watchdog">,
-) {
-  const options = { drainTime: "1s", ...given };
-  const old = node.startPod("p0", options);
+/** Starts two pods, and returns when the first one drains a stream. */
+async function startTwoPods(node: NodeFixture, oldOptions: Partial<PodOptions>, nextOptions: Partial<PodOptions>) {
+  const old = node.startPod("p0", { watchdog: "30s", ...oldOptions });
   await old.waitForLive(0);
+  await node.openStream();
   const pid = old.findEnvoys().get(0)!;
-  const next = node.startPod("p1", options);
-  await Promise.all([next.waitForLive(1), old.waitForEvent("successor_attached")]);
-  await until("the old Envoy has closed its listeners", async () => {
-    return (await readListenerPresence(pid, { kind: "tcp", host: "127.0.0.1", port: node.adminPort }))?.traffic ===
-      false;
-  });
+  const next = node.startPod("p1", { watchdog: "30s", ...nextOptions });
+  await Promise.all([next.waitForLive(1), old.waitForEvent("superseded")]);
   return { old, next, pid, traffic: node.startTraffic() };
 }
 
-Deno.test("the old pod's supervisor resumes its Envoy if that is paused while draining", async () => {
-  await using node = createNodeFixture({ statsFlushIntervalMs: 500 });
-  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, { parentShutdownTime: "8s" });
+Deno.test("the old pod terminates its paused Envoy at parent_shutdown_time", async () => {
+  await using node = createNodeFixture(FAST_FLUSH);
+  const { old, next, pid, traffic } = await startTwoPods(node, { parentShutdownTime: "8s" }, {});
   Deno.kill(pid, "SIGSTOP");
-  await old.waitForEvent("superseded");
+  assert.equal((await old.waitForEvent("drain_cut")).why, "deadline");
   await next.waitForReady();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("predecessor_overdue", "serving_epoch_died")), []);
+  assert.deepEqual(next.eventsNamed("epoch_hung", "serving_epoch_died"), []);
 });
 
-Deno.test("the old pod's supervisor kills its Envoy if that ignores the successor's Terminate request", async () => {
-  await using node = createNodeFixture(NO_FLUSH);
-  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, { parentShutdownTime: "8s", watchdog: "30s" });
+Deno.test("the new pod changes its epoch while the old pod's Envoy hangs, and `terminate` kills that Envoy", async () => {
+  await using node = createNodeFixture(FAST_FLUSH);
+  const { old, next, pid, traffic } = await startTwoPods(node, {}, {});
   await using _ = await freezeMainThread(pid);
-  await old.waitForEvent("predecessor_overdue", undefined, 90_000);
-  await old.waitForEvent("superseded");
   next.signal("SIGHUP");
   await next.waitForLive(2);
-  assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("serving_epoch_died"), []);
-});
-
-Deno.test("the old pod's supervisor kills its Envoy if that ignores the SIGTERM from drain --finish", async () => {
-  await using node = createNodeFixture(NO_FLUSH);
-  const { old, next, pid, traffic } = await startTwoPodsAndHandOff(node, {
-    parentShutdownTime: "900s",
-    watchdog: "30s",
-  });
-  await using _ = await freezeMainThread(pid);
-  const result = await next.command("drain", "--finish");
+  const result = await next.command("terminate", "0");
   assert.equal(result.code, 0, result.stderr);
-  await old.waitForEvent("predecessor_overdue");
+  assert.equal((await old.waitForEvent("epoch_exited")).exitSignal, "SIGKILL");
   await next.waitForReady();
-  next.signal("SIGHUP");
-  await next.waitForLive(2);
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(next.eventsNamed("serving_epoch_died", "stand_in_failed"), []);
+  assert.deepEqual(next.eventsNamed("epoch_hung", "serving_epoch_died"), []);
+});
+
+Deno.test("the new pod enforces parent_shutdown_time if the old pod's supervisor is paused", async () => {
+  await using node = createNodeFixture(FAST_FLUSH);
+  const { old, next, pid, traffic } = await startTwoPods(node, {}, { parentShutdownTime: "3s" });
+  old.signal("SIGSTOP");
+  const { epoch, why } = await next.waitForEvent("drain_cut");
+  assert.deepEqual([epoch, why], [0, "deadline"]);
+  await until("the old pod's Envoy has exited", () => !isAlive(pid));
+  await next.waitForReady();
+  old.signal("SIGCONT");
+  assert.equal(await old.stop(), 0);
+  assertNoFailures(await traffic.stop());
+  assert.equal(old.eventsNamed("epoch_spawned").length, 1);
 });

@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { freePorts } from "../../support/ports.ts";
+import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { pause, until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { MAX_RECOVERY_MS } from "../faults/support/scenario.ts";
@@ -56,20 +57,20 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
 
 Deno.test("the new pod restarts its Envoy if that is killed while the old pod drains", async () => {
   await using node = createNodeFixture();
-  const old = node.startPod("old", { parentShutdownTime: "5s" });
+  const old = node.startPod("old");
   await old.waitForReady();
-  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const held = traffic.hold();
-  await held.opened;
-  const next = node.startPod("next", { parentShutdownTime: "5s" });
+  const held = await node.openStream();
+  const next = node.startPod("next");
   await next.waitForLive(1);
   const since = next.log.nextEventIndex();
   Deno.kill((await until("the new pod's Envoy is running", () => next.findEnvoys().get(1)))!, "SIGKILL");
   await next.waitForLive(1, since);
+  // The new pod is not Ready until the drain is over, so the old pod must be.
+  await until("the old pod is Ready", async () => (await old.status()).ready, { everyMs: 250 });
   await assertStreamCompletes(held);
   await next.waitForReady(since);
-  const [gap] = next.eventsNamed("service_gap");
-  assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
+  const gap = await next.waitForEvent("service_gap");
+  assert.ok(Number(gap.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await old.waitForEvent("epoch_exited");
   assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.equal(await old.stop(), 0);
@@ -78,12 +79,10 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
 
 Deno.test("the old pod starts a new epoch itself if the new pod is killed during the drain", async () => {
   await using node = createNodeFixture();
-  const old = node.startPod("old", { parentShutdownTime: "6s" });
+  const old = node.startPod("old");
   await old.waitForReady();
-  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const held = traffic.hold();
-  await held.opened;
-  const next = node.startPod("next", { parentShutdownTime: "6s" });
+  const held = await node.openStream();
+  const next = node.startPod("next");
   await next.waitForLive(1);
   await old.waitForEvent("successor_attached");
   await until("the old pod's ready marker is fresh", () => isReadyMarkerFresh(old.marker));
@@ -93,11 +92,11 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
   await old.waitForLive(1);
   await assertStreamCompletes(held);
   await readiness.stop();
-  const [gap] = old.eventsNamed("service_gap");
-  assert.ok(Number(gap?.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
+  const gap = await old.waitForEvent("service_gap");
+  assert.ok(Number(gap.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await until("the old pod is ready again", () => old.eventsNamed("ready_changed").at(-1)?.ready === true);
   // A later pod can still take over.
-  await old.waitForEvent("handoff_done");
+  assert.equal((await old.waitForEvent("epoch_exited")).exitCode, 0);
   const third = node.startPod("third");
   await third.waitForLive(2);
   await third.waitForReady();
@@ -115,13 +114,58 @@ Deno.test("killing a joining supervisor outside a container leaves the old Envoy
   const joining = node.startPod("joining", { bootstrap: stuckOnXds, isolated: false });
   await until("the successor has connected to its control plane", () => unresponsiveXds.connections > 0);
   await old.waitForEvent("successor_attached");
-  // The child must not get SIGTERM when its supervisor dies, because it would then terminate its parent too.
   await joining.kill();
   await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === false);
   await old.waitForLive(1);
   await old.waitForEvent("handoff_done");
   assertNoFailures(await traffic.stop());
   assert.equal(await old.stop(), 0);
+});
+
+for (const signal of ["SIGKILL", "SIGTERM"] as const) {
+  Deno.test(`${signal} to the old pod's draining Envoy does not affect the new pod's`, async () => {
+    await using node = createNodeFixture({ statsFlushIntervalMs: 100 });
+    const old = node.startPod("old");
+    await old.waitForReady();
+    await node.openStream();
+    const next = node.startPod("next");
+    await Promise.all([next.waitForLive(1), old.waitForEvent("superseded")]);
+    const held = await node.openStream();
+    const traffic = node.startTraffic();
+    Deno.kill(old.findEnvoys().get(0)!, signal);
+    await next.waitForReady();
+    // An Envoy that waits for its dead parent cannot hand over its sockets, and aborts later.
+    next.signal("SIGHUP");
+    await next.waitForLive(2);
+    await assertStreamCompletes(held);
+    assert.equal((await next.waitForEvent("epoch_exited")).exitCode, 0);
+    assertNoFailures(await traffic.stop());
+    assert.equal(await old.stop(), 0);
+    assert.equal(old.eventsNamed("epoch_spawned").length, 1);
+  });
+}
+
+Deno.test("SIGTERM to a new pod's Envoy, before or after LIVE, does not terminate the old pod's", async () => {
+  await using node = createNodeFixture({ statsFlushIntervalMs: 100 });
+  const [xdsPort] = freePorts(1) as [number];
+  await using unresponsiveXds = startBlackHole(xdsPort);
+  const old = node.startPod("old", { watchdog: "30s" });
+  await old.waitForReady();
+  const held = await node.openStream();
+  const xds = { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } as const;
+  const stuck = node.startPod("stuck", { bootstrap: { xds } });
+  await until("the successor has connected to its control plane", () => unresponsiveXds.connections > 0);
+  Deno.kill(stuck.findEnvoys().get(1)!, "SIGTERM");
+  await stuck.waitForEvent("epoch_exited");
+  await stuck.kill();
+  const next = node.startPod("next");
+  const { epoch } = await next.waitForEvent("epoch_live");
+  Deno.kill(next.findEnvoys().get(Number(epoch))!, "SIGTERM");
+  await next.waitForEvent("epoch_exited");
+  await until("an Envoy serves again", () => fetchOnce({ port: node.listenPort }, { path: "/direct" }));
+  await assertStreamCompletes(held);
+  await old.waitForEvent("predecessor_empty", ({ epoch }) => epoch === 0);
+  assert.equal((await old.waitForEvent("epoch_exited", ({ epoch }) => epoch === 0)).exitCode, 0);
 });
 
 /** Waits for a `fraction` (0 to 1) of a pod's startup. The pod needs under 1.5 s to reach its control plane. */

@@ -27,7 +27,6 @@ Deno.test("when two services are taken over one at a time, the old supervisor ex
       base_id: baseIds[at],
       concurrency: 1,
       drain_time: "1s",
-      parent_shutdown_time: "2s",
       state_dir: directory.at(`state-${name}`),
       cross_pod: true,
       when_superseded: "exit",

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
-import type { HotRestartSocket } from "../../../lib/adapters/envoy/hot_restart_sockets.ts";
 import { parseHeartbeat } from "../../../lib/adapters/peers/heartbeat.ts";
 import { SharedPodState } from "../../../lib/adapters/peers/shared_state.ts";
+import { EpochDirectories, getSocketName } from "../../../lib/adapters/relay/epoch_directories.ts";
+import { libc, SOCK_DGRAM } from "../../../lib/adapters/system/libc.ts";
+import { bindUnixSocket } from "../../../lib/adapters/system/unix_socket_names.ts";
 import type { AdminAddress } from "../../../lib/core/model/epoch.ts";
 import type { IdentityResult } from "../../../lib/core/model/event.ts";
 import { holdLock } from "./support/lock_holder.ts";
@@ -13,20 +15,10 @@ const ELSEWHERE: AdminAddress = { kind: "tcp", host: "127.0.0.1", port: 9902 };
 const NOW = 1_700_000_000_000;
 
 interface FakeHost {
-  slots: Record<number, readonly number[]>;
-  /**
-   * Hot restart socket indexes held by stand-in processes, which replace a dead Envoy and bind only its parent socket.
-   */
-  standIns?: readonly number[];
+  runningEpochs: readonly number[];
   epochsByAdminPort: Map<number, number>;
   queriedPorts: number[];
   nowMs: number;
-}
-
-function buildEnvoySockets(socketIndex: number): HotRestartSocket[] {
-  return (["parent", "child"] as const).flatMap((role) =>
-    [false, true].map((udp) => ({ role, udp, socketIndex: socketIndex, inode: 1 }))
-  );
 }
 
 function createPodState(
@@ -36,7 +28,13 @@ function createPodState(
   bootId = "boot",
   baseId = 7,
 ) {
-  const host: FakeHost = { slots: {}, epochsByAdminPort: new Map(), queriedPorts: [], nowMs: NOW, ...hostOverrides };
+  const host: FakeHost = {
+    runningEpochs: [],
+    epochsByAdminPort: new Map(),
+    queriedPorts: [],
+    nowMs: NOW,
+    ...hostOverrides,
+  };
   const state = new SharedPodState({
     stateDir: dir.path,
     baseId,
@@ -50,16 +48,7 @@ function createPodState(
         return Promise.resolve({ kind: "answered", identity });
       },
     },
-    sockets: (of) =>
-      Promise.resolve([
-        ...(host.slots[of] ?? []).flatMap(buildEnvoySockets),
-        ...(host.standIns ?? []).map((slot): HotRestartSocket => ({
-          role: "parent",
-          udp: false,
-          socketIndex: slot,
-          inode: 1,
-        })),
-      ]),
+    listEpochs: () => host.runningEpochs.map((number) => ({ number })),
     self: () => ({
       instance,
       bootId,
@@ -67,8 +56,6 @@ function createPodState(
       pod: `pod-${instance}`,
       concurrency: 2,
       drainTimeMs: 1,
-      parentShutdownTimeMs: 2,
-      gracePeriodMs: 3,
       uid: 0,
       version: "1",
     }),
@@ -107,7 +94,7 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
     dir.write("epoch", text);
     dir.write("owner.json", text);
     const definedFields = JSON.parse(JSON.stringify(await state.observePeers({ probeLock: false })));
-    assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, isOwnRecord: false, socketIndexes: [] });
+    assert.deepEqual(definedFields, { heartbeat: { kind: "none" }, isOwnRecord: false, epochs: [] });
   }
   for (const text of ["{}", "[]", "null", '{"epoch": "4"}', '{"epoch": 4, "ready": true, "admin": {"kind": "tcp"}}']) {
     dir.write("owner.json", text);
@@ -116,32 +103,21 @@ Deno.test("SharedPodState: empty, truncated and malformed files are treated as m
   assert.deepEqual(parseHeartbeat("4 17"), { epoch: 4, unixMs: 17 });
 });
 
-Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only an epoch that has sockets", async () => {
+Deno.test("SharedPodState: queries the owner's admin, then its own, and accepts only a running epoch", async () => {
   await using dir = tempDir();
   await createPodState(dir, "a").state.writeHeartbeatAndOwner(buildPublication(4, true, ELSEWHERE));
-  const there = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
+  const there = createPodState(dir, "b", { runningEpochs: [4], epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await there.state.observePeers({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
   assert.deepEqual(there.host.queriedPorts, [9902]);
-  const moved = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 3], [9901, 4]]) });
+  const moved = createPodState(dir, "b", { runningEpochs: [4], epochsByAdminPort: new Map([[9902, 3], [9901, 4]]) });
   assert.equal((await moved.state.observePeers({ admin: ADMIN, probeLock: false })).identity?.epoch, 4);
   assert.deepEqual(moved.host.queriedPorts, [9902, 9901]);
-  const alone = createPodState(dir, "b", { slots: { 7: [] }, epochsByAdminPort: new Map([[9902, 4]]) });
+  const alone = createPodState(dir, "b", { epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await alone.state.observePeers({ admin: ADMIN, probeLock: false })).identity, undefined);
   assert.deepEqual(alone.host.queriedPorts, [], "no admin may be queried if no Envoy is running");
-  const unasked = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4]]) });
+  const unasked = createPodState(dir, "b", { runningEpochs: [4], epochsByAdminPort: new Map([[9902, 4]]) });
   assert.equal((await unasked.state.observePeers({ probeLock: false })).identity, undefined);
   assert.deepEqual(unasked.host.queriedPorts, []);
-});
-
-Deno.test("SharedPodState: a stand-in's socket is not counted as an Envoy", async () => {
-  await using dir = tempDir();
-  const { state } = createPodState(dir, "a", {
-    slots: { 7: [2] },
-    standIns: [1],
-    epochsByAdminPort: new Map([[9901, 5]]),
-  });
-  const { socketIndexes, identity } = await state.observePeers({ admin: ADMIN, probeLock: false });
-  assert.deepEqual([socketIndexes, identity?.epoch], [[2], 5]);
 });
 
 Deno.test("SharedPodState: an admin address recorded before a reboot is not queried", async () => {
@@ -149,7 +125,7 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
   await createPodState(dir, "a", {}, "an older boot").state.writeHeartbeatAndOwner(
     buildPublication(4, true, ELSEWHERE),
   );
-  const b = createPodState(dir, "b", { slots: { 7: [1] }, epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
+  const b = createPodState(dir, "b", { runningEpochs: [1], epochsByAdminPort: new Map([[9902, 4], [9901, 1]]) });
   const seen = await b.state.observePeers({ admin: ADMIN, queryOwnerAdmin: true, probeLock: false });
   assert.deepEqual([seen.sameBoot, seen.identity?.epoch], [false, 1]);
   assert.deepEqual(b.host.queriedPorts, [9901]);
@@ -158,8 +134,11 @@ Deno.test("SharedPodState: an admin address recorded before a reboot is not quer
 Deno.test("SharedPodState: state of another base id is ignored, except to report that its Envoy is running", async () => {
   await using dir = tempDir();
   await createPodState(dir, "a", {}, "boot", 8).state.writeHeartbeatAndOwner(buildPublication(4));
+  const { socketPath } = new EpochDirectories(dir.path, 8).create(4);
+  const envoySocket = bindUnixSocket(getSocketName(socketPath, "parent", 8, 4), SOCK_DGRAM);
   for (const isRunning of [true, false]) {
-    const b = createPodState(dir, "b", { slots: { 7: [0], 8: isRunning ? [1] : [] } });
+    if (!isRunning) libc().close(envoySocket);
+    const b = createPodState(dir, "b", { runningEpochs: [0] });
     const seen = await b.state.observePeers({ probeLock: false });
     assert.deepEqual([seen.heartbeat, seen.owner, seen.isOwnRecord], [{ kind: "none" }, undefined, false]);
     assert.deepEqual(seen.otherBase, isRunning ? { baseId: 8, pod: "pod-a" } : undefined);

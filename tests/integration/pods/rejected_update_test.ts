@@ -13,7 +13,7 @@ import { startXdsServer } from "../../support/xds/server.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 
-const TIMES = { drainTime: "1s", parentShutdownTime: "2s", gracePeriod: "10s", watchdog: "30s" };
+const TIMES = { watchdog: "30s" };
 
 async function startNodeWithControlPlane() {
   const [port, dynamicPort] = [freePort(), freePort()];

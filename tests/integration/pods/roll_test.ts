@@ -15,7 +15,7 @@ import { computeCountedToSentRatios, startCounterScraper } from "./support/scrap
 const ROLLS = 5;
 const REQUESTS = 1_500;
 const PER_SECOND = 600;
-const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
+const SHUTDOWN = { gracePeriod: "120s", watchdog: "30s" };
 
 Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, readiness and stats intact", async () => {
   await using node = createNodeFixture({ statsFlushIntervalMs: 200 });
@@ -36,7 +36,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
     await until("the new pod's ready marker is fresh", () => isReadyMarkerFresh(next.marker));
     // Like a DaemonSet with maxSurge, stop the old pod once the new one is ready.
     assert.equal(await old.stop(), 0);
-    assert.deepEqual(old.eventsNamed("epoch_ending"), [], "the old Envoy must exit without a signal from epochd");
+    assert.deepEqual(old.eventsNamed("drain_cut", "epoch_ending"), [], "the old Envoy must exit because it is empty");
     const { epoch, state, concurrency } = await serverInfo({ port: node.adminPort });
     assert.deepEqual({ epoch, state, concurrency }, { epoch: roll, state: "LIVE", concurrency: 1 });
     const seen = await fetchStats(

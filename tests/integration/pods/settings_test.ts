@@ -8,7 +8,6 @@ import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { HttpConnection } from "../../support/traffic/http_client.ts";
 import { freePorts } from "../../support/ports.ts";
-import { argvOf } from "../../support/system/procfs.ts";
 import { until, within } from "../../support/until.ts";
 import { assertNoFailures } from "../fixture.ts";
 import { holdLock } from "./support/lock_holder.ts";
@@ -51,28 +50,26 @@ Deno.test("a new pod with a different admin address finds the running Envoy thro
   assert.deepEqual([owner.epoch, owner.admin.port], [1, secondPort]);
 });
 
-Deno.test("a new pod shortens its parent shutdown time to fit the old pod's grace period", async () => {
+Deno.test("the old pod terminates its draining Envoy in time for its own grace period", async () => {
   await using node = createNodeFixture();
-  const a = node.startPod("a", { gracePeriod: "9s", parentShutdownTime: "2s" });
+  const a = node.startPod("a", { gracePeriod: "9s" });
   await a.waitForReady();
-  const b = node.startPod("b", { gracePeriod: "60s", parentShutdownTime: "20s" });
-  await b.waitForLive(1);
-  const pid = await until("the new pod's Envoy is running", () => b.findEnvoys().get(1));
-  const argv = argvOf(pid);
-  assert.equal(argv[argv.indexOf("--parent-shutdown-time-s") + 1], "4");
-  assert.deepEqual(b.eventsNamed("settings_adopted").map((record) => record.parentShutdownTimeMs), [4_000]);
+  await node.openStream();
+  const b = node.startPod("b");
+  assert.equal((await a.waitForEvent("drain_cut")).why, "deadline");
   await b.waitForReady();
   assert.equal(await a.stop(), 0);
 });
 
 Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection is not mistaken for the serving epoch", async () => {
   await using node = createNodeFixture();
-  const a = node.startPod("a", { parentShutdownTime: "4s" });
+  const a = node.startPod("a");
   await a.waitForReady();
+  await node.openStream();
   using pooled = await HttpConnection.open({ port: node.adminPort });
   const fetchServerInfo = async () => JSON.parse((await pooled.request({ path: "/server_info" })).body);
   assert.equal((await fetchServerInfo()).state, "LIVE");
-  const b = node.startPod("b", { parentShutdownTime: "4s" });
+  const b = node.startPod("b");
   await b.waitForLive(1);
   const { state, command_line_options: { restart_epoch: epoch = 0 } } = await fetchServerInfo();
   assert.deepEqual(
@@ -81,9 +78,8 @@ Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection
     "the old Envoy must still respond on the existing connection",
   );
   // Although the old Envoy still reports LIVE on that connection, a third pod must take over from epoch 1.
-  const c = node.startPod("c", { parentShutdownTime: "4s" });
+  const c = node.startPod("c");
   await c.waitForLive(2);
-  await c.waitForReady();
   assert.deepEqual(c.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
 });
 
@@ -163,17 +159,18 @@ Deno.test("with a read-only state directory the service keeps serving and report
   Deno.mkdirSync(node.stateDir, { mode: 0o700 });
   assert.ok(mount("-t", "tmpfs", "-o", "mode=700", "none", node.stateDir).success, "mounting a tmpfs needs root");
   try {
-    const a = node.startPod("a", { isolated: false });
+    const a = node.startPod("a", { isolated: false, watchdog: "60s" });
     await a.waitForReady();
     const traffic = node.startTraffic();
     // The remount fails while a file is open for writing, so retry it.
     await until("the state directory is remounted read-only", () => mount("-o", "remount,ro", node.stateDir).success);
     await a.waitForEvent("publish_failed");
-    a.signal("SIGHUP");
-    await a.waitForEvent("handoff_failed");
-    assert.equal((await a.status()).ready, true);
     const b = node.startPod("b", { isolated: false });
     assert.equal((await within("the new pod's exit", b.exit)).code, 2);
+    assert.equal((await a.status()).ready, true);
+    // The handoff is retried only a few times, so restore the directory right after it has failed.
+    a.signal("SIGHUP");
+    await a.waitForEvent("handoff_failed");
     assert.ok(mount("-o", "remount,rw", node.stateDir).success);
     await a.waitForEvent("publish_restored");
     await a.waitForEvent("handoff_done");

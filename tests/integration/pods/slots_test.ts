@@ -16,7 +16,7 @@ import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod, PodOptions } from "./support/pod.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 
-const SHUTDOWN = { drainTime: "1s", parentShutdownTime: "4s", gracePeriod: "10s", watchdog: "30s" };
+const SHUTDOWN = { gracePeriod: "120s", watchdog: "30s" };
 
 /** Starts one container of the pod. The first letter of `name` is its slot, a or b. */
 function startContainer(node: NodeFixture, name: string, options: Partial<PodOptions> = {}): Pod {
@@ -63,15 +63,16 @@ Deno.test("slots take over from each other by annotation and by command, and one
   await a.waitForEvent("standby_began");
   const second = traffic.hold();
   await second.opened;
+  const since = b.log.nextEventIndex();
   const takeover = a.command("takeover", "--wait");
   await a.waitForLive(2);
   await assertStreamCompletes(second);
   const { code, stdout } = await takeover;
   assert.equal(code, 0, stdout);
-  assert.match(stdout, /epoch 2 is serving, epoch 1 has exited/);
+  assert.match(stdout, /epoch 2 is serving/);
   // The pod's active-slot annotation still names container b, but that request was already carried out, so b must stay
   // on standby.
-  await b.waitForEvent("standby_began", () => true, undefined, b.log.events.length);
+  await b.waitForEvent("standby_began", undefined, undefined, since);
   const again = await a.command("takeover");
   assert.deepEqual([again.code, again.stdout], [0, "slot a is already serving, or is about to\n"]);
   await readiness.stop();
@@ -80,9 +81,9 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assert.deepEqual(report.epochs, [0, 1, 2]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   assert.deepEqual(
-    [...a.eventsNamed("epoch_ending"), ...b.eventsNamed("epoch_ending")],
+    [a, b].flatMap((slot) => slot.eventsNamed("drain_cut")),
     [],
-    "no Envoy may get a signal from epochd",
+    "every Envoy must exit because it is empty",
   );
   assert.equal(await b.stop(), 0);
   assert.equal(await a.stop(), 0);
@@ -185,15 +186,12 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
 
 Deno.test("the old slot serves again if the new slot's Envoy dies soon after a takeover", async () => {
   await using node = createNodeWithBootstrap();
-  // Keep the old epoch running until the new one is killed, even on a busy machine.
-  const long = { parentShutdownTime: "40s", gracePeriod: "60s" };
-  const a = startContainer(node, "a", { version: "1.39.3", ...long });
-  const b = startContainer(node, "b", { version: "1.40.0", ...long });
+  const a = startContainer(node, "a", { version: "1.39.3" });
+  const b = startContainer(node, "b", { version: "1.40.0" });
   await a.waitForLive(0);
   await waitUntilStandbyContainerPassesPreflight(b);
-  const held = node.startTraffic().hold();
-  await held.opened;
-  const takeover = b.command("takeover", "--wait");
+  const held = await node.openStream();
+  const takeover = b.command("takeover", "--wait=drained");
   await b.waitForLive(1);
   const newest = b.findEnvoys().get(1);
   assert.ok(newest !== undefined);
@@ -218,12 +216,12 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   await a.waitForLive(0);
   const later = node.directory.at("later");
   const b = startContainer(node, "b", { envoyPath: installIncompatibleEnvoy(later) });
-  const { refusal } = await b.waitForEvent("standby_checked");
-  assert.equal(refusal, "hot_restart_version_differs");
+  // An earlier check passes if the serving Envoy's admin was too slow to report its version.
+  await b.waitForEvent("standby_checked", ({ refusal }) => refusal === "hot_restart_version_differs");
   for (const [to, from] of [[b, a], [a, b]] as const) {
     const { code, stdout, stderr } = await to.command("takeover", "--drained", "--wait");
     assert.equal(code, 0, stderr);
-    assert.match(stdout, /epoch 0 is serving, epoch 0 has exited/);
+    assert.match(stdout, /epoch 0 is LIVE .*, epoch 0 has already exited/);
     assert.deepEqual([from.eventsNamed("stopping_for_takeover").length, (await from.status()).phase], [
       1,
       "standing_by",

@@ -1,59 +1,62 @@
 /**
- * Tests pods that are configured with different kinds of hot restart socket (files or abstract).
+ * Tests where pods keep their hot restart sockets.
  *
  * @module
  */
 
 import assert from "node:assert/strict";
-import { argvOf } from "../../support/system/procfs.ts";
-import { until } from "../../support/until.ts";
-import { assertNoFailures } from "../fixture.ts";
-import { createNodeFixture } from "./support/node_fixture.ts";
+import { EpochDirectories } from "../../../lib/adapters/relay/epoch_directories.ts";
+import { listHotRestartSockets } from "../../support/envoy/base_ids.ts";
+import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 
-const ABSTRACT = ["--hot-restart-sockets", "abstract"];
-
-/**
- * Returns the kind of hot restart socket (files or abstract) that the pod's latest Envoy uses, and the `keptSockets`
- * field of epochd's status.
- */
-async function readHotRestartSocketKinds(pod: Pod): Promise<readonly [has: string, kept: unknown]> {
-  const { pid } = await until(
-    "the pod's Envoy is running",
-    () => [...pod.findEnvoys()].map(([, pid]) => ({ pid })).at(-1),
-  );
-  return [argvOf(pid).includes("--socket-path") ? "files" : "abstract", (await pod.status()).keptSockets];
+/** Starts a pod that has the node's state directory at another path, as a hostPath volume may be. */
+function startPodWithMount(node: NodeFixture, name: string, mountPoint: string): Pod {
+  const path = node.directory.at(mountPoint);
+  Deno.mkdirSync(path, { mode: 0o700 });
+  // Hide the original path, so that nothing can depend on it.
+  const script = `mount --bind "$1" "$2" && mount -t tmpfs none "$1" && shift 2 && exec "$@"`;
+  return node.startPod(name, { wrapper: ["sh", "-c", script, "sh", node.stateDir, path], stateDir: path });
 }
 
-async function drainAndColdRestart(pod: Pod): Promise<void> {
-  const { code, stderr } = await pod.command("restart", "--drained", "--wait");
-  assert.equal(code, 0, stderr);
-}
-
-Deno.test("a new pod keeps the running Envoy's kind of hot restart socket until a restart --drained", async () => {
+Deno.test("pods hand over through private sockets, wherever they have mounted the state directory", async () => {
   await using node = createNodeFixture();
-  const a = node.startPod("a", { flags: ABSTRACT });
-  await a.waitForReady();
-  assert.deepEqual(await readHotRestartSocketKinds(a), ["abstract", undefined]);
-  let traffic = node.startTraffic();
-  const b = node.startPod("b");
-  await b.waitForReady();
-  assert.deepEqual(await readHotRestartSocketKinds(b), ["abstract", "abstract"]);
+  let old = node.startPod("a");
+  await old.waitForReady();
+  const traffic = node.startTraffic({ requestsPerSecond: 100 });
+  for (const [epoch, name] of ["b", "c"].entries()) {
+    const held = await node.openStream();
+    const next = startPodWithMount(node, name, `of-${name}`);
+    await next.waitForDrainingStreams([epoch]);
+    // Envoy accepts Terminate on its parent socket. The only abstract names are the unused ones that reserve the base id.
+    assert.deepEqual(listHotRestartSockets(node.baseId).filter((one) => !one.includes("socket_child_")), []);
+    await assertStreamCompletes(held);
+    await next.waitForReady();
+    assert.equal(await old.stop(), 0);
+    old = next;
+  }
   assertNoFailures(await traffic.stop());
-  const { stdout, stderr } = await b.command("status");
-  assert.match(stdout + stderr, /abstract sockets.*epochd restart --drained changes them/);
-  assert.match((await b.command("doctor")).stdout, /hot restart sockets +epoch 1 inherited abstract sockets/);
-  await drainAndColdRestart(b);
-  assert.deepEqual(await readHotRestartSocketKinds(b), ["files", undefined]);
-  traffic = node.startTraffic();
-  // Mount the same state directory at another path in this pod, as a hostPath volume may be.
-  const elsewhere = node.directory.at("elsewhere");
-  Deno.mkdirSync(elsewhere, { mode: 0o700 });
-  const mount = ["sh", "-c", `mount --bind "${node.stateDir}" "${elsewhere}" && exec "$@"`, "sh"];
-  const c = node.startPod("c", { wrapper: mount, flags: [...ABSTRACT, "--state-dir", elsewhere] });
-  await c.waitForReady();
-  assert.deepEqual(await readHotRestartSocketKinds(c), ["files", "files"]);
+  assert.equal(await old.stop(), 0);
+  assert.deepEqual(new EpochDirectories(node.stateDir, node.baseId).listAll(), []);
+});
+
+Deno.test("pods hand over if the state directory's path is too long for sockets in one of them", async () => {
+  await using node = createNodeFixture();
+  let old = node.startPod("a");
+  await old.waitForReady();
+  const traffic = node.startTraffic({ requestsPerSecond: 100 });
+  for (const [epoch, mountPoint] of ["x".repeat(100), "short"].entries()) {
+    const held = await node.openStream();
+    const next = startPodWithMount(node, `p${epoch}`, mountPoint);
+    assert.equal((await next.waitForEvent("epoch_live")).epoch, epoch + 1);
+    await next.waitForDrainingStreams([epoch]);
+    await assertStreamCompletes(held);
+    await next.waitForReady();
+    assert.equal(await old.stop(), 0);
+    old = next;
+  }
   assertNoFailures(await traffic.stop());
-  await drainAndColdRestart(c);
-  assert.deepEqual(await readHotRestartSocketKinds(c), ["abstract", undefined]);
+  assert.equal(await old.stop(), 0);
+  assert.deepEqual(new EpochDirectories(node.stateDir, node.baseId).listAll(), []);
 });

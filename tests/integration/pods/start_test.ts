@@ -29,7 +29,7 @@ for (const count of [2, 3]) {
     }
     assert.equal((await serverInfo({ port: node.adminPort })).epoch, count - 1);
     // No epoch may have crashed or outlived its parent shutdown time.
-    assert.equal(pods.flatMap((pod) => pod.eventsNamed("serving_epoch_died", "predecessor_overdue")).length, 0);
+    assert.equal(pods.flatMap((pod) => pod.eventsNamed("serving_epoch_died", "drain_cut")).length, 0);
     for (const pod of pods) assert.equal(await pod.stop(), 0);
   });
 }
@@ -166,7 +166,7 @@ Deno.test("without --cross-pod, a base id in use fails the start with exit code 
   const second = node.startPod("second", { ...elsewhere, flags });
   assert.equal((await within("the second supervisor's exit", second.exit)).code, 3);
   const [refused] = second.eventsNamed("ended");
-  assert.match(String(refused?.msg), /base_id_held: .* held by process \d+; stop it or use another --base-id/);
+  assert.match(String(refused?.msg), /base_id_held: .* held by process \d+ and \d+; stop it or use another --base-id/);
   assert.equal(first.findEnvoys().size, 1);
   const third = node.startPod("third", { ...elsewhere, flags: [...flags, "--base-id", "auto"] });
   await third.waitForReady();

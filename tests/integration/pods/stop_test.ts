@@ -9,43 +9,58 @@ import { existsSync } from "node:fs";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { freePorts } from "../../support/ports.ts";
+import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until, within } from "../../support/until.ts";
 import { startXdsServer } from "../../support/xds/server.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
-import { ensureStandInExecutableBuilt } from "../../../tools/native/stand_in.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { watchReadiness } from "./support/readiness.ts";
 
-// Build epochd-stand-in, the helper that responds on a dead Envoy's hot restart socket, where an epochd that runs from
-// source looks for it.
-await ensureStandInExecutableBuilt();
-
-Deno.test("after a takeover, even two SIGTERMs let the old pod's Envoy drain until its successor terminates it", async () => {
+Deno.test("after a takeover, SIGTERM lets the old pod's streams finish within drain_time", async () => {
   await using node = createNodeFixture();
-  const old = node.startPod("old", { version: "1.39.3", parentShutdownTime: "4s", gracePeriod: "20s" });
+  const old = node.startPod("old", { version: "1.39.3", drainTime: "100s", watchdog: "30s" });
   await old.waitForReady();
   const traffic = node.startTraffic();
-  const next = node.startPod("next", { parentShutdownTime: "4s", gracePeriod: "20s" });
+  const held = await node.openStream();
+  const next = node.startPod("next", { watchdog: "30s" });
   const readiness = watchReadiness(node.pods, node.listenPort);
-  const held = traffic.hold();
-  await held.opened;
-  await next.waitForLive(1);
-  await old.waitForEvent("successor_attached");
+  await old.waitForEvent("superseded");
   old.signal("SIGTERM");
-  await old.waitForEvent("stop_requested", ({ times }) => times === 1);
-  old.signal("SIGTERM");
-  await old.waitForEvent("stop_requested", ({ times }) => times === 2);
+  await old.waitForEvent("stop_requested");
+  await old.waitForDrainingStreams([0]);
   await assertStreamCompletes(held);
   assert.equal((await within("the old pod's exit", old.exit)).code, 0);
   await next.waitForReady();
   await readiness.stop();
   assertNoFailures(await traffic.stop());
-  assert.deepEqual(old.eventsNamed("epoch_ending", "drain_began"), []);
+  assert.deepEqual(old.eventsNamed("drain_cut", "epoch_ending", "drain_began"), []);
   assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   // Allow moments without a ready pod: the old pod exits with its Envoy, possibly before the new pod is reported ready.
   assert.deepEqual(readiness.findGaps().readyButFailing, []);
 });
+
+for (const [when, drainTime, signals] of [["after drain_time", "1s", 1], ["at a second SIGTERM", "600s", 2]] as const) {
+  Deno.test(`after a takeover, a stopping old pod cuts its streams ${when}`, async () => {
+    await using node = createNodeFixture();
+    const old = node.startPod("old", { version: "1.39.3", drainTime });
+    await old.waitForReady();
+    const held = await node.openStream();
+    const next = node.startPod("next");
+    await old.waitForEvent("superseded");
+    const traffic = node.startTraffic();
+    for (let sent = 1; sent <= signals; sent++) {
+      old.signal("SIGTERM");
+      await old.waitForEvent("stop_requested", ({ times }) => times === sent);
+    }
+    assert.equal((await within("the old pod's exit", old.exit)).code, 0);
+    assert.deepEqual(old.eventsNamed("drain_cut").map(({ why }) => why), ["stop"]);
+    assert.equal((await held.outcome).kind, "broken");
+    await next.waitForReady();
+    assertNoFailures(await traffic.stop());
+    assert.deepEqual(next.eventsNamed("epoch_exited"), []);
+  });
+}
 
 Deno.test("after SIGTERM, the old pod keeps serving while its successor waits for the control plane", async () => {
   await using node = createNodeFixture();
@@ -125,9 +140,7 @@ Deno.test("SIGTERM to a pod without a successor drains it and lets an open strea
   await using node = createNodeFixture();
   const old = node.startPod("old", { drainTime: "30s", parentShutdownTime: "35s", gracePeriod: "60s" });
   await old.waitForReady();
-  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const held = traffic.hold();
-  await held.opened;
+  const held = await node.openStream();
   old.signal("SIGTERM");
   await old.waitForEvent("drain_began");
   await assertStreamCompletes(held);
@@ -149,60 +162,42 @@ Deno.test("SIGTERM to a superseded pod exits with 0 immediately and does not aff
   assert.equal(next.findEnvoys().size, 1);
 });
 
-Deno.test("SIGTERM to the new pod waits for the old pod's Envoy to drain, and then the old pod serves again", async () => {
+Deno.test("after SIGTERM to the new pod, the draining old pod keeps its streams and serves again", async () => {
   await using node = createNodeFixture();
-  const old = node.startPod("old", { parentShutdownTime: "4s" });
+  const old = node.startPod("old");
   await old.waitForReady();
-  const traffic = node.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  const held = traffic.hold();
-  await held.opened;
-  const next = node.startPod("next", { parentShutdownTime: "4s" });
+  const held = await node.openStream();
+  const next = node.startPod("next");
   await next.waitForLive(1);
-  next.signal("SIGTERM");
-  await assertStreamCompletes(held);
-  await old.waitForEvent("epoch_exited");
-  assert.equal((await within("the new pod's exit", next.exit)).code, 0);
-  // The old pod was not asked to stop, so it starts a new Envoy.
+  assert.equal(await next.stop(), 0);
   await old.waitForEvent("successor_vanished");
-  await old.waitForLive(0, old.eventsNamed("epoch_live").length);
+  await old.waitForLive(1);
+  await assertStreamCompletes(held);
+  assert.equal((await old.waitForEvent("epoch_exited")).exitCode, 0);
+  assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
   assert.equal(await old.stop(), 0);
 });
 
-Deno.test("the new pod's Envoy keeps serving with a stand-in parent if the old pod is killed during the drain", async () => {
-  await using node = createNodeFixture();
-  const old = node.startPod("old", { parentShutdownTime: "13s" });
+Deno.test("the new pod keeps serving if the draining old pod is killed, and a third pod can take over", async () => {
+  await using node = createNodeFixture({ statsFlushIntervalMs: 100 });
+  const old = node.startPod("old");
   await old.waitForReady();
-  const next = node.startPod("next", { parentShutdownTime: "13s" });
-  await next.waitForLive(1);
-  const traffic = node.startTraffic({ keepAliveClients: 0 });
+  const cut = await node.openStream();
+  const next = node.startPod("next");
+  await next.waitForDrainingStreams([0]);
+  const held = await node.openStream();
+  const traffic = node.startTraffic();
   await old.kill();
-  await next.waitForEvent("peer_lost");
-  await next.waitForEvent("stand_in_began");
+  assert.equal((await cut.outcome).kind, "broken");
   await next.waitForReady();
-  assert.equal((await next.waitForEvent("stand_in_ended", undefined, 40_000)).why, "terminated");
-  const third = node.startPod("third", { parentShutdownTime: "2s" });
+  const third = node.startPod("third");
+  await third.waitForLive(2);
+  await assertStreamCompletes(held);
   await third.waitForReady();
-  const { failures } = await traffic.stop();
-  assert.deepEqual(failures, []);
-  assert.equal(next.eventsNamed("serving_epoch_died").length, 0);
+  assertNoFailures(await traffic.stop());
+  assert.equal((await next.waitForEvent("epoch_exited")).exitCode, 0);
   const { state, epoch } = await serverInfo({ port: node.adminPort });
   assert.deepEqual({ state, epoch }, { state: "LIVE", epoch: 2 });
-});
-
-Deno.test("a third pod can take over immediately after the draining first pod is killed", async () => {
-  await using node = createNodeFixture();
-  const old = node.startPod("old", { parentShutdownTime: "40s" });
-  await old.waitForReady();
-  const next = node.startPod("next", { parentShutdownTime: "40s" });
-  await next.waitForLive(1);
-  const traffic = node.startTraffic({ keepAliveClients: 0 });
-  await old.kill();
-  await next.waitForEvent("stand_in_began");
-  const third = node.startPod("third", { parentShutdownTime: "2s" });
-  await third.waitForLive(2);
-  assert.equal((await next.waitForEvent("stand_in_ended")).why, "terminated");
-  await third.waitForReady();
-  assert.deepEqual((await traffic.stop()).failures, []);
 });
 
 /** Writes an Envoy wrapper script to `path` whose `--mode validate` blocks until the file `gate` exists. */

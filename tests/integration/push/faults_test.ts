@@ -12,9 +12,16 @@ import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
 import { listStoredBinaries, listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
-import { assertNoFailures, createFixture, findEvents, type Fixture, waitForHandoff } from "../fixture.ts";
+import {
+  assertNoFailures,
+  assertStreamCompletes,
+  createFixture,
+  findEvents,
+  type Fixture,
+  waitForHandoff,
+} from "../fixture.ts";
 
-const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
 
 /** Writes a script that runs the shell code `body` and then execs Envoy, and returns its path. */
 function writeEnvoyWrapper(fixture: Fixture, name: string, body: string): string {
@@ -294,15 +301,14 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
   const crash = fixture.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`;
-  const epochd = await startWithBinaryStore(fixture, {
-    ...SHORT_DRAIN,
-    parentShutdownTimeMs: 5_000,
-    envoyPath: envoyPath("1.38.3"),
-  });
+  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
+  const streams = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
   assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   const before = [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")];
   for (const moment of ["live", "drained"] as const) {
     const crashes = writeEnvoyWrapper(fixture, `crashes-${moment}`, `# ${moment}\n${body}`);
+    const held = moment === "live" ? streams.hold() : undefined;
+    await held?.opened;
     const { code, stderr } = await epochd.command("push", crashes, `--wait=${moment}`);
     assert.equal(code, 0, stderr);
     assert.equal((await serverInfo(fixture.admin)).version, "1.40.0");
@@ -319,6 +325,7 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
     );
     assert.equal((await serverInfo(fixture.admin)).version, "1.39.3", moment);
     Deno.removeSync(crash);
+    if (held !== undefined) await assertStreamCompletes(held);
     await until("only one Envoy is running", () => epochd.envoyPids().length === 1);
   }
   assert.deepEqual(findEvents(epochd, "serving_epoch_died").map(({ answer }) => answer), ["rollback", "rollback"]);

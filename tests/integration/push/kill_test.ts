@@ -13,7 +13,7 @@ import { until } from "../../support/until.ts";
 import { listStoredBinaries, listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
 import { createFixture, findEvents, type Fixture } from "../fixture.ts";
 
-const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
 
 interface Step {
   readonly name: string;
@@ -101,7 +101,9 @@ for (const step of STEPS) {
       extraArguments: trial,
     });
     const before = readBinaryStoreSymlink(fixture, "current");
-    const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait");
+    // The stream keeps the command waiting for the drain.
+    await fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold().opened;
+    const pushed = epochd.command("push", envoyPath("1.39.3"), "--wait=drained");
     await until(step.name, () => step.isReached(fixture, epochd, before), { everyMs: 1 });
     await killEpochdAndEnvoys(epochd);
     assert.equal((await pushed).code, 1, "the push command must fail");

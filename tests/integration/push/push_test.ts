@@ -9,9 +9,9 @@ import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import type { Epochd } from "../../support/epochd.ts";
 import { until } from "../../support/until.ts";
 import {
+  assertExitedCleanly,
   assertNoFailures,
   assertStreamCompletes,
-  assertTerminatedBySuccessors,
   createFixture,
   findEvents,
   type Fixture,
@@ -19,7 +19,7 @@ import {
 } from "../fixture.ts";
 import { listStoredBinaries, startWithBinaryStore, type StoredBinary } from "./helpers.ts";
 
-const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
 
 /** Opens a WebSocket through Envoy to the echo upstream. It stays open until its epoch exits. */
 async function openWebSocket(fixture: Fixture) {
@@ -80,7 +80,7 @@ Deno.test("pushing Envoy 1.38.3 to 1.40.0 and back breaks no request, stream or 
   assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4]);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("push"));
-  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
+  assertExitedCleanly(epochd, [0, 1, 2, 3]);
   const binaries = await listStoredBinaries(epochd);
   assert.deepEqual(mapRolesByVersion(binaries), {
     "1.38.3": { running: true, current: true, previous: false },

@@ -8,9 +8,9 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { until } from "../../support/until.ts";
 import {
+  assertExitedCleanly,
   assertNoFailures,
   assertStreamCompletes,
-  assertTerminatedBySuccessors,
   createFixture,
   findEvents,
   installByRename,
@@ -18,7 +18,7 @@ import {
   waitForHandoff,
 } from "../fixture.ts";
 
-const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
+const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
 type Install = typeof installByRename;
 
 Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failing a request", async () => {
@@ -47,7 +47,7 @@ Deno.test("--watch-binary upgrades from 1.38.3 to 1.40.0 and back without failin
   assertNoFailures(report);
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4]);
   assert.deepEqual(findEvents(epochd, "handoff_began").map(({ source }) => source), Array(4).fill("binary"));
-  assertTerminatedBySuccessors(epochd, [0, 1, 2, 3]);
+  assertExitedCleanly(epochd, [0, 1, 2, 3]);
 });
 
 Deno.test("--watch-binary ignores a touch and a reinstall with the same content", async () => {

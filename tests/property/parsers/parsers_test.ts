@@ -131,8 +131,8 @@ property(
   },
   ([text, baseId]) => {
     for (const socket of parseHotRestartSockets(text, baseId)) {
-      assert.ok(socket.socketIndex >= 0 && socket.socketIndex <= 2);
-      assert.match(text, new RegExp(`${socket.role}_${baseId * 10 + socket.socketIndex}(?!\\d)`));
+      assert.ok([0, 1, 2].includes(Number(socket.suffix) - baseId * 10));
+      assert.match(text, new RegExp(`(parent|child)_${socket.suffix}(?!\\d)`));
     }
     parseListeningUnixRows(text);
   },
@@ -190,8 +190,6 @@ const owner = {
   baseId: 7,
   concurrency: 2,
   drainTimeMs: 1_000,
-  parentShutdownTimeMs: 2_000,
-  gracePeriodMs: 0,
   uid: 0,
   bootId: "boot",
   instance: "one",

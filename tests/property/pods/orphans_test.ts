@@ -31,7 +31,7 @@ const events = fc.oneof(
 
 /** Runs a scenario in which the Envoys of a killed supervisor keep running. */
 function simulateWithSurvivingEnvoys(scenario: Scenario): PodSimulation {
-  return new PodSimulation({ ...scenario, whenSuperseded: "exit", drain: "full_time" }, SERVE);
+  return new PodSimulation({ ...scenario, whenSuperseded: "exit" }, SERVE);
 }
 
 property(

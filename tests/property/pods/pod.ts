@@ -5,18 +5,19 @@
  * @module
  */
 
-import type { Effect } from "../../../lib/core/model/effect.ts";
+import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
+import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Launches, PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { DrainingEnvoys } from "../world/drains.ts";
+import { measureUsage } from "../world/connections.ts";
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
-import type { Envoy, Node, StandInProcess } from "./node.ts";
+import type { Envoy, Node } from "./node.ts";
 
 const PLAN: Plan = {
   key: "b0+x0",
@@ -38,12 +39,8 @@ export class Pod {
   /** If true, this supervisor's Envoys never become LIVE. */
   isStuck = false;
   readonly factLog: string[] = [];
-  readonly #drains = new DrainingEnvoys();
-  /**
-   * Ids of stand-in processes (which take over a dead Envoy's hot restart socket) that were cancelled before they
-   * started.
-   */
-  readonly #cancelledStandIns = new Set<number>();
+  /** The ids of the handoffs that are LIVE, and neither done nor failed. */
+  readonly openHandoffs = new Set<number>();
   readonly #timers: VirtualTimers;
   readonly #eventQueue: EventData[] = [];
   readonly #lock = new HandoffLock(this);
@@ -54,10 +51,6 @@ export class Pod {
     this.#timers = new VirtualTimers(node.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
     if (activeSlot !== undefined) this.submitEvent({ kind: "slot_named", slot: activeSlot });
     this.submitEvent({ kind: "start" });
-  }
-
-  get #standIns(): readonly StandInProcess[] {
-    return this.node.standInProcessesOfPod(this.index);
   }
 
   get hasExited(): boolean {
@@ -104,10 +97,6 @@ export class Pod {
     this.isKilled = true;
     const outlives = this.settings.onSupervisorDeath === "serve";
     if (!outlives) { for (const envoy of this.envoys) this.node.signal(envoy, "SIGKILL"); }
-    for (const one of this.#standIns) {
-      if (outlives && !one.isPrecaution) continue;
-      this.node.endStandInProcess(one, { kind: "failed", problem: "its supervisor died" });
-    }
     this.#lock.release();
   }
 
@@ -122,18 +111,59 @@ export class Pod {
     for (const { kind, ...rest } of facts) {
       this.factLog.push(`${this.node.scheduler.nowMs} ${kind} ${JSON.stringify(rest)}`);
     }
-    for (const effect of effects) this.#performEffect(effect);
+    for (const fact of facts) this.#checkFact(fact);
+    for (const effect of effects) this.#performEffect(effect, facts);
     for (const name of this.#timers.unexpectedTimers(state)) {
       this.#recordViolation(`timer ${name} is still running in phase ${state.phase.kind}`);
     }
-    if (state.phase.kind === "ended") this.#lock.release();
+    if (state.phase.kind !== "ended") return;
+    if (this.envoys.length > 0) this.#recordViolation(`it exits while epoch ${this.envoys[0]?.number} is running`);
+    this.#lock.release();
   }
 
-  #performEffect(effect: Effect): void {
+  #checkFact(fact: Fact): void {
+    if (fact.kind === "handoff_live") this.openHandoffs.add(fact.handoff);
+    if (fact.kind === "handoff_failed") this.openHandoffs.delete(fact.handoff);
+    if (fact.kind === "handoff_done" && !this.openHandoffs.delete(fact.handoff)) {
+      this.#recordViolation(`handoff ${fact.handoff} is done, but it is not LIVE or already has an outcome`);
+    }
+  }
+
+  /** Signals an Envoy, and checks that this terminates it only for a reported reason that is true. */
+  #signalEnvoy(envoy: Envoy | undefined, signal: ChildSignal, facts: readonly Fact[]): void {
+    if (envoy === undefined || (signal !== "SIGTERM" && signal !== "SIGKILL")) return;
+    const problem = signal === "SIGTERM" ? this.#findProblemWithTermination(envoy, facts) : undefined;
+    if (problem !== undefined) this.#recordViolation(`SIGTERM to epoch ${envoy.number}, ${problem}`);
+    this.node.signal(envoy, signal);
+  }
+
+  #findProblemWithTermination(envoy: Envoy, facts: readonly Fact[]): string | undefined {
+    const { node, settings } = this;
+    const { number, drainsSinceMs, connections, sharesUdp } = envoy;
+    const cut = facts.find((fact) => fact.kind === "drain_cut" && fact.epoch === number);
+    const isEmpty = facts.some((fact) => fact.kind === "predecessor_empty" && fact.epoch === number);
+    if (drainsSinceMs === undefined) {
+      if (envoy.pod !== this.index) return "which a peer started and which is not draining";
+      const hasChild = node.living.some((one) => one.parent === envoy && one.state !== "starting");
+      return hasChild && cut === undefined ? "to which a successor is attached" : undefined;
+    }
+    const { nowMs } = node.scheduler;
+    if (isEmpty && sharesUdp) return "which shares UDP sockets";
+    if (isEmpty) return measureUsage(connections, nowMs).busyConnections > 0 ? "which is busy" : undefined;
+    if (cut?.kind !== "drain_cut") return "without a reason";
+    const newer = node.envoys.filter((one) => one.number > number && (one.drainsSinceMs ?? 0) > drainsSinceMs);
+    if (cut.why === "limit" && newer.length < (sharesUdp ? 1 : settings.maxDrainingEpochs)) return "below the limit";
+    const timeoutMs = sharesUdp ? settings.udpParentShutdownTimeMs : settings.parentShutdownTimeMs;
+    // The age that a poll reports is a few milliseconds old.
+    return cut.why === "deadline" && nowMs - drainsSinceMs < timeoutMs - 50 ? "before its deadline" : undefined;
+  }
+
+  #performEffect(effect: Effect, facts: readonly Fact[]): void {
     const { node } = this;
     switch (effect.kind) {
       case "preflight":
         return this.#scheduleAfterRandomDelay(1, 250, () => {
+          this.#probeUdpListeners();
           this.submitEvent({
             kind: "preflight_passed",
             attempt: effect.attempt,
@@ -144,28 +174,15 @@ export class Pod {
       case "spawn": {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
-        node.spawnEnvoy(this.index, attempt, epoch, this.isStuck, (exit) => {
+        node.spawnEnvoy(this.index, effect, this.isStuck, (exit) => {
           this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit }));
         });
         return this.submitEvent({ kind: "spawned", attempt, pid: 1_000 + attempt });
       }
-      case "signal": {
-        const envoy = this.#findEnvoy(effect.attempt);
-        if (envoy === undefined || (effect.signal !== "SIGTERM" && effect.signal !== "SIGKILL")) return;
-        const child = node.childOf(envoy);
-        // SIGTERM to a parent Envoy normally requires a stand-in, a helper process that will answer hot restart RPCs in
-        // its place. Also allow it if the child Envoy's supervisor has just been killed, because that kills the helper
-        // too.
-        const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(effect.attempt);
-        const isRelieved = effect.signal === "SIGTERM" && (isEmpty || node.epochsToTerminate.has(envoy.number)) &&
-          (node.isStandInWaitingForSocketOf(envoy.number) || (child !== undefined && !node.isAlive(child.pod)));
-        if (child !== undefined && child.pod !== this.index && !isRelieved) {
-          this.#recordViolation(
-            `${effect.signal} to epoch ${envoy.number}, to which epoch ${child.number} is attached`,
-          );
-        }
-        return node.signal(envoy, effect.signal);
-      }
+      case "signal":
+        return this.#signalEnvoy(this.#findEnvoy(effect.attempt), effect.signal, facts);
+      case "signal_peer_epoch":
+        return this.#signalEnvoy(node.living.find(({ number }) => number === effect.epoch), effect.signal, facts);
       case "query_identity": {
         const { attempt } = effect;
         const sentAtMs = node.scheduler.nowMs;
@@ -188,17 +205,15 @@ export class Pod {
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           this.submitEvent({ kind: "connections", attempt: effect.attempt, connections: { active: 0, total: 1 } });
         });
-      case "query_remaining_connections":
+      case "query_draining": {
+        const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
-          const envoy = this.#findEnvoy(effect.attempt);
-          if (envoy === undefined) return;
-          const held = this.#drains.simulateRemainingConnections(
-            effect.attempt,
-            node.random.between(0, 1),
-            node.scheduler.nowMs,
-          );
-          this.submitEvent({ kind: "held", attempt: effect.attempt, held: { ...held, listens: envoy.accepts } });
+          const epochs = node.listEpochs(this.index, { withUsage: true });
+          this.submitEvent({ kind: "draining_observed", sentAtMs, epochs, isMemoryShort: false });
         });
+      }
+      case "query_udp_listeners":
+        return this.#scheduleAfterRandomDelay(1, 30, () => this.#probeUdpListeners());
       case "query_vitals":
         return this.#scheduleAfterRandomDelay(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
@@ -220,14 +235,6 @@ export class Pod {
           const outcome = { kind: node.clearInitializingFlag() ? "cleared" : "clean" } as const;
           this.submitEvent({ kind: "segment_repaired", attempt: effect.attempt, outcome });
         });
-      case "stand_in":
-        return this.#startStandInProcess(effect);
-      case "end_stand_in":
-        return this.#scheduleAfterRandomDelay(0, 5, () => {
-          const one = this.#standIns.find(({ attempt }) => attempt === effect.attempt);
-          if (one === undefined) this.#cancelledStandIns.add(effect.attempt);
-          else node.endStandInProcess(one, { kind: "failed", problem: "signal SIGKILL" });
-        });
       case "take_handoff_lock":
         return this.#lock.acquire(effect.waitMs, (taken) => {
           this.submitEvent({ kind: "handoff_lock", attempt: effect.attempt, taken });
@@ -242,21 +249,13 @@ export class Pod {
       case "observe_peers":
         return this.#observeOtherSupervisors(effect);
       case "publish": {
-        const { endsNow, epoch, isPredecessorOverdue, ready, slot, standsInFor } = effect;
+        const { epoch, ready, slot } = effect;
         return this.#scheduleAfterRandomDelay(1, 15, () => {
           const { beat } = node.files;
           const isSuccessors = beat !== undefined && beat.epoch > epoch && node.files.owner?.pod !== this.index &&
             Math.abs(node.wallMs - beat.atMs) < 2_500;
           if (!this.hasExited && !isSuccessors) {
-            const relief = standsInFor === undefined ? {} : { standsInFor, ...(endsNow && { endsNow }) };
-            node.writeOwnerAndHeartbeatFiles({
-              pod: this.index,
-              epoch,
-              ready,
-              isPredecessorOverdue,
-              ...relief,
-              ...(slot && { slot }),
-            });
+            node.writeOwnerAndHeartbeatFiles({ pod: this.index, epoch, ready, ...(slot && { slot }) });
           }
           this.submitEvent({ kind: "published", problem: undefined });
         });
@@ -278,30 +277,9 @@ export class Pod {
     }
   }
 
-  #startStandInProcess({ attempt, epoch, timeoutMs, ...rest }: Extract<Effect, { kind: "stand_in" }>): void {
-    const ended: StandInProcess["ended"] = (end) => {
-      this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "stand_in_ended", attempt, end }));
-    };
-    const began = () => this.submitEvent({ kind: "stand_in_began", attempt, pid: 1_000 + attempt });
-    const one: StandInProcess = {
-      pod: this.index,
-      attempt,
-      epoch,
-      isPrecaution: rest.isPrecaution === true,
-      began,
-      ended,
-    };
-    this.#scheduleAfterRandomDelay(1, 25, () => {
-      if (this.hasExited) return;
-      if (this.#cancelledStandIns.has(attempt)) return ended({ kind: "failed", problem: "signal SIGKILL" });
-      if (rest.awaits) {
-        this.submitEvent({ kind: "stand_in_ready", attempt });
-        this.node.bindHotRestartSocketForStandInWhenFree(one);
-      } else if (!this.node.bindHotRestartSocketForStandIn(one)) {
-        return ended({ kind: "name_taken", problem: "another process has the name" });
-      }
-      this.node.scheduler.schedule(timeoutMs, () => this.node.endStandInProcess(one, { kind: "bound_over" }));
-    });
+  #probeUdpListeners(): void {
+    const { living, traffic } = this.node;
+    if (living.length > 0) this.submitEvent({ kind: "udp_listeners", isPresent: traffic.hasUdpListeners });
   }
 
   #observeOtherSupervisors({ admin, queryOwnerAdmin, probeLock, probeTakeover }: PeerQuery): void {
@@ -311,17 +289,17 @@ export class Pod {
     // Read the files and query the admin at different times, because the real observation is not atomic either.
     this.#scheduleAfterRandomDelay(0, 5, () => {
       const { beat, owner } = node.files;
-      const slots = node.socketIndexes;
+      const epochs = node.listEpochs(this.index);
       const isLocked = node.lockedBy !== undefined && node.lockedBy !== this.index;
       const isToEnd = node.stopRequestedBy !== undefined && node.stopRequestedBy !== this.index;
       this.#scheduleAfterRandomDelay(0, 20, () => {
-        const identity = shouldQueryAdmin && slots.length > 0 ? node.adminServerInfo() : undefined;
+        const identity = shouldQueryAdmin && epochs.length > 0 ? node.adminServerInfo() : undefined;
         const observation: PeerObservation = {
           heartbeat: beat === undefined
             ? { kind: "none" }
             : { kind: "beat", epoch: beat.epoch, ageMs: node.wallMs - beat.atMs },
           isOwnRecord: owner?.pod === this.index,
-          socketIndexes: slots,
+          epochs,
           ...(owner === undefined
             ? {}
             : { owner: { ...this.#buildOwnerRecord(owner.pod), ...owner, pod: `pod-${owner.pod}` }, sameBoot: true }),
@@ -342,8 +320,9 @@ export class Pod {
   #findOrphanedAndStartingEnvoys(): Launches {
     const { node } = this;
     const living = node.living.toReversed();
-    const isOwned = living.some(({ pod }) => this.#isPodAlive(pod));
-    const orphans = isOwned ? [] : living.map((envoy) => ({ epoch: envoy.number, pid: pidOf(envoy) }));
+    const isOwned = living.some(({ pod, drainsSinceMs }) => this.#isPodAlive(pod) && drainsSinceMs === undefined);
+    const orphans = living.filter(({ pod }) => !isOwned && !this.#isPodAlive(pod))
+      .map((envoy) => ({ epoch: envoy.number, pid: pidOf(envoy) }));
     const newest = node.envoys.at(-1);
     if (newest === undefined || newest.state === "dead" || !(newest.isUnbound || node.isInitializing)) {
       return { orphans };
@@ -358,11 +337,9 @@ export class Pod {
     const envoy = node.living.find((one) => pidOf(one) === pid);
     if (this.hasExited || envoy === undefined || this.#isPodAlive(envoy.pod)) return;
     if (unlessLive && this.#findOrphanedAndStartingEnvoys().unfinished?.pid !== pid) return;
-    const child = node.childOf(envoy);
-    if (child !== undefined && child.startedAtMs + 20_000 > node.scheduler.nowMs) {
-      this.#recordViolation(
-        `${signal} to the orphan of epoch ${envoy.number}, to which epoch ${child.number} is attached`,
-      );
+    const child = node.living.find(({ parent, pod }) => parent === envoy && this.#isPodAlive(pod));
+    if (child !== undefined) {
+      this.#recordViolation(`${signal} to the orphan of epoch ${envoy.number}, which epoch ${child.number} succeeds`);
     }
     if (signal === "SIGTERM" || signal === "SIGKILL") node.signal(envoy, signal);
   }
@@ -372,10 +349,9 @@ export class Pod {
   }
 
   #buildOwnerRecord(pod: number) {
-    const { drainTimeMs, parentShutdownTimeMs, gracePeriodMs } = this.settings;
-    const times = { drainTimeMs, parentShutdownTimeMs, gracePeriodMs };
+    const { drainTimeMs } = this.settings;
     const names = { instance: `i${pod}`, pod: `pod-${pod}`, bootId: "boot", version: "1", envoyVersion: "x" };
-    return { admin: PLAN.admin, baseId: 7, concurrency: 2, uid: 0, ...times, ...names };
+    return { admin: PLAN.admin, baseId: 7, concurrency: 2, uid: 0, drainTimeMs, ...names };
   }
 
   #buildEnvoyLaunchPlan(): Plan {

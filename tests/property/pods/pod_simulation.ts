@@ -9,13 +9,15 @@ import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import { Pod } from "./pod.ts";
-import { NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
+import { anyDraining, type Draining, NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
 export type Action =
   | { readonly kind: "start" }
   | { readonly kind: "stop"; readonly which: number }
   | { readonly kind: "hangup"; readonly which: number }
-  | { readonly kind: "finish_drain"; readonly which: number }
+  | { readonly kind: "terminate"; readonly which: number }
+  /** Makes one of the draining Envoys hang. */
+  | { readonly kind: "hang"; readonly which: number }
   | { readonly kind: "kill_pod"; readonly which: number }
   | { readonly kind: "kill_envoy"; readonly which: number }
   /** Kills the most recent supervisor and starts a new one. */
@@ -26,7 +28,7 @@ export type Action =
 export interface Scenario {
   readonly seed: number;
   readonly whenSuperseded: "wait" | "exit";
-  readonly drain: Settings["drain"];
+  readonly draining: Draining;
   readonly stuck: readonly number[];
   readonly actions: readonly Timed<Action>[];
 }
@@ -35,7 +37,7 @@ export const SETTINGS: Settings = {
   ...DEFAULTS,
   crossPod: true,
   drainTimeMs: 2_000,
-  parentShutdownTimeMs: 4_000,
+  udpParentShutdownTimeMs: 4_000,
   liveTimeoutMs: 10_000,
   gracePeriodMs: 40_000,
 };
@@ -43,18 +45,21 @@ export const SETTINGS: Settings = {
 export const SETTLE_MS = 240_000;
 /** How long a pod may stay Ready while nothing serves: the watchdog timeout plus a query in flight. */
 const NOTICE_MS = 3_500;
+/** The same for a pod that is Ready on behalf of its successor, whose heartbeat must become stale first. */
+const PEER_NOTICE_MS = 11_000;
 
 export const podIndex = fc.nat({ max: 3 });
 export const starts = fc.constant<Action>({ kind: "start" });
 export const gracefulActions = fc.oneof(
   { weight: 4, arbitrary: starts },
   { weight: 2, arbitrary: podIndex.map((index): Action => ({ kind: "hangup", which: index })) },
-  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "finish_drain", which: index })) },
+  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "terminate", which: index })) },
 );
 export const stops = podIndex.map((index): Action => ({ kind: "stop", which: index }));
 export const disruptiveActions = fc.oneof(
   { weight: 4, arbitrary: gracefulActions },
   { weight: 2, arbitrary: stops },
+  { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "hang", which: index })) },
   { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "kill_pod", which: index })) },
   { weight: 1, arbitrary: podIndex.map((index): Action => ({ kind: "kill_envoy", which: index })) },
 );
@@ -66,7 +71,7 @@ export function podScenario(
   return fc.record({
     seed: fc.nat(),
     whenSuperseded: fc.constantFrom("wait" as const, "exit" as const),
-    drain: fc.constantFrom("full_time" as const, "until_empty" as const),
+    draining: anyDraining,
     stuck: podsThatNeverBecomeLive,
     actions: timedActions(action),
   });
@@ -76,8 +81,8 @@ export class PodSimulation extends NodeSimulation {
   readonly falseReadyReports: string[] = [];
   #falseReadyMs = 0;
 
-  constructor(readonly scenario: Scenario, readonly settings: Settings = SETTINGS) {
-    super(scenario.seed, settings);
+  constructor(readonly scenario: Scenario, settings: Settings = SETTINGS) {
+    super(scenario.seed, settings, scenario.draining);
     this.startPod();
     for (const { afterMs, action } of scenario.actions) {
       this.runFor(afterMs);
@@ -88,7 +93,8 @@ export class PodSimulation extends NodeSimulation {
   protected override afterStep(tookMs: number): void {
     const ready = this.pods.filter((pod) => pod.isReady);
     this.#falseReadyMs = ready.length > 0 && !this.node.isServing ? this.#falseReadyMs + tookMs : 0;
-    if (this.#falseReadyMs > NOTICE_MS) {
+    const isForPeer = ready.every(({ state }) => state.phase.kind === "superseded");
+    if (this.#falseReadyMs > (isForPeer ? PEER_NOTICE_MS : NOTICE_MS)) {
       this.falseReadyReports.push(`at ${this.scheduler.nowMs}: pod ${ready[0]?.index} is Ready, but no epoch serves`);
     }
   }
@@ -98,8 +104,8 @@ export class PodSimulation extends NodeSimulation {
   }
 
   startPod(): void {
-    const { whenSuperseded, drain } = this.scenario;
-    const settings = { ...this.settings, whenSuperseded, drain };
+    const { whenSuperseded } = this.scenario;
+    const settings = { ...this.settings, whenSuperseded };
     if (this.pods.filter((pod) => !pod.hasExited).length >= 4) return;
     const pod = new Pod(this.node, this.pods.length, settings);
     pod.isStuck = this.scenario.stuck.includes(pod.index);
@@ -116,6 +122,11 @@ export class PodSimulation extends NodeSimulation {
       const newest = this.node.living.at(-1);
       return newest === undefined ? undefined : this.node.signal(newest, "SIGKILL");
     }
+    if (action.kind === "hang") {
+      const draining = this.node.living.filter(({ drainsSinceMs }) => drainsSinceMs !== undefined);
+      if (draining.length > 0) draining[action.which % draining.length]!.isHung = true;
+      return;
+    }
     const pod = action.which < 0 ? this.pods.at(-1) : this.pods[action.which % this.pods.length];
     if (pod === undefined || pod.hasExited) return;
     switch (action.kind) {
@@ -123,8 +134,8 @@ export class PodSimulation extends NodeSimulation {
         return pod.submitEvent({ kind: "stop", source: "SIGTERM" });
       case "hangup":
         return pod.triggerRestart("signal");
-      case "finish_drain":
-        return pod.submitEvent({ kind: "finish_drain" });
+      case "terminate":
+        return pod.submitEvent({ kind: "terminate_requested", epoch: this.node.living[0]?.number ?? 0 });
       case "kill_pod":
         return pod.killSupervisor();
       case "kill_envoy":
@@ -148,8 +159,8 @@ export function runningPods(simulation: PodSimulation): readonly Pod[] {
 }
 
 /**
- * Asserts the steady state: if any pod is left, exactly one Envoy runs and serves, only its pod is Ready, and the lock
- * is free.
+ * Asserts the steady state: if any pod is left, exactly one Envoy runs and serves, only its pod is Ready, the lock is
+ * free and every handoff is over.
  */
 export function assertOneEnvoyServesAndLockIsFree(simulation: PodSimulation): void {
   const left = runningPods(simulation);
@@ -164,4 +175,5 @@ export function assertOneEnvoyServesAndLockIsFree(simulation: PodSimulation): vo
     simulation.formatTimeline(),
   );
   assert.equal(simulation.node.lockedBy, undefined, simulation.formatTimeline());
+  assert.deepEqual(left.flatMap((pod) => [...pod.openHandoffs]), [], simulation.formatTimeline());
 }

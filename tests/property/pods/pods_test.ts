@@ -16,12 +16,11 @@ import {
   podScenario,
   PodSimulation,
   runningPods,
-  SETTINGS,
   SETTLE_MS,
 } from "./pod_simulation.ts";
 
 property(
-  "pods that start at any time cause no outage, and one ends up serving and Ready",
+  "pods that start at any time cause no outage, one is always Ready, and one ends up serving",
   podScenario(gracefulActions, fc.constant([])),
   { runs: 300 },
   (scenario) => {
@@ -29,6 +28,8 @@ property(
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assert.equal(simulation.unreadyMs, 0, simulation.formatTimeline());
+    assert.ok(simulation.mostDraining <= scenario.draining.maxDrainingEpochs, simulation.formatTimeline());
     assertOneEnvoyServesAndLockIsFree(simulation);
   },
 );
@@ -42,6 +43,7 @@ property(
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assert.equal(simulation.unreadyMs, 0, simulation.formatTimeline());
   },
 );
 
@@ -74,43 +76,15 @@ property(
   },
 );
 
-property(
-  "with drain: until_empty, each replaced pod's Envoy exits early without an outage",
-  fc.nat(),
-  { runs: 200 },
-  (seed) => {
-    const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
-    const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 600_000, gracePeriodMs: 0 });
-    for (const epoch of [0, 1, 2]) {
-      if (epoch > 0) simulation.startPod();
-      simulation.runFor(20_000);
-      assert.deepEqual(simulation.node.living.map(({ number }) => number), [epoch], simulation.formatTimeline());
-    }
-    assertNoViolations(simulation);
-    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
-  },
-);
-
-property(
-  "toggling the drain setting during cross-pod handoffs causes no outage",
-  fc.nat(),
-  { runs: 200 },
-  (seed) => {
-    const scenario = { seed, whenSuperseded: "wait", drain: "until_empty", stuck: [], actions: [] } as const;
-    const simulation = new PodSimulation(scenario, { ...SETTINGS, parentShutdownTimeMs: 30_000, gracePeriodMs: 0 });
-    for (let change = 0; change < 400; change++) {
-      if (change % 100 === 99) simulation.startPod();
-      const drain = change % 2 === 0 ? "full_time" : "until_empty";
-      for (const pod of runningPods(simulation)) {
-        pod.settings = { ...pod.settings, drain };
-        pod.submitEvent({ kind: "settings" });
-      }
-      // Vary the interval, so that some changes happen while a query is in flight.
-      simulation.runFor(simulation.random.between(10, 100));
-    }
-    simulation.runFor(SETTLE_MS);
-    assertNoViolations(simulation);
-    assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
-    assertOneEnvoyServesAndLockIsFree(simulation);
-  },
-);
+property("the empty Envoy of a replaced pod exits long before its deadline", fc.nat(), { runs: 100 }, (seed) => {
+  const draining = { connections: 0, hasUdpListeners: false, parentShutdownTimeMs: 600_000, maxDrainingEpochs: 3 };
+  const simulation = new PodSimulation({ seed, whenSuperseded: "wait", draining, stuck: [], actions: [] });
+  for (const epoch of [0, 1, 2]) {
+    if (epoch > 0) simulation.startPod();
+    // Starting takes up to a second, and a poll may fail.
+    simulation.runFor(8_000);
+    assert.deepEqual(simulation.node.living.map(({ number }) => number), [epoch], simulation.formatTimeline());
+  }
+  assertNoViolations(simulation);
+  assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+});

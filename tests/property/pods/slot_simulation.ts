@@ -11,7 +11,7 @@ import type { PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { SETTINGS } from "./pod_simulation.ts";
 import { Pod } from "./pod.ts";
-import { NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
+import { anyDraining, type Draining, NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
 export type SlotAction =
   /** Sets or removes the pod annotation that selects which of the two Envoy containers (slots) serves. */
@@ -26,7 +26,7 @@ export type SlotAction =
 export interface SlotScenario {
   readonly seed: number;
   readonly failover: boolean;
-  readonly drain: Settings["drain"];
+  readonly draining: Draining;
   /** The pod's containers (slots) whose Envoys never become LIVE. */
   readonly stuck: readonly PodSlot[];
   readonly actions: readonly Timed<SlotAction>[];
@@ -66,7 +66,7 @@ export function slotScenario(
   return fc.record({
     seed: fc.nat(),
     failover: fc.boolean(),
-    drain: fc.constantFrom("full_time" as const, "until_empty" as const),
+    draining: anyDraining,
     stuck: slotsThatNeverBecomeLive,
     actions: timedActions(action),
   });
@@ -77,7 +77,7 @@ export class SlotSimulation extends NodeSimulation {
   named: PodSlot | undefined;
 
   constructor(readonly scenario: SlotScenario) {
-    super(scenario.seed, SETTINGS);
+    super(scenario.seed, SETTINGS, scenario.draining);
     this.#startContainer("a");
     this.runFor(this.random.between(0, 800));
     this.#startContainer("b");
@@ -104,8 +104,8 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   #startContainer(name: PodSlot): void {
-    const { drain, failover } = this.scenario;
-    const settings: Settings = { ...SETTINGS, drain, slot: { name, failover } };
+    const { failover } = this.scenario;
+    const settings: Settings = { ...this.settings, slot: { name, failover } };
     const container = new Pod(this.node, this.pods.length, settings, this.named);
     container.isStuck = this.scenario.stuck.includes(name);
     this.pods.push(container);
@@ -180,4 +180,6 @@ export function assertSteadyState(simulation: SlotSimulation): void {
     simulation.formatTimeline(),
   );
   assert.equal(simulation.node.lockedBy, undefined, simulation.formatTimeline());
+  const open = [...simulation.running.values()].flatMap((pod) => [...pod.openHandoffs]);
+  assert.deepEqual(open, [], simulation.formatTimeline());
 }

@@ -32,6 +32,8 @@ property(
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
+    assert.equal(simulation.unreadyMs, 0, simulation.formatTimeline());
+    assert.ok(simulation.mostDraining <= scenario.draining.maxDrainingEpochs, simulation.formatTimeline());
     assertSteadyState(simulation);
     assert.equal(simulation.serving, last, simulation.formatTimeline());
   },

@@ -1,19 +1,15 @@
 /**
- * Simulates hot-restarting Envoys as measured on the real one: shared memory, sockets, admin address, drain and
- * termination.
+ * Simulates hot-restarting Envoys, as measured on the real one, and their relays: shared memory, admin address, drain
+ * and termination.
  *
  * @module
  */
 
 import type { Exit, Identity, Plan } from "../../../lib/core/model/epoch.ts";
-import type { ChildSignal } from "../../../lib/core/model/effect.ts";
+import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { Random } from "./random.ts";
-import type { StandIns } from "./stand_ins.ts";
-
-/** Envoy retries an undeliverable message to its parent ten times, once per second, and then aborts. */
-const MAX_SEND_RETRIES = 10;
-const FLUSH_MS = 5_000;
+import { type Connection, createConnections } from "./connections.ts";
 
 /** How a simulated Envoy behaves when it is started with a particular bootstrap or binary. */
 export type Behaviour =
@@ -30,7 +26,7 @@ export type Behaviour =
   | "serves_badly"
   | "serves_slowly";
 
-export type ExitCause = "protocol" | "core" | "outside" | "orphaned" | "content" | "refused_to_start";
+export type ExitCause = "protocol" | "core" | "outside" | "content" | "refused_to_start";
 
 export interface Envoy {
   readonly attempt: number;
@@ -39,12 +35,24 @@ export interface Envoy {
   readonly pid: number;
   readonly behaviour: Behaviour;
   state: "booting" | "initialising" | "live" | "dead";
-  parent: Envoy | undefined;
-  /** The epoch of a parent that died unexpectedly. This Envoy keeps sending messages to that parent's socket. */
-  orphanOf: number | undefined;
-  /** Whether this Envoy has closed its listeners because its successor became LIVE. */
-  draining: boolean;
+  /** The Envoy to whose relay this one's relay forwards requests. */
+  readonly parent: Envoy | undefined;
+  readonly terminatesParentAfterMs: number | undefined;
+  readonly hasUdpListeners: boolean;
+  hasInheritedUdpSocket: boolean;
+  hasSentTerminate: boolean;
+  /** When a successor first became LIVE. */
+  succeededAtMs: number | undefined;
+  /** When the relay passed on DrainListeners and created the `draining` marker. */
   drainsSinceMs: number | undefined;
+  /** Whether this Envoy has handled DrainListeners and closed its listeners. */
+  draining: boolean;
+  /** The `shares-udp` marker. */
+  sharesUdp: boolean;
+  /** The connections that it held when it closed its listeners. */
+  connections: readonly Connection[];
+  /** When its relay runs again, after it was killed. */
+  relayRestartsAtMs: number;
   wasLive: boolean;
   frozen: "no" | "stopped" | "dead_locked";
   /** When this Envoy was first frozen. */
@@ -62,14 +70,18 @@ export class Envoys {
   initialising: Envoy | undefined;
   segmentExists = false;
   adminHolder: Envoy | undefined;
+  /** Whether the Envoys that start from now on have UDP listeners. */
+  hasUdpListeners = false;
+  /** The number of connections that clients keep open to the serving Envoy. */
+  connections = 0;
+  /** The responses that a frozen Envoy owes its successors. Their relays respond instead if it exits. */
+  readonly #unanswered = new Map<Envoy, (() => void)[]>();
 
   constructor(
     readonly scheduler: Scheduler,
     readonly random: Random,
-    readonly parentShutdownTimeMs: number,
     readonly onExit: (envoy: Envoy, exit: Exit) => void,
     readonly recordViolation: (rule: string, detail: string) => void,
-    readonly standIns: StandIns,
   ) {}
 
   get living(): readonly Envoy[] {
@@ -84,12 +96,9 @@ export class Envoys {
     return this.all.find((envoy) => envoy.attempt === attempt);
   }
 
-  /** Returns the running Envoy with the next epoch number, whether or not it has attached yet. */
-  successorOf(envoy: Envoy): Envoy | undefined {
-    return this.living.find((other) => other.attempt > envoy.attempt && other.epoch === envoy.epoch + 1);
-  }
-
-  start(attempt: number, epoch: number, plan: Plan, behaviour: Behaviour): Envoy {
+  start(request: Extract<Effect, { kind: "spawn" }>, behaviour: Behaviour): Envoy {
+    const { attempt, epoch, plan, parent, terminatesParentAfterMs } = request;
+    if (this.living.some((other) => other.epoch === epoch)) this.recordViolation("duplicate_epoch", `epoch ${epoch}`);
     const envoy: Envoy = {
       attempt,
       epoch,
@@ -97,8 +106,15 @@ export class Envoys {
       behaviour,
       pid: 1000 + attempt,
       state: "booting",
-      parent: undefined,
-      orphanOf: undefined,
+      parent: this.living.find((other) => other.epoch === parent),
+      terminatesParentAfterMs,
+      hasUdpListeners: this.hasUdpListeners,
+      hasInheritedUdpSocket: false,
+      hasSentTerminate: false,
+      succeededAtMs: undefined,
+      sharesUdp: false,
+      connections: [],
+      relayRestartsAtMs: 0,
       draining: false,
       drainsSinceMs: undefined,
       wasLive: false,
@@ -132,19 +148,15 @@ export class Envoys {
       );
     }
     this.#scheduleWhileRunning(envoy, this.random.between(5, 900), () => {
-      const { parent, orphanOf } = envoy;
-      if (orphanOf !== undefined) {
-        return this.#sendToDeadParent(envoy, () => {
-          this.standIns.terminate(orphanOf);
-          this.exit(envoy, { code: 0 }, cause);
-        });
-      }
+      // An Envoy that exits gracefully sends Terminate (Envoy 1.38.3 to 1.40.0).
+      this.#sendTerminate(envoy);
       this.exit(envoy, { code: 0 }, cause);
-      // A child that exits gracefully tells its parent to terminate, even before it is LIVE (Envoy 1.38.3 to 1.40.0).
-      if (parent !== undefined && parent.state !== "dead") {
-        this.#scheduleWhileRunning(parent, 0, () => this.exit(parent, { code: 0 }, cause));
-      }
     });
+  }
+
+  /** Kills an Envoy's relay. Messages wait in its sockets until epochd has restarted it. */
+  killRelay(envoy: Envoy): void {
+    envoy.relayRestartsAtMs = this.scheduler.nowMs + this.random.between(10, 600);
   }
 
   freeze(envoy: Envoy, how: "stopped" | "dead_locked"): void {
@@ -166,14 +178,7 @@ export class Envoys {
     envoy.cause = cause;
     envoy.endedAtMs = this.scheduler.nowMs;
     if (this.adminHolder === envoy) this.adminHolder = undefined;
-    const child = this.living.find((other) => other.parent === envoy);
-    if (child !== undefined) {
-      child.parent = undefined;
-      if (cause !== "protocol") {
-        child.orphanOf = envoy.epoch;
-        if (child.state === "live") this.#pollDeadParent(child);
-      }
-    }
+    for (const respond of this.#unanswered.get(envoy) ?? []) respond();
     this.onExit(envoy, exit);
   }
 
@@ -189,26 +194,6 @@ export class Envoys {
     const wasSet = this.initialising !== undefined;
     this.initialising = undefined;
     return wasSet;
-  }
-
-  /**
-   * Makes an Envoy whose parent has died keep requesting the parent's stats at every flush, until it has sent
-   * "terminate".
-   */
-  #pollDeadParent(orphan: Envoy): void {
-    this.#scheduleWhileRunning(orphan, this.random.between(0, FLUSH_MS), () => {
-      if (orphan.orphanOf !== undefined) this.#sendToDeadParent(orphan, () => this.#pollDeadParent(orphan));
-    });
-  }
-
-  /**
-   * Sends a message to the hot restart socket of an Envoy's dead parent. Calls `onResponse` if a stand-in process
-   * responds in the parent's place. Otherwise the Envoy retries and finally aborts.
-   */
-  #sendToDeadParent(orphan: Envoy, onResponse: () => void, tries = 0): void {
-    if (orphan.orphanOf === undefined || this.standIns.isUp(orphan.orphanOf)) return onResponse();
-    if (tries >= MAX_SEND_RETRIES) return this.exit(orphan, { code: 134, signal: "SIGABRT" }, "orphaned");
-    this.#scheduleWhileRunning(orphan, 1_000, () => this.#sendToDeadParent(orphan, onResponse, tries + 1));
   }
 
   #scheduleWhileRunning(envoy: Envoy, afterMs: number, act: () => void): void {
@@ -231,12 +216,6 @@ export class Envoys {
     }
     this.initialising = envoy;
     envoy.state = "initialising";
-    if (this.standIns.holds(envoy.epoch % 3)) this.recordViolation("stand_in_in_the_way", `of epoch ${envoy.epoch}`);
-    const collides = others.some(({ epoch, state }) => state !== "booting" && epoch % 3 === envoy.epoch % 3);
-    if (collides) return this.exit(envoy, { code: 1 }, "refused_to_start");
-    const parent = others.find(({ epoch, state }) => epoch === envoy.epoch - 1 && state === "live");
-    if (parent !== undefined) this.#attachToParent(envoy, parent);
-    else if (this.standIns.isUp(envoy.epoch - 1)) envoy.orphanOf = envoy.epoch - 1;
     if (envoy.behaviour === "dies_early") {
       return this.#scheduleWhileRunning(envoy, random.between(0, 80), () => this.exit(envoy, { code: 1 }, "content"));
     }
@@ -247,26 +226,37 @@ export class Envoys {
     );
   }
 
-  #attachToParent(envoy: Envoy, parent: Envoy): void {
-    envoy.parent = parent;
-    const grandparent = parent.parent;
-    // Envoy allows only two generations, so the parent immediately terminates its own parent, even if it has
-    // connections.
-    if (grandparent !== undefined) this.#terminateParent(parent, grandparent, this.random.between(0, 400));
-    else this.#sendTerminateToParentStandIn(parent);
+  /** Calls `deliver` once the relays of the Envoy and of its parent are both running. */
+  #passThroughRelays(envoy: Envoy, deliver: () => void): void {
+    const waitMs = Math.max(envoy.relayRestartsAtMs, envoy.parent?.relayRestartsAtMs ?? 0) - this.scheduler.nowMs;
+    if (waitMs > 0) this.scheduler.schedule(waitMs, deliver);
+    else deliver();
   }
 
   /** Sends a request to the parent and then calls `onResponse`. A frozen parent responds once it resumes. */
   #requestFromParent(envoy: Envoy, onResponse: () => void): void {
     const { parent } = envoy;
-    if (envoy.orphanOf !== undefined) return this.#sendToDeadParent(envoy, onResponse);
-    if (parent === undefined || parent.frozen === "no") return onResponse();
-    parent.postponed.push(() => this.#scheduleWhileRunning(envoy, 1, onResponse));
+    let isAnswered = false;
+    const respond = () => {
+      if (!isAnswered) this.#scheduleWhileRunning(envoy, 0, onResponse);
+      isAnswered = true;
+    };
+    this.#passThroughRelays(envoy, () => {
+      if (parent === undefined || parent.state === "dead" || parent.frozen === "no") return respond();
+      parent.postponed.push(respond);
+      this.#unanswered.set(parent, [...this.#unanswered.get(parent) ?? [], respond]);
+    });
   }
 
   #takeOverAdminAddress(envoy: Envoy): void {
     const { random } = this;
-    if (this.adminHolder === envoy.parent) this.adminHolder = undefined;
+    const { parent } = envoy;
+    if (this.adminHolder === parent) this.adminHolder = undefined;
+    if (parent !== undefined && parent.state !== "dead") {
+      envoy.hasInheritedUdpSocket = envoy.hasUdpListeners && parent.hasUdpListeners;
+      // An Envoy that gives up its admin endpoint sends Terminate to its own parent.
+      this.#sendTerminate(parent);
+    }
     // The admin address is briefly unbound while it passes from the parent to the child.
     this.#scheduleWhileRunning(envoy, random.between(1, 40), () => {
       this.adminHolder = envoy;
@@ -287,16 +277,14 @@ export class Envoys {
     envoy.state = "live";
     envoy.wasLive = true;
     if (this.initialising === envoy) this.initialising = undefined;
-    const { parent } = envoy;
-    if (parent !== undefined) {
-      parent.draining = true;
-      parent.drainsSinceMs ??= this.scheduler.nowMs;
-      this.#scheduleWhileRunning(envoy, this.parentShutdownTimeMs, () => {
-        if (envoy.parent === parent) this.#terminateParent(envoy, parent, this.random.between(0, 300));
-      });
+    const { parent, terminatesParentAfterMs = 0 } = envoy;
+    const other = this.living.find((one) => one !== envoy && one !== parent && one.succeededAtMs === undefined);
+    if (other !== undefined) this.recordViolation("two_chains", `epochs ${envoy.epoch} and ${other.epoch} serve`);
+    if (parent !== undefined && parent.state !== "dead") {
+      parent.succeededAtMs ??= this.scheduler.nowMs;
+      this.#passThroughRelays(envoy, () => this.#beginDrain(parent, envoy.hasInheritedUdpSocket));
+      this.#scheduleWhileRunning(envoy, terminatesParentAfterMs, () => this.#sendTerminate(envoy));
     }
-    if (envoy.orphanOf !== undefined) this.#pollDeadParent(envoy);
-    this.#scheduleWhileRunning(envoy, this.parentShutdownTimeMs, () => this.#sendTerminateToParentStandIn(envoy));
     if (envoy.behaviour === "dies_after_live") {
       this.#scheduleWhileRunning(
         envoy,
@@ -306,22 +294,22 @@ export class Envoys {
     }
   }
 
-  /**
-   * Makes an Envoy whose parent has died send its final hot restart message, "terminate", to the stand-in process that
-   * responds in the parent's place.
-   */
-  #sendTerminateToParentStandIn(orphan: Envoy): void {
-    const { orphanOf } = orphan;
-    if (orphanOf === undefined) return;
-    this.#sendToDeadParent(orphan, () => {
-      if (orphan.orphanOf === undefined) return;
-      orphan.orphanOf = undefined;
-      this.standIns.terminate(orphanOf);
+  #beginDrain(envoy: Envoy, sharesUdp: boolean): void {
+    envoy.drainsSinceMs ??= this.scheduler.nowMs;
+    envoy.sharesUdp = sharesUdp;
+    this.#scheduleWhileRunning(envoy, 0, () => {
+      if (!envoy.draining) envoy.connections = createConnections(this.random, this.connections, this.scheduler.nowMs);
+      envoy.draining = true;
     });
   }
 
-  #terminateParent(child: Envoy, parent: Envoy, afterMs: number): void {
-    child.parent = undefined;
-    this.#scheduleWhileRunning(parent, afterMs, () => this.exit(parent, { code: 0 }, "protocol"));
+  /** Sends Terminate, which the relay forwards only for a LIVE Envoy that has inherited a UDP socket. */
+  #sendTerminate(envoy: Envoy): void {
+    const { parent, hasSentTerminate, hasInheritedUdpSocket, wasLive } = envoy;
+    envoy.hasSentTerminate = true;
+    if (parent === undefined || hasSentTerminate || !wasLive || !hasInheritedUdpSocket) return;
+    this.#passThroughRelays(envoy, () => {
+      this.#scheduleWhileRunning(parent, this.random.between(0, 300), () => this.exit(parent, { code: 0 }, "protocol"));
+    });
   }
 }

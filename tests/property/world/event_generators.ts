@@ -32,20 +32,37 @@ const exit = fc.constantFrom(
 const kind = <K extends string>(name: K) => fc.constant(name);
 
 const epoch = fc.nat({ max: 4 });
+const epochs = fc.uniqueArray(
+  fc.record({
+    number: epoch,
+    drainingForMs: fc.nat({ max: 20_000 }),
+    sharesUdp: fc.boolean(),
+    isOwn: fc.boolean(),
+    isForeign: fc.boolean(),
+    usage: fc.record({
+      connections: fc.nat(1),
+      busyConnections: fc.nat(1),
+      memoryBytes: fc.nat(),
+      droppedUdpPackets: fc.nat(2),
+      hasSupervisor: fc.boolean(),
+    }),
+  }, { requiredKeys: ["number"] }),
+  { maxLength: 3, selector: ({ number }) => number },
+).map((all) => all.toSorted((one, other) => other.number - one.number));
 const observation: fc.Arbitrary<PeerObservation> = fc.record({
   heartbeat: fc.oneof(
     fc.record({ kind: kind("none") }),
     fc.record({ kind: kind("beat"), epoch, ageMs: fc.constantFrom(-5_000, 0, 20_000) }),
   ),
   isOwnRecord: fc.boolean(),
-  socketIndexes: fc.uniqueArray(fc.nat({ max: 2 }), { maxLength: 3 }),
+  epochs,
   identity: fc.record({ epoch, state: fc.constantFrom("LIVE" as const, "DRAINING" as const), hotRestartVersion: text }),
   handoffUnderWay: fc.boolean(),
   launches: fc.record({
     unfinished: fc.record({ epoch, pid: fc.nat(), ageMs: fc.nat({ max: 200_000 }), isOrphan: fc.boolean() }),
     orphans: fc.array(fc.record({ epoch, pid: fc.nat() }), { maxLength: 2 }),
   }, { requiredKeys: ["orphans"] }),
-}, { requiredKeys: ["heartbeat", "isOwnRecord", "socketIndexes"] });
+}, { requiredKeys: ["heartbeat", "isOwnRecord", "epochs"] });
 
 const share = fc.nat(1_000).map((all) => ({ all, bad: all / 2 }));
 
@@ -85,7 +102,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   slot_named: fc.record({ kind: kind("slot_named"), slot: fc.constantFrom("a" as const, "b" as const, undefined) }),
   stop: fc.record({ kind: kind("stop"), source: text }),
   reopen_logs: fc.record({ kind: kind("reopen_logs") }),
-  finish_drain: fc.record({ kind: kind("finish_drain") }),
+  terminate_requested: fc.record({ kind: kind("terminate_requested"), epoch }),
   preflight_passed: fc.record({ kind: kind("preflight_passed"), attempt, plan, cached: fc.boolean() }),
   preflight_refused: fc.record(
     {
@@ -101,27 +118,18 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     refusal: why,
     checkedDigests: fc.record({ bootstrapDigest: digest, binaryDigest: digest }),
   }),
-  held: fc.record({
-    kind: kind("held"),
-    attempt,
-    held: fc.option(
-      fc.record(
-        {
-          listens: fc.boolean(),
-          sockets: fc.nat(1),
-          connections: fc.nat(1),
-          flush: fc.nat(9),
-          isIdle: fc.constant(true as const),
-        },
-        { requiredKeys: ["listens", "sockets", "connections", "flush"] },
-      ),
-      { nil: undefined },
-    ),
+  draining_observed: fc.record({
+    kind: kind("draining_observed"),
+    sentAtMs: fc.nat({ max: 200_000 }),
+    epochs,
+    isMemoryShort: fc.boolean(),
   }),
+  udp_listeners: fc.record({ kind: kind("udp_listeners"), isPresent: fc.boolean() }),
   traffic: fc.record({
     kind: kind("traffic"),
     attempt,
     sentAtMs: fc.nat({ max: 100_000 }),
+    isAlone: fc.boolean(),
     traffic: fc.option(
       fc.record({
         flush: fc.nat(9),
@@ -133,17 +141,6 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
         failedListeners: fc.nat(1),
       }),
       { nil: undefined },
-    ),
-  }),
-  stand_in_ready: fc.record({ kind: kind("stand_in_ready"), attempt }),
-  stand_in_began: fc.record({ kind: kind("stand_in_began"), attempt, pid: fc.nat() }),
-  stand_in_ended: fc.record({
-    kind: kind("stand_in_ended"),
-    attempt,
-    end: fc.oneof(
-      fc.record({ kind: kind("terminated") }),
-      fc.record({ kind: kind("bound_over") }),
-      fc.record({ kind: kind("failed"), problem: text }),
     ),
   }),
   spawned: fc.record({ kind: kind("spawned"), attempt, pid: fc.nat() }),

@@ -1,5 +1,5 @@
 /**
- * Simulates the responses of Envoy's admin interface and of /proc to the core's queries, with random latency.
+ * Simulates the responses of Envoy's admin interface, of its relay and of /proc to the core's queries, with random latency.
  *
  * @module
  */
@@ -7,8 +7,8 @@
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
 import type { TrafficCounters } from "../../../lib/core/model/traffic.ts";
-import { ADMIN_TIMEOUT_MS } from "./time_limits.ts";
-import type { DrainingEnvoys } from "./drains.ts";
+import { ADMIN_TIMEOUT_MS, RELAY_TIMEOUT_MS } from "./time_limits.ts";
+import { measureUsage } from "./connections.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
 import type { Random } from "./random.ts";
 
@@ -18,7 +18,6 @@ type Query = Extract<
     kind:
       | "query_identity"
       | "query_inventory"
-      | "query_remaining_connections"
       | "query_traffic"
       | "query_connections"
       | "query_vitals"
@@ -28,14 +27,17 @@ type Query = Extract<
 
 export class Responder {
   controlPlane: "none" | "connected" | "away" = "none";
-  connections = 0;
+  /** The number of Envoys for which the cgroup has memory. */
+  memoryForEnvoys = Infinity;
   /** Envoy's stats flush interval. */
   flushMs = 5_000;
   #pending = 0;
+  #drainPoll: "idle" | "running" | "queued" = "idle";
+  /** When each frozen Envoy got the Stats request that it has not responded to. */
+  readonly #askedAtMs = new Map<Envoy, number>();
 
   constructor(
     private readonly envoys: Envoys,
-    private readonly drains: DrainingEnvoys,
     private readonly random: Random,
     private readonly seesSockets: boolean,
     private readonly submit: (event: EventData) => void,
@@ -73,28 +75,20 @@ export class Responder {
           inventory: typeof result === "string" ? undefined : { ...connected, listeners: 1, clusters: 2 },
         }));
       }
-      case "query_remaining_connections": {
-        const envoy = this.envoys.findByAttemptId(attempt);
-        return this.respondAfter(1, 30, () => {
-          const held = this.seesSockets && envoy?.draining
-            ? this.drains.simulateRemainingConnections(attempt, this.connections, this.#nowMs)
-            : undefined;
-          this.submit({ kind: "held", attempt, held });
-        });
-      }
       case "query_traffic": {
         const { slowRequestMs } = query;
+        const isAlone = this.envoys.living.length <= 1;
         return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), () => {
           const { adminHolder: envoy } = this.envoys;
           const traffic = envoy?.attempt === attempt ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
-          return { kind: "traffic", attempt, sentAtMs, traffic };
+          return { kind: "traffic", attempt, sentAtMs, traffic, isAlone };
         });
       }
       case "query_connections": {
         return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
           kind: "connections",
           attempt,
-          connections: typeof result === "string" ? undefined : { active: this.connections, total: 10 },
+          connections: typeof result === "string" ? undefined : { active: this.envoys.connections, total: 10 },
         }));
       }
       case "query_vitals": {
@@ -115,6 +109,42 @@ export class Responder {
         }));
       }
     }
+  }
+
+  /** Polls the draining epochs. As in the runtime, a poll that is requested during another one follows it. */
+  pollDrainingEpochs(): void {
+    if (this.#drainPoll !== "idle") return void (this.#drainPoll = "queued");
+    this.#drainPoll = "running";
+    const sentAtMs = this.#nowMs;
+    const asked = this.envoys.living.filter(({ drainsSinceMs }) => drainsSinceMs !== undefined);
+    const responding = asked.filter((one) => one.frozen === "no" && one.draining && one.relayRestartsAtMs <= sentAtMs);
+    const timeoutsMs = asked.map((envoy) => {
+      if (envoy.frozen === "no") this.#askedAtMs.delete(envoy);
+      else if (!this.#askedAtMs.has(envoy)) this.#askedAtMs.set(envoy, sentAtMs);
+      return (this.#askedAtMs.get(envoy) ?? -Infinity) + RELAY_TIMEOUT_MS - sentAtMs;
+    });
+    const waitMs = Math.max(1, ...timeoutsMs);
+    this.respondAfter(waitMs, waitMs + 30, () => {
+      const { living } = this.envoys;
+      const epochs = living.filter(({ state }) => state !== "booting").toReversed().map((envoy) => ({
+        number: envoy.epoch,
+        drainingForMs: envoy.drainsSinceMs && this.#nowMs - envoy.drainsSinceMs,
+        sharesUdp: envoy.sharesUdp,
+        isOwn: true,
+        usage: responding.includes(envoy) ? measureUsage(envoy.connections, sentAtMs) : undefined,
+      }));
+      const isQueued = this.#drainPoll === "queued";
+      this.#drainPoll = "idle";
+      if (isQueued) this.pollDrainingEpochs();
+      const isMemoryShort = living.length >= this.memoryForEnvoys;
+      this.submit({ kind: "draining_observed", sentAtMs, epochs, isMemoryShort });
+    });
+  }
+
+  /** Reports whether the newest Envoy has UDP listeners, if it responds. */
+  probeUdpListeners(): void {
+    const newest = this.envoys.living.at(-1);
+    if (newest?.frozen === "no") this.submit({ kind: "udp_listeners", isPresent: newest.hasUdpListeners });
   }
 
   #simulateAdminQuery<T>(read: () => T | "timeout", toEvent: (response: T | "timeout") => EventData): void {

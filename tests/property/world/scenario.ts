@@ -13,6 +13,8 @@ import { SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
+  /** `epochd rollback`, without the switch of the binary. */
+  | { readonly kind: "rollback" }
   | { readonly kind: "request"; readonly force: boolean; readonly drained?: boolean }
   | { readonly kind: "push"; readonly behaviour: Behaviour }
   | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
@@ -24,17 +26,22 @@ export type Action =
   | { readonly kind: "thaw" }
   | { readonly kind: "marker"; readonly works: boolean }
   | { readonly kind: "repair"; readonly works: boolean }
-  | { readonly kind: "kill_stand_in" }
-  | { readonly kind: "stand_in"; readonly works: boolean }
+  | { readonly kind: "kill_relay"; readonly which: number }
+  /** Sets the number of Envoys for which the cgroup has memory. */
+  | { readonly kind: "memory"; readonly envoys: number }
+  /** Sets whether the Envoys that start afterwards have UDP listeners. */
+  | { readonly kind: "udp"; readonly isPresent: boolean }
   | { readonly kind: "control_plane"; readonly is: "none" | "connected" | "away" }
   | { readonly kind: "connections"; readonly count: number }
   | { readonly kind: "reopen" }
-  | { readonly kind: "finish_drain" }
+  | { readonly kind: "terminate"; readonly which: number }
   | { readonly kind: "stop" };
 
 export interface Scenario {
   readonly seed: number;
   readonly settings: Settings;
+  /** The traffic until an action changes it. */
+  readonly traffic: { readonly connections: number; readonly hasUdpListeners: boolean };
   readonly actions: readonly { readonly afterMs: number; readonly action: Action }[];
 }
 
@@ -53,6 +60,7 @@ const behaviour = fc.constantFrom<Behaviour>(
 );
 const subject = fc.constantFrom<WatchedFile>("bootstrap", "bootstrap", "binary");
 const which = fc.nat({ max: 3 });
+const traffic = fc.record({ connections: fc.nat({ max: 3 }), hasUdpListeners: fc.constantFrom(false, false, true) });
 
 const disturbances: fc.WeightedArbitrary<Action>[] = [
   { weight: 4, arbitrary: fc.constant({ kind: "hangup" } as const) },
@@ -89,9 +97,10 @@ const disturbances: fc.WeightedArbitrary<Action>[] = [
   },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("connections" as const), count: fc.nat({ max: 2 }) }) },
   { weight: 1, arbitrary: fc.constant({ kind: "reopen" } as const) },
-  { weight: 1, arbitrary: fc.constant({ kind: "finish_drain" } as const) },
-  { weight: 1, arbitrary: fc.constant({ kind: "kill_stand_in" } as const) },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant("stand_in" as const), works: fc.boolean() }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant("terminate" as const), which }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("kill_relay" as const), which }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant("memory" as const), envoys: fc.integer({ min: 1, max: 5 }) }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant("udp" as const), isPresent: fc.boolean() }) },
 ];
 
 const drained = { kind: "request", force: false, drained: true } as const;
@@ -106,11 +115,11 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   debounceMs: fc.constantFrom(0, 500),
   debounceMaxMs: fc.constantFrom(1_000, 5_000),
   drainTimeMs: fc.constantFrom(1_000, 4_000),
-  parentShutdownTimeMs: fc.constantFrom(2_000, 8_000),
-  drain: fc.constantFrom("full_time" as const, "until_empty" as const),
+  parentShutdownTimeMs: fc.constantFrom(5_000, 30_000),
+  udpParentShutdownTimeMs: fc.constantFrom(5_000, 8_000),
+  maxDrainingEpochs: fc.constantFrom(1, 2, 3),
   liveTimeoutMs: fc.constantFrom(2_000, 6_000),
   watchdogMs: fc.constantFrom(600, 3_000),
-  minGapMs: fc.constantFrom("parent_shutdown_time" as const, "parent_shutdown_time" as const, 0, 3_000),
   onCrash: fc.constantFrom("exit" as const, "restart" as const),
   crashBudget: fc.constantFrom(0, 1, 3),
   onLostAdmin: fc.constantFrom("handoff" as const, "handoff" as const, "keep" as const),
@@ -128,26 +137,43 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   jitterMs: fc.constantFrom(0, 0, 2_000),
 }).map((varied) => ({ ...DEFAULTS, ...varied }));
 
-function timedActions(of: fc.WeightedArbitrary<Action>[]) {
+function timedActions(of: fc.WeightedArbitrary<Action>[], minLength = 0) {
   // Mix the delays, so that actions land during a start, a handoff or a drain, or long afterwards.
   const afterMs = fc.oneof(
     { weight: 3, arbitrary: fc.nat({ max: 100 }) },
     { weight: 4, arbitrary: fc.nat({ max: 1_200 }) },
     { weight: 2, arbitrary: fc.nat({ max: 12_000 }) },
   );
-  return fc.array(fc.record({ afterMs, action: fc.oneof(...of) }), { maxLength: 14 });
+  return fc.array(fc.record({ afterMs, action: fc.oneof(...of) }), { minLength, maxLength: 14 });
 }
 
 /** Scenarios with any action, including stopping epochd and restarting Envoy by a drain and cold start. */
 export const anyScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
+  traffic,
   settings: anySettings,
   actions: timedActions(withStops),
 });
 
+/** Scenarios with any action, but mostly successful changes, so that several epochs drain at once. */
+export const changesInARow: fc.Arbitrary<Scenario> = fc.record({
+  seed: fc.nat(),
+  traffic,
+  settings: anySettings,
+  actions: timedActions([
+    { weight: 60, arbitrary: fc.constant({ kind: "hangup" } as const) },
+    { weight: 6, arbitrary: fc.constant({ kind: "rollback" } as const) },
+    ...withStops,
+  ], 6),
+});
+
+/** Scenarios with any action, half of which have several draining epochs. */
+export const withSeveralEpochs: fc.Arbitrary<Scenario> = fc.oneof(anyScenario, changesInARow);
+
 /** Scenarios that never stop epochd, and never request a drain and cold start instead of a hot restart. */
 export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
+  traffic,
   settings: anySettings,
   actions: timedActions(disturbances),
 });
@@ -155,6 +181,7 @@ export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
 /** Scenarios that mostly push binaries, mixed with other actions. The binary is never changed by any other means. */
 export const pushScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
+  traffic,
   settings: anySettings,
   actions: timedActions([
     { weight: 12, arbitrary: fc.record({ kind: fc.constant("push" as const), behaviour }) },
@@ -180,11 +207,11 @@ const verdictBehaviour = fc.constantFrom<Behaviour>(
  */
 export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
+  traffic,
   settings: fc.record({
     settings: anySettings,
     windowMs: fc.constantFrom(3_000, 20_000),
     slowRequestMs: fc.constantFrom(0, 250),
-    interruptDrain: fc.boolean(),
   }).map(({ settings, ...terms }) => ({ ...settings, verdict: { ...terms, minRequests: 10, maxErrorRatio: 0.02 } })),
   actions: timedActions([
     { weight: 20, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: verdictBehaviour }) },
@@ -192,22 +219,21 @@ export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
   ]),
 });
 
-/**
- * Scenarios in which only new epochs fail. No Envoy is killed or frozen, and the stand-in process that takes over a
- * dead Envoy's hot restart socket always starts.
- */
+/** Scenarios in which only new epochs fail. No Envoy is killed or frozen. */
 export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
+  traffic,
   settings: anySettings,
   actions: timedActions(disturbances.filter(({ arbitrary }) => {
     const [sample] = fc.sample(arbitrary, { numRuns: 1, seed: 1 });
-    return !["kill", "freeze", "stand_in"].includes(sample?.kind ?? "");
+    return !["kill", "freeze"].includes(sample?.kind ?? "");
   })),
 });
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
 export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): SupervisorSimulation {
   const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace);
+  Object.assign(world.envoys, scenario.traffic);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
   for (const { afterMs, action } of scenario.actions) {
@@ -229,6 +255,8 @@ function applyScenarioAction(
   switch (action.kind) {
     case "hangup":
       return world.triggerRestart("signal");
+    case "rollback":
+      return world.triggerRestart("rollback", [`r${actionNumber}`]);
     case "request":
       return world.triggerRestart("api", [`r${actionNumber}`], action.force, action.drained);
     case "push":
@@ -262,21 +290,26 @@ function applyScenarioAction(
     case "repair":
       world.repairWorks = action.works;
       return;
-    case "kill_stand_in":
-      return world.standIns.kill();
-    case "stand_in":
-      world.standIns.works = action.works;
+    case "kill_relay": {
+      const envoy = living[living.length - 1 - action.which];
+      return envoy && world.envoys.killRelay(envoy);
+    }
+    case "memory":
+      world.responder.memoryForEnvoys = action.envoys;
+      return;
+    case "udp":
+      world.envoys.hasUdpListeners = action.isPresent;
       return;
     case "control_plane":
       world.responder.controlPlane = action.is;
       return;
     case "connections":
-      world.responder.connections = action.count;
+      world.envoys.connections = action.count;
       return;
     case "reopen":
       return world.submitEvent({ kind: "reopen_logs" });
-    case "finish_drain":
-      return world.requestEarlyEndOfDrain();
+    case "terminate":
+      return world.submitEvent({ kind: "terminate_requested", epoch: living.at(-1 - action.which)?.epoch ?? 0 });
     case "stop":
       return world.requestStop();
   }

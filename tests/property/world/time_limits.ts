@@ -4,12 +4,7 @@
  * @module
  */
 
-import {
-  ADMIN_CHECK_MS,
-  BACKOFF_MAX_MS,
-  KILL_AFTER_MS,
-  PREDECESSOR_MARGIN_MS,
-} from "../../../lib/core/model/timing.ts";
+import { ADMIN_CHECK_MS, BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
 /** Worst-case latency of a query response, an exit notification or a segment repair. */
@@ -18,33 +13,39 @@ const MAX_LATENCY_MS = 2_000;
 /** Timeout of one request to Envoy's admin interface. */
 export const ADMIN_TIMEOUT_MS = 1_000;
 
+/** How long a poll of the draining epochs waits for one that is frozen. */
+export const RELAY_TIMEOUT_MS = 2_000;
+
 /** Worst-case time to terminate an Envoy: SIGTERM, then SIGKILL, then reaping it. */
-const MAX_TERMINATION_MS = KILL_AFTER_MS + MAX_LATENCY_MS;
+export const MAX_TERMINATION_MS = KILL_AFTER_MS + MAX_LATENCY_MS;
+
+/** Returns the longest time from a stop request to exit: killing the child, draining, and terminating all epochs. */
+export function maxStopMs({ preDrainDelayMs, drainTimeMs }: Settings): number {
+  return MAX_LATENCY_MS + preDrainDelayMs + drainTimeMs + MAX_TERMINATION_MS;
+}
 
 /**
- * Returns the longest time from a stop request to exit: terminating the child, draining, and waiting for both epochs.
+ * Returns the longest time from the start of a handoff until the successor is LIVE or the handoff has failed, apart from
+ * the time in which it frees memory.
  */
-export function maxStopMs(settings: Settings): number {
-  const { preDrainDelayMs, drainTimeMs, parentShutdownTimeMs } = settings;
-  const predecessorMs = parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
-  return MAX_TERMINATION_MS + preDrainDelayMs + drainTimeMs + predecessorMs + 2 * MAX_TERMINATION_MS + MAX_LATENCY_MS;
+export function maxHandoffMs({ liveTimeoutMs, controlPlaneWaitMs }: Settings): number {
+  return controlPlaneWaitMs + liveTimeoutMs + ADMIN_CHECK_MS + 3 * MAX_LATENCY_MS;
 }
 
-/** Returns the longest time from the start of a handoff until the predecessor is reaped or the handoff has failed. */
-export function maxHandoffMs(settings: Settings): number {
-  const { liveTimeoutMs, controlPlaneWaitMs, parentShutdownTimeMs } = settings;
-  const madeMs = controlPlaneWaitMs + liveTimeoutMs + MAX_TERMINATION_MS + ADMIN_CHECK_MS + 3 * MAX_LATENCY_MS;
-  return madeMs + parentShutdownTimeMs + 2 * PREDECESSOR_MARGIN_MS;
+/** Returns the longest time from a successor's LIVE until its predecessor is reaped. */
+export function maxDrainMs({ parentShutdownTimeMs, udpParentShutdownTimeMs }: Settings): number {
+  return Math.max(parentShutdownTimeMs, udpParentShutdownTimeMs + KILL_AFTER_MS) + MAX_TERMINATION_MS + MAX_LATENCY_MS;
 }
 
 /**
- * Returns the longest time after the last disturbance until all debounces, retries, recoveries and restarts have
- * finished.
+ * Returns the longest time after the last disturbance until all debounces, retries, recoveries, restarts and drains
+ * have finished.
  */
 export function maxTimeToSteadyStateMs(settings: Settings): number {
   const waitsMs = settings.debounceMaxMs + settings.jitterMs + settings.watchdogMs;
   const retriesMs = settings.retryBackoffMs * 2 ** settings.retryLimit;
-  return waitsMs + retriesMs + BACKOFF_MAX_MS + (settings.retryLimit + 6) * maxHandoffMs(settings);
+  const handoffsMs = (settings.retryLimit + 6) * (settings.drainTimeMs + maxHandoffMs(settings));
+  return waitsMs + retriesMs + BACKOFF_MAX_MS + handoffsMs + maxDrainMs(settings);
 }
 
 /**

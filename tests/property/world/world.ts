@@ -6,22 +6,18 @@
  */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
-import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { GateRecord, GateResponse } from "../../../lib/core/model/gate.ts";
 import type { Event, EventData, TimerName, TriggerSource, WatchedFile } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
-import { PREDECESSOR_MARGIN_MS } from "../../../lib/core/model/timing.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Responder } from "./responder.ts";
 import { type Content, SimulatedFiles, simulatePreflight } from "./contents.ts";
 import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
-import { DrainingEnvoys } from "./drains.ts";
 import { Random } from "./random.ts";
-import { StandIns } from "./stand_ins.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
 
 /** One call of `transition` in a simulation, with its input, its output and the state of the simulated world. */
@@ -66,21 +62,17 @@ export interface SimulatedGate {
 export class SupervisorSimulation {
   readonly scheduler: Scheduler;
   readonly envoys: Envoys;
-  readonly standIns: StandIns;
   readonly responder: Responder;
   readonly trace: TraceStep[] = [];
   readonly violations: Violation[] = [];
   state: State = initialState;
   markerWorks = true;
   repairWorks = true;
-  readonly #drains = new DrainingEnvoys();
   readonly #random: Random;
   readonly #timers: VirtualTimers;
   readonly contents = new SimulatedFiles();
   readonly #snapshots = new Set<string>();
   readonly #cancelled = new Set<number>();
-  /** Ids (`attempt`) of the draining Envoys whose drain the user asked to end early. */
-  readonly #finished = new Set<number>();
   readonly #eventQueue: EventData[] = [];
   #isStepping = false;
   #isOver = false;
@@ -96,26 +88,15 @@ export class SupervisorSimulation {
     this.#timers = new VirtualTimers(this.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
     // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
     const seesSockets = this.#random.chance(0.8);
-    this.standIns = new StandIns(
-      this.scheduler,
-      this.#random,
-      (slot) => this.envoys.living.some(({ epoch, state }) => state !== "booting" && epoch % 3 === slot),
-      (attempt) => this.submitEvent({ kind: "stand_in_ready", attempt }),
-      (attempt) => this.submitEvent({ kind: "stand_in_began", attempt, pid: 1000 + attempt }),
-      (attempt, end) => this.submitEvent({ kind: "stand_in_ended", attempt, end }),
-    );
     this.envoys = new Envoys(
       this.scheduler,
       this.#random,
-      settings.parentShutdownTimeMs,
       ({ attempt }, exit) =>
         this.responder.scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit })),
       (rule, detail) => this.#recordViolation(rule, detail),
-      this.standIns,
     );
     this.responder = new Responder(
       this.envoys,
-      this.#drains,
       this.#random,
       seesSockets,
       (event) => this.submitEvent(event),
@@ -153,12 +134,6 @@ export class SupervisorSimulation {
       this.#processEvent(next);
     }
     this.#isStepping = false;
-  }
-
-  requestEarlyEndOfDrain(): void {
-    const { predecessor } = this.state.envoys;
-    if (predecessor !== undefined) this.#finished.add(predecessor.epoch.attempt);
-    this.submitEvent({ kind: "finish_drain" });
   }
 
   triggerRestart(source: TriggerSource, requests: readonly string[] = [], force = false, drained = false): void {
@@ -226,16 +201,14 @@ export class SupervisorSimulation {
         this.#cancelled.add(effect.attempt);
         return;
       case "spawn":
-        return this.#spawnEnvoy(effect.attempt, effect.epoch, effect.plan);
+        return this.#spawnEnvoy(effect);
       case "signal": {
         const envoy = this.envoys.findByAttemptId(effect.attempt);
         if (envoy === undefined) return this.#recordViolation("signal_to_no_envoy", `attempt ${effect.attempt}`);
-        this.#recordViolationIfSignalUnsafe(envoy, effect.signal);
         return this.envoys.signal(envoy, effect.signal, "core");
       }
       case "query_identity":
       case "query_inventory":
-      case "query_remaining_connections":
       case "query_traffic":
       case "query_connections":
       case "query_vitals":
@@ -255,13 +228,12 @@ export class SupervisorSimulation {
           this.submitEvent({ kind: "segment_repaired", attempt, outcome });
         });
       }
-      case "stand_in":
-        if (effect.awaits !== true && this.envoys.living.some(({ epoch }) => epoch === effect.epoch)) {
-          this.#recordViolation("stands_beside", `epoch ${effect.epoch} is still running`);
-        }
-        return this.standIns.begin(effect.attempt, effect.epoch, effect.timeoutMs, effect.awaits === true);
-      case "end_stand_in":
-        return this.standIns.kill(effect.attempt);
+      case "query_draining":
+        return this.responder.pollDrainingEpochs();
+      case "query_udp_listeners":
+        return this.responder.respondAfter(1, 30, () => this.responder.probeUdpListeners());
+      case "signal_peer_epoch":
+        return this.#recordViolation("signal_to_no_envoy", `epoch ${effect.epoch} of a peer`);
       case "write_marker":
       case "remove_marker":
         return this.responder.respondAfter(0, 10, () => {
@@ -308,6 +280,7 @@ export class SupervisorSimulation {
       const { current } = this.contents;
       const kept = snapshot && { bootstrap: { digest: snapshot, behaviour: "good", usable: true } as const };
       const now = { ...current, ...kept };
+      this.responder.probeUdpListeners();
       this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
         if (this.#cancelled.has(attempt) && random.chance(0.7)) return;
@@ -319,7 +292,8 @@ export class SupervisorSimulation {
     });
   }
 
-  #spawnEnvoy(attempt: number, epoch: number, plan: Plan): void {
+  #spawnEnvoy(request: Extract<Effect, { kind: "spawn" }>): void {
+    const { attempt, epoch, plan } = request;
     if (!this.#snapshots.has(plan.bootstrapDigest)) this.#recordViolation("snapshot_gone", plan.bootstrapDigest);
     if (this.contents.rolledBack.has(plan.binaryDigest)) this.#recordViolation("undone_started", plan.binaryDigest);
     const behaviour = this.contents.envoyBehaviourFor(plan);
@@ -332,25 +306,8 @@ export class SupervisorSimulation {
     }
     // The first start skips validation, so an invalid bootstrap makes Envoy exit instead.
     const runs = behaviour === "refused" || behaviour === "unreadable" ? "dies_early" : behaviour;
-    const envoy = this.envoys.start(attempt, epoch, plan, runs);
+    const envoy = this.envoys.start(request, runs);
     this.submitEvent({ kind: "spawned", attempt, pid: envoy.pid });
-  }
-
-  #recordViolationIfSignalUnsafe(envoy: Envoy, signal: string): void {
-    const successor = this.envoys.successorOf(envoy);
-    if (envoy.state === "dead" || successor === undefined || signal === "SIGCONT") return;
-    const timeoutMs = this.settings.parentShutdownTimeMs + PREDECESSOR_MARGIN_MS;
-    const isOverdue = envoy.drainsSinceMs !== undefined && this.nowMs - envoy.drainsSinceMs >= timeoutMs;
-    if (signal === "SIGKILL" && isOverdue) return;
-    // epochd may signal a draining Envoy that has no connections left, or whose drain the user ended early. A helper
-    // process (stand-in) must be ready to answer hot restart RPCs in that Envoy's place.
-    const isRelieved = this.standIns.awaits(envoy.epoch) && successor.state === "live" && envoy.draining;
-    const isEmpty = this.settings.drain === "until_empty" && this.#drains.hasNoConnections(envoy.attempt);
-    if (isRelieved && (isEmpty || this.#finished.has(envoy.attempt))) return;
-    this.#recordViolation(
-      "signalled_with_successor",
-      `${signal} to epoch ${envoy.epoch} while its successor ${successor.epoch} is running`,
-    );
   }
 
   #notifyCoreOfFileContent(subject: WatchedFile): void {

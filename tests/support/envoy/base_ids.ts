@@ -56,7 +56,10 @@ export function removeSharedMemory(baseId: number): void {
   }
 }
 
-/** Lists the abstract sockets of a base id, without their NUL padding, such as `envoy_domain_socket_parent_70`. */
+/**
+ * Lists the abstract sockets of a base id, without their NUL padding, such as `envoy_domain_socket_parent_70`. A plain
+ * Envoy has four. The Envoys of one epochd share a single one, which reserves the base id until the last has exited.
+ */
 export function listHotRestartSockets(baseId: number): string[] {
   const own = /@(envoy_domain_socket_(?:udp_)?(?:parent|child)_(\d+))/;
   const numbers = new Set([0, 1, 2].map((socketIndex) => String(hotRestartSocketNumber(baseId, socketIndex))));

@@ -160,7 +160,7 @@ export class FakeAdmin {
         parent_shutdown_time: `${flags.parentShutdownTimeS}s`,
         mode: "Serve",
         restart_epoch: epoch,
-        skip_hot_restart_on_no_parent: flags.skipOnNoParent,
+        socket_path: flags.socketPath,
       },
       hot_restart_initializing: this.state !== "LIVE",
     };

@@ -11,7 +11,7 @@ export interface FakeFlags {
   readonly concurrency: number;
   readonly drainTimeS: number;
   readonly parentShutdownTimeS: number;
-  readonly skipOnNoParent: boolean;
+  readonly socketPath: string;
 }
 
 export type ParsedArguments =
@@ -68,7 +68,7 @@ export function parseArguments(argv: readonly string[]): ParsedArguments {
       concurrency: number("--concurrency", navigator.hardwareConcurrency),
       drainTimeS: number("--drain-time-s", 600),
       parentShutdownTimeS: number("--parent-shutdown-time-s", 900),
-      skipOnNoParent: given.has("--skip-hot-restart-on-no-parent"),
+      socketPath: given.get("--socket-path") ?? "@envoy_domain_socket",
     },
   };
 }

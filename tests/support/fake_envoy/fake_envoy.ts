@@ -39,6 +39,8 @@ export interface FakeBehaviour {
   readonly adminDelayMs?: number;
   /** Replaces the response body of `/server_info`. */
   readonly serverInfo?: string;
+  /** The connections in its replies to Stats requests. Default: 0, so epochd terminates it soon after it drains. */
+  readonly connections?: number;
   readonly ignoreTerm?: boolean;
   /** Text that the fake writes to stderr at startup. */
   readonly stderr?: string;

@@ -9,7 +9,7 @@
 import type { ExitSpec, FakeBehaviour, FakeBehaviours, FakeRecord } from "./fake_envoy.ts";
 import { FakeAdmin } from "./admin.ts";
 import { formatUsageError, parseArguments } from "./args.ts";
-import { bindHotRestartSockets, ChildSide, ParentSide, Segment } from "./restart.ts";
+import { HotRestartSockets, Segment } from "./restart.ts";
 
 const [wrapper = "", ...argv] = Deno.args;
 const encoder = new TextEncoder();
@@ -94,7 +94,7 @@ async function runFakeEnvoyServer(): Promise<void> {
   const { stderr } = readBehaviour();
   if (stderr !== undefined) log(stderr);
 
-  const sockets = bindHotRestartSockets(flags.baseId, epoch);
+  const sockets = HotRestartSockets.bind(flags);
   if (sockets === undefined) exit({ code: 1 }, "unable to bind domain socket, errno=98 (see --base-id option)");
   const segment = Segment.createOrOpen(flags.baseId, epoch);
   if (segment === undefined) exit({ signal: "SIGABRT" }, "cannot open shared memory region, errno=2");
@@ -102,10 +102,7 @@ async function runFakeEnvoyServer(): Promise<void> {
   segment.initializing = true;
   await dieIfConfiguredAt("before_init");
 
-  const parent = epoch === 0 ? undefined : await ChildSide.connect(flags.baseId, epoch - 1);
-  if (epoch > 0 && parent === undefined && !flags.skipOnNoParent) exit({ signal: "SIGABRT" }, "no parent, errno=111");
-  parent?.onParentLost(() => exit({ signal: "SIGABRT" }, "parent exited before parent-shutdown-time, errno=111"));
-  await parent?.request("shutdown_admin");
+  if (!await sockets.askParent("shutdown_admin")) exit({ signal: "SIGABRT" }, "no parent, errno=111");
 
   const admin = FakeAdmin.start({
     epoch,
@@ -118,12 +115,18 @@ async function runFakeEnvoyServer(): Promise<void> {
   });
   if (admin === undefined) exit({ code: 1 }, "cannot bind the admin address: Address already in use");
   appendToRecordFile({ kind: "admin_up" });
-  ParentSide.serve(sockets.parent, async (what) => {
+  // epochd concludes from a missing listener that a successor has told the epoch to drain.
+  let listener: Deno.Listener | undefined = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  void sockets.serveChildren(() => readBehaviour().connections ?? 0, async (what) => {
     appendToRecordFile({ kind: "asked_by_child", what });
     if (what === "shutdown_admin") {
       // As in Envoy, when epoch N+2 starts, epoch N is terminated immediately, even if it still has connections.
-      await parent?.request("terminate");
+      await sockets.askParent("terminate");
       await admin.stopListening();
+    }
+    if (what === "drain") {
+      listener?.close();
+      listener = undefined;
     }
     if (what === "terminate") queueMicrotask(() => exit({ code: 0 }, "terminated by the successor"));
   });
@@ -133,10 +136,10 @@ async function runFakeEnvoyServer(): Promise<void> {
   segment.initializing = false;
   admin.state = "LIVE";
   appendToRecordFile({ kind: "live" });
-  await parent?.request("drain");
+  await sockets.askParent("drain");
   await dieIfConfiguredAt("after_live");
   await delay(flags.parentShutdownTimeS * 1000);
-  await parent?.request("terminate");
+  await sockets.askParent("terminate");
 }
 
 switch (parsed.kind) {

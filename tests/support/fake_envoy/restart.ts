@@ -1,10 +1,12 @@
 /**
- * The fake Envoy's hot restart protocol: the shared memory segment, the abstract sockets and the parent-child messages.
+ * The fake Envoy's hot restart protocol: the shared memory segment, the sockets and the parent-child messages.
  *
- * The socket names and the segment layout match Envoy's. The messages on the sockets are specific to this fake.
+ * The socket names, the messages and the segment layout match Envoy's, so that the fake works with epochd-relay.
  *
  * @module
  */
+
+import type { FakeFlags } from "./args.ts";
 
 const SEGMENT_BYTES = 104;
 const FLAGS_AT = 96;
@@ -49,103 +51,98 @@ export class Segment {
   }
 }
 
-/** Binds this epoch's hot restart sockets until the process exits. Returns undefined if one of the names is in use. */
-export function bindHotRestartSockets(
-  baseId: number,
-  epoch: number,
-): { readonly parent: Deno.UnixListener } | undefined {
-  try {
-    for (const role of ["child", "udp_child", "udp_parent"]) {
-      Deno.listen({ transport: "unix", path: socketName(role, baseId, epoch) });
-    }
-    return { parent: Deno.listen({ transport: "unix", path: socketName("parent", baseId, epoch) }) };
-  } catch (error) {
-    if (error instanceof Deno.errors.AddrInUse) return undefined;
-    throw error;
-  }
-}
+/** The requests that change the state of a parent. */
+export type ParentRequest = "shutdown_admin" | "drain" | "terminate";
 
-/** The child's connection to its parent, over which it sends hot restart requests. */
-export class ChildSide {
-  #onLost = () => {};
-  #terminateSent = false;
-  readonly #pendingResponses: (() => void)[] = [];
+/** The field numbers of the requests and replies in Envoy's hot_restart.proto. */
+const TYPES = { pass_listen_socket: 1, shutdown_admin: 2, stats: 3, drain: 4, terminate: 5, test_connection: 7 };
+const [REQUEST, REPLY] = [1, 2];
+const NOT_RECOGNIZED = [0x18, 1];
+const MINUS_ONE = [...Array<number>(9).fill(0xFF), 1];
+const LENGTH_BYTES = 8;
+const [AF_UNIX, SOCK_DGRAM] = [1, 2];
 
-  private constructor(readonly conn: Deno.UnixConn) {}
+const libc = Deno.dlopen("libc.so.6", {
+  socket: { parameters: ["i32", "i32", "i32"], result: "i32" },
+  bind: { parameters: ["i32", "buffer", "u32"], result: "i32" },
+  sendto: { parameters: ["i32", "buffer", "usize", "i32", "buffer", "u32"], result: "isize" },
+  recv: { parameters: ["i32", "buffer", "usize", "i32"], result: "isize", nonblocking: true },
+}).symbols;
 
-  static async connect(baseId: number, parentEpoch: number): Promise<ChildSide | undefined> {
-    try {
-      const path = socketName("parent", baseId, parentEpoch);
-      const child = new ChildSide(await Deno.connect({ transport: "unix", path }));
-      child.#readResponses();
-      return child;
-    } catch {
-      return undefined;
-    }
+/** The datagram sockets of one epoch. They stay bound until the process exits. */
+export class HotRestartSockets {
+  #hasParent: boolean;
+
+  private constructor(readonly flags: FakeFlags, readonly asChild: number, readonly asParent: number) {
+    this.#hasParent = flags.epoch > 0;
   }
 
-  /** Registers a callback for the case that the parent exits before it was sent `terminate`. */
-  onParentLost(lost: () => void): void {
-    this.#onLost = lost;
+  /** Returns undefined if one of the names is in use. */
+  static bind(flags: FakeFlags): HotRestartSockets | undefined {
+    const fds = ["child", "parent", "udp_child", "udp_parent"].map((role) => {
+      const fd = libc.socket(AF_UNIX, SOCK_DGRAM, 0);
+      const address = encodeAddress(flags, role, flags.epoch);
+      return libc.bind(fd, address, address.length) === 0 ? fd : -1;
+    });
+    return fds.includes(-1) ? undefined : new HotRestartSockets(flags, fds[0]!, fds[1]!);
   }
 
-  async request(what: "shutdown_admin" | "drain" | "terminate"): Promise<void> {
-    if (this.#terminateSent) return;
-    if (what === "terminate") this.#terminateSent = true;
-    const responded = new Promise<void>((resolve) => this.#pendingResponses.push(resolve));
-    try {
-      await this.conn.write(new TextEncoder().encode(`${what}\n`));
-    } catch {
-      return this.#onDisconnect();
-    }
-    await responded;
+  /** Sends a request, unless this is epoch 0 or it has sent `terminate`. Returns false if the parent is missing. */
+  async askParent(what: ParentRequest): Promise<boolean> {
+    if (!this.#hasParent) return true;
+    this.#hasParent = what !== "terminate";
+    const parent = encodeAddress(this.flags, "parent", this.flags.epoch - 1);
+    if (!send(this.asChild, parent, encodeField(REQUEST, encodeField(TYPES[what], [])))) return false;
+    if (what === "shutdown_admin") await receive(this.asChild);
+    return true;
   }
 
-  async #readResponses(): Promise<void> {
-    const bytes = new Uint8Array(64);
-    try {
-      while (true) {
-        const count = await this.conn.read(bytes);
-        if (count === null) break;
-        // Each response is a single byte.
-        for (let i = 0; i < count; i++) this.#pendingResponses.shift()?.();
-      }
-    } catch { /* treat a read error like EOF */ }
-    this.#onDisconnect();
-  }
-
-  #onDisconnect(): void {
-    if (!this.#terminateSent) this.#onLost();
-    for (const respond of this.#pendingResponses.splice(0)) respond();
-  }
-}
-
-/**
- * Serves hot restart requests from children. A parent sees several children in sequence if earlier ones fail to start.
- */
-export class ParentSide {
-  static async serve(listener: Deno.UnixListener, onRequest: (what: string) => Promise<void>): Promise<void> {
-    for await (const conn of listener) ParentSide.#serveChild(conn, onRequest).catch(() => {});
-  }
-
-  static async #serveChild(conn: Deno.UnixConn, onRequest: (what: string) => Promise<void>): Promise<void> {
-    let text = "";
-    const decoder = new TextDecoder();
-    const bytes = new Uint8Array(256);
+  /** Handles requests until the process exits. Like Envoy, it replies to its child's name and not to the sender. */
+  async serveChildren(
+    countConnections: () => number,
+    onRequest: (what: ParentRequest) => Promise<void>,
+  ): Promise<never> {
+    const child = encodeAddress(this.flags, "child", this.flags.epoch + 1);
     while (true) {
-      const count = await conn.read(bytes);
-      if (count === null) return;
-      text += decoder.decode(bytes.subarray(0, count));
-      for (let at = text.indexOf("\n"); at >= 0; at = text.indexOf("\n")) {
-        await onRequest(text.slice(0, at));
-        text = text.slice(at + 1);
-        await conn.write(new Uint8Array([1]));
-      }
+      const type = ((await receive(this.asParent))[2] ?? 0) >> 3;
+      const reply = (body: number[]) => send(this.asParent, child, encodeField(REPLY, encodeField(type, body)));
+      if (type === TYPES.pass_listen_socket) reply([0x08, ...MINUS_ONE]);
+      else if (type === TYPES.stats) reply([0x10, ...encodeVarint(countConnections())]);
+      else if (type === TYPES.shutdown_admin) await onRequest("shutdown_admin").then(() => reply([]));
+      else if (type === TYPES.drain) await onRequest("drain");
+      else if (type === TYPES.terminate) await onRequest("terminate");
+      else if (type !== TYPES.test_connection) send(this.asParent, child, NOT_RECOGNIZED);
     }
   }
 }
 
-function socketName(role: string, baseId: number, epoch: number): string {
-  // Envoy binds with the full length of sockaddr_un, so names are padded with NULs (shown as @ in /proc/net/unix).
-  return `\0envoy_domain_socket_${role}_${baseId * 10 + epoch % 3}`.padEnd(108, "\0");
+function encodeVarint(value: number): number[] {
+  return value < 0x80 ? [value] : [value & 0x7F | 0x80, ...encodeVarint(value >>> 7)];
+}
+
+function encodeField(number: number, body: number[]): number[] {
+  return [number << 3 | 2, ...encodeVarint(body.length), ...body];
+}
+
+function send(fd: number, address: Uint8Array<ArrayBuffer>, body: number[]): boolean {
+  const message = new Uint8Array([...Array(LENGTH_BYTES - 1).fill(0), body.length, ...body]);
+  return libc.sendto(fd, message, BigInt(message.length), 0, address, address.length) >= 0;
+}
+
+async function receive(fd: number): Promise<Uint8Array> {
+  const bytes = new Uint8Array(4096);
+  while (true) {
+    const count = Number(await libc.recv(fd, bytes, BigInt(bytes.length), 0));
+    // A signal may have interrupted the call.
+    if (count >= 0) return bytes.subarray(LENGTH_BYTES, count);
+  }
+}
+
+/** Envoy uses the full length of sockaddr_un, so abstract names are padded with NULs (shown as @ in /proc/net/unix). */
+function encodeAddress({ socketPath, baseId }: FakeFlags, role: string, epoch: number): Uint8Array<ArrayBuffer> {
+  const name = `${socketPath.replace(/^@/, "\0")}_${role}_${baseId * 10 + epoch % 3}`;
+  const address = new Uint8Array(110);
+  address[0] = AF_UNIX;
+  address.set(new TextEncoder().encode(name), 2);
+  return address;
 }

@@ -86,7 +86,7 @@ export function threadCount(pid: number): number {
   return Number(/^Threads:\s+(\d+)/m.exec(readProc(pid, "status") ?? "")?.[1] ?? 0);
 }
 
-function allPids(): number[] {
+export function allPids(): number[] {
   const pids: number[] = [];
   for (const entry of Deno.readDirSync("/proc")) if (/^\d+$/.test(entry.name)) pids.push(Number(entry.name));
   return pids;
@@ -120,11 +120,13 @@ export function busyThreadCount(pid: number): number {
 
 /** Returns the pids of running processes whose working directory is `path`, which must have no symbolic links. */
 export function processesInDirectory(path: string): number[] {
-  return allPids().filter((pid) => {
-    try {
-      return Deno.readLinkSync(`/proc/${pid}/cwd`) === path;
-    } catch {
-      return false;
-    }
-  });
+  return allPids().filter((pid) => workingDirectoryOf(pid) === path);
+}
+
+export function workingDirectoryOf(pid: number): string | undefined {
+  try {
+    return Deno.readLinkSync(`/proc/${pid}/cwd`);
+  } catch {
+    return undefined;
+  }
 }

@@ -6,7 +6,7 @@
  */
 import { serverInfo } from "../envoy/admin.ts";
 import { HttpConnection, HttpFailure, processPendingSocketEvents, type Target } from "./http_client.ts";
-import { type HeldStream, holdStream, type StreamOutcome } from "./held_stream.ts";
+import { type HeldStream, type HeldStreamOptions, holdStream, type StreamOutcome } from "./held_stream.ts";
 import { Meter, type TrafficFailure, type TrafficReport } from "./meter.ts";
 
 export type { TrafficReport } from "./meter.ts";
@@ -36,7 +36,7 @@ export interface TrafficOptions {
 export interface Traffic extends AsyncDisposable {
   snapshot(): TrafficReport;
   /** Opens an additional streaming response, which is included in the report. */
-  hold(stream?: { readonly chunks?: number; readonly everyMs?: number }): HeldStream;
+  hold(stream?: Omit<HeldStreamOptions, "target">): HeldStream;
   /** Waits for requests in flight, abandons open streams and returns the report. Safe to call more than once. */
   stop(): Promise<TrafficReport>;
 }
@@ -120,7 +120,7 @@ export function startTraffic(options: TrafficOptions): Traffic {
     }
   };
 
-  const hold = (stream: { readonly chunks?: number; readonly everyMs?: number } = {}): HeldStream => {
+  const hold = (stream: Omit<HeldStreamOptions, "target"> = {}): HeldStream => {
     const held = holdStream({ target, ...stream });
     streams.add(held);
     const counted = held.outcome.then((outcome) => {

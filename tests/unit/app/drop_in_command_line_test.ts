@@ -37,12 +37,14 @@ Deno.test("drop-in mode translates the Envoy flags that epochd manages and passe
   });
 });
 
-Deno.test("drop-in mode derives drain time and parent shutdown time from each other and keeps the drain shorter", () => {
+Deno.test("drop-in mode keeps the default of a missing time where it can, and the drain shorter than the parent shutdown time", () => {
   const cases: readonly (readonly [given: string, drain: string | undefined, parent: string | undefined])[] = [
     ["", undefined, undefined],
-    ["--drain-time-s 600", "10m", "15m"],
-    ["--drain-time-s 0", "1s", "2s"],
-    ["--parent-shutdown-time-s 30", "20s", "30s"],
+    ["--drain-time-s 600", "10m", undefined],
+    ["--drain-time-s 0", "1s", undefined],
+    ["--parent-shutdown-time-s 900", undefined, "15m"],
+    ["--parent-shutdown-time-s 23", undefined, "23s"],
+    ["--parent-shutdown-time-s 15", "10s", "15s"],
     ["--parent-shutdown-time-s 0", "1s", "2s"],
     ["--drain-time-s 60 --parent-shutdown-time-s 10", "9s", "10s"],
     ["--drain-time-s 5 --parent-shutdown-time-s 60 --drain-strategy immediate", "5s", "1m"],

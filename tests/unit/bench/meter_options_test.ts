@@ -13,6 +13,7 @@ const REFUSED: readonly [string, RegExp][] = [
   ["--handoffs 0", /^--handoffs 0: expected/],
   ["--handoffs=-1", /^--handoffs -1: expected/],
   ["--rate 1e9", /^--rate 1e9: expected/],
+  ["--default-times --drain 5", /^--default-times: cannot be combined with --drain or --parent-shutdown$/],
   ["--drain 5 --parent-shutdown 5", /^--parent-shutdown 5: expected more than the drain time, 5$/],
   ["--program go", /^--program go: expected dist or source$/],
   ["--nonsense", /^--nonsense: unknown flag/],

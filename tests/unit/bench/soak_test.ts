@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { reasonToExcuseBrokenStream, reasonToExcuseFailedRequest } from "../../../bench/soak/exemptions.ts";
+import { reasonToExcuseFailedRequest } from "../../../bench/soak/exemptions.ts";
 import { parseCommandLine } from "../../../bench/soak/options.ts";
 import { plot, roundUpToNiceAxisLimit } from "../../../bench/soak/plot.ts";
 import { failureReasons, type Soak, toMarkdown } from "../../../bench/soak/report.ts";
@@ -18,8 +18,6 @@ import {
   slope,
   tallyByTrigger,
 } from "../../../bench/soak/tally.ts";
-
-const TIMES = { drainMs: 1_000, parentShutdownMs: 2_000 };
 
 function makeSample(handoffs: number, more: Partial<Sample> = {}): Sample {
   return {
@@ -73,7 +71,7 @@ const LOAD: Soak["load"] = {
 
 function makeSoakResult(more: Partial<Soak> = {}): Soak {
   return {
-    options: { handoffs: 1, requests: 1_000, requestsPerSecond: 500, untilEmpty: false },
+    options: { handoffs: 1, requests: 1_000, requestsPerSecond: 500 },
     environment: {
       date: "now",
       cores: 2,
@@ -98,9 +96,9 @@ function makeSoakResult(more: Partial<Soak> = {}): Soak {
 Deno.test("the soak's default request count scales with the number of handoffs", () => {
   const all = parseCommandLine([]);
   assert.ok(typeof all === "object" && !("problem" in all));
-  assert.deepEqual([all.handoffs, all.requests, all.requestsPerSecond], [1_000, 1_000_000, 500]);
-  const few = parseCommandLine(["--handoffs", "50", "--until-empty", "--output", "/somewhere"]);
-  const expected = { handoffs: 50, requests: 50_000, requestsPerSecond: 500, untilEmpty: true };
+  assert.deepEqual([all.handoffs, all.requests, all.requestsPerSecond], [1_000, 20_000, 500]);
+  const few = parseCommandLine(["--handoffs", "50", "--output", "/somewhere"]);
+  const expected = { handoffs: 50, requests: 1_000, requestsPerSecond: 500 };
   assert.deepEqual(few, { ...expected, output: "/somewhere" });
   assert.equal(parseCommandLine(["--help"]), "help");
 });
@@ -123,30 +121,26 @@ Deno.test("an invalid soak flag is reported with its value and what is expected"
   }
 });
 
-Deno.test("a soak failure is excused only if a stall of the benchmark itself or a documented limit explains it", () => {
+Deno.test("a soak failure is excused only if a stall of the benchmark itself or a lack of resources explains it", () => {
   const failed = {
     atMs: 0,
     kind: "closed_early",
     detail: "closed_early: before the answer",
     client: "keep-1",
   } as const;
-  assert.match(reasonToExcuseFailedRequest(failed, 1_700, TIMES) ?? "", /stalled for 1700 ms/);
-  assert.equal(reasonToExcuseFailedRequest(failed, 900, TIMES), undefined);
-  assert.equal(reasonToExcuseFailedRequest({ ...failed, client: "new-1" }, 1_700, TIMES), undefined);
-  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "refused" }, 1_700, TIMES), undefined);
-  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "timeout" }, 1_700, TIMES), undefined);
+  assert.match(reasonToExcuseFailedRequest(failed, 1_700) ?? "", /stalled for 1700 ms/);
+  assert.equal(reasonToExcuseFailedRequest(failed, 900), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, client: "new-1" }, 1_700), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "refused" }, 1_700), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...failed, kind: "timeout" }, 1_700), undefined);
   const local = { ...failed, kind: "local", client: "new-1" } as const;
-  assert.equal(reasonToExcuseFailedRequest({ ...local, detail: "connect: who knows" }, 0, TIMES), undefined);
+  assert.equal(reasonToExcuseFailedRequest({ ...local, detail: "connect: who knows" }, 0), undefined);
   assert.ok(
     reasonToExcuseFailedRequest(
       { ...local, detail: "connect: Cannot assign requested address (os error 99)" },
       0,
-      TIMES,
     ),
   );
-  assert.equal(reasonToExcuseBrokenStream("closed_early: 11 of 12 chunks", 1_990, TIMES), undefined);
-  assert.ok(reasonToExcuseBrokenStream("closed_early: 11 of 12 chunks", 2_010, TIMES));
-  assert.equal(reasonToExcuseBrokenStream("timeout: body paused for 30000 ms", 30_100, TIMES), undefined);
 });
 
 Deno.test("a stall of the soak process is detected as soon as it ends, and soon forgotten", () => {

@@ -87,6 +87,8 @@ Deno.test("a usage error exits 2 with a hint on stderr and nothing on stdout", a
     [["run", "--drain-time", "5s", "--drain-time", "6s"], /already given with the value 5s/],
     [["run", "extra"], /too many arguments/],
     [["status", "--jsn"], /Did you mean --json\?/],
+    [["terminate"], /missing required argument 'EPOCH'/],
+    [["terminate", "1.5"], /Expected an epoch number/],
     [["restart", "--wait=soon"], /Expected live, drained or verdict/],
     [["restart", "--all", "--service", "edge"], /'--all' cannot be used with option '--service <NAME>'/],
     [["status", "--check", "--watch"], /'--check' cannot be used with option '--watch'/],

@@ -43,12 +43,12 @@ Deno.test("a queued restart prints what it waits for and the estimated delay", a
   const { code, terminal } = await runRestart(api);
   assert.deepEqual([code, terminal.stdout], [
     0,
-    "queued: service edge, request r1: epoch 3 is draining, starts in about 9.6 s\n",
+    "queued: service edge, request r1: no more epochs can drain while epoch 3 is draining, starts in about 9.6 s\n",
   ]);
   assert.deepEqual(JSON.parse((await runRestart(api, { json: true })).terminal.stdout).waiting, waiting);
 });
 
-Deno.test("restart --wait prints one line per step and returns when the predecessor has exited", async () => {
+Deno.test("restart --wait=drained prints one line per step and returns when the predecessor has exited", async () => {
   await using api = await startScriptedApi(completeHandoffFacts);
   const { code, terminal } = await runRestart(api, { wait: "drained" });
   assert.deepEqual([code, terminal.stderr], [0, ""]);
@@ -185,6 +185,28 @@ Deno.test("restart --wait does not print the steps of an earlier handoff", async
   assert.doesNotMatch(terminal.stdout, /pid [79]/);
   assert.equal(terminal.stdout.match(/ is serving after /g)?.length, 1);
   assert.match(terminal.stdout, /hot restart delayed: another handoff is in progress/);
+});
+
+Deno.test("restart --wait=drained shows the cut of its own predecessor, and nothing of other draining epochs", async () => {
+  await using api = await startScriptedApi((request) => {
+    const { accepted, began, live, done } = makeHandoffFacts(request);
+    const cut = { kind: "drain_cut", why: "limit", drainedMs: 900 } as const;
+    return [
+      accepted,
+      began,
+      { kind: "epoch_exited", epoch: 7, attempt: 7, exit: { code: 0 }, role: "predecessor", livedMs: 5 },
+      live,
+      { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [request], outcome: "good", why: "x" },
+      { kind: "predecessor_empty", epoch: 8, drainedMs: 5, idleConnections: 0 },
+      { ...cut, epoch: 9, connections: 5 },
+      makeHandoffFacts("other").done,
+      { ...cut, epoch: 0, connections: 2 },
+      done,
+    ];
+  });
+  const { terminal } = await runRestart(api, { wait: "drained" });
+  assert.doesNotMatch(terminal.stdout, /epoch [789]/);
+  assert.match(terminal.stdout, /terminating draining epoch 0 .*connections cut: 2\n.*handoff 1 completed.*\ndone: /);
 });
 
 Deno.test("restart --wait exits 1 if the supervisor exits before the outcome", async () => {

@@ -39,6 +39,7 @@ const service: ServiceStatus = {
       ageMs: 3_700_000,
     },
   ],
+  draining: [],
   waiting: { sources: ["bootstrap", "api"], forMs: 1_200, reason: "predecessor_drains", startsInMs: 9_800, epoch: 0 },
   refused: [{
     refusal: { name: "bootstrap_invalid", detail: "no such\nfield" },
@@ -70,12 +71,38 @@ edge: serving (draining), ready, 1 handoff
   EPOCH  ROLE         PID   ENVOY   AGE    BOOTSTRAP     EXECUTABLE    ADMIN
   1      newest       4712  1.40.0  2.5 s  bbbbbbbbbbbb  cccccccccccc  127.0.0.1:9901
   0      predecessor  -     -       1h1m   aaaaaaaaaaaa  cccccccccccc  127.0.0.1:9901
-  a restart triggered by bootstrap, api has waited 1.2 s: epoch 0 is draining, starts in about 9.8 s
+  a restart triggered by bootstrap, api has waited 1.2 s: no more epochs can drain while epoch 0 is draining, starts in about 9.8 s
   refused 1m0s ago: bootstrap_invalid (bootstrap dddddddddddd): no such field
   watching the executable by polling: cccccccccccc
   watching the bootstrap by events: envoy.yaml is empty
 `,
   );
+});
+
+Deno.test("the status text lists each draining epoch with its age, connections, memory, deadline and state", () => {
+  const times = { pid: 7, drainingForMs: 20_000, endsInMs: 880_000 };
+  const usage = { ...times, memoryBytes: 14 * 2 ** 20 };
+  const draining: ServiceStatus["draining"] = [
+    { epoch: 5, ...usage, connections: 0, busyConnections: 0, sharesUdp: true },
+    { epoch: 4, ...usage, connections: 3, busyConnections: 2 },
+    { epoch: 3, ...usage, connections: 3, busyConnections: 0 },
+    { epoch: 2, ...usage, connections: 0, busyConnections: 0 },
+    { epoch: 1, ...times, pid: undefined },
+    { epoch: 0, ...usage, connections: 1, busyConnections: 1, isTerminating: true },
+  ];
+  const services = { edge: { ...service, draining, hasUdpListeners: true } } as const;
+  const text = formatStatus({ ...status, services }, 91_000, createPainter(false));
+  const expected = `
+  DRAINING                        FOR   CONNECTIONS  MEMORY  DEADLINE   STATE
+  epoch 5                         20 s  0            14 MiB  in 14m40s  shares UDP sockets until its deadline
+  epoch 4                         20 s  3            14 MiB  in 14m40s  2 connections in use
+  epoch 3                         20 s  3            14 MiB  in 14m40s  only idle HTTP connections, closed after drain_time
+  epoch 2                         20 s  0            14 MiB  in 14m40s  empty, about to exit
+  epoch 1 (another supervisor's)  20 s  -            -       in 14m40s  has not reported its connections
+  epoch 0                         20 s  1            14 MiB  in 14m40s  being terminated
+  UDP listeners: only one epoch can drain, and it runs until its deadline
+`;
+  assert.ok(text.includes(expected), text);
 });
 
 Deno.test("the status text counts refusals separately from handoffs", () => {
@@ -91,7 +118,6 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
   const text = (waiting: Partial<WaitingStatus>) => explainQueuedRestart({ sources: ["api"], forMs: 5, ...waiting });
   assert.deepEqual([
     text({ reason: "jitter", startsInMs: 40_700 }),
-    text({ reason: "min_gap", startsInMs: 400 }),
     text({ reason: "predecessor_drains", startsInMs: 10_000, epoch: 3 }),
     text({ reason: "predecessor_drains", epoch: 3, refusal: refusal("bootstrap_invalid", "no such field") }),
     text({ reason: "handoff", handoff: 5 }),
@@ -99,9 +125,8 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
     text({}),
   ], [
     "the random delay (--jitter) has not elapsed, starts in about 40.7 s",
-    "the minimum interval between hot restarts (--min-gap) has not elapsed, starts in about 400 ms",
-    "epoch 3 is draining, starts in about 10 s",
-    "epoch 3 is draining, and will be refused (bootstrap_invalid): no such field",
+    "no more epochs can drain while epoch 3 is draining, starts in about 10 s",
+    "no more epochs can drain while epoch 3 is draining, and will be refused (bootstrap_invalid): no such field",
     "handoff 5 is in progress",
     "the serving epoch is unresponsive",
     "no epoch is serving yet",

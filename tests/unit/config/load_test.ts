@@ -1,7 +1,5 @@
 import assert from "node:assert/strict";
 import { findMisspelledEnvVars, flagToEnvVarName, runFlags } from "../../../lib/config/fields/flags.ts";
-import { chooseHotRestartSockets, MAX_SOCKET_DIR_BYTES } from "../../../lib/settings/service_config.ts";
-import type { RunConfig } from "../../../lib/config/run_config.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { loadConfigErrors, loadValidConfig, withEnvoyFlags, writeEnvoyFiles } from "./load_helpers.ts";
 
@@ -144,7 +142,7 @@ Deno.test("all invalid flags are reported together, each with its value and what
     watchdog: "0",
     jitter: "10",
     "on-crash": "die",
-    "min-gap": "soon",
+    "max-draining-epochs": "0",
     "crash-budget": "5",
     rollback: "on",
     "log-level": "loud",
@@ -154,10 +152,10 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "--concurrency many: expected a whole number from 1 to 4096",
     "--drain-time 500ms: expected at least 1s (Envoy takes this value in whole seconds)",
     "--parent-shutdown-time 1500ms: expected whole seconds, as Envoy requires",
+    "--max-draining-epochs 0: expected a whole number from 1 to 100",
     "--debounce 6s: expected at most 5s (a change is never delayed for longer)",
     "--jitter 10: expected a duration such as 500ms, 10s or 1m30s",
     "--watchdog 0: expected at least 100ms",
-    "--min-gap soon: expected `parent_shutdown_time` or a duration such as 10s",
     "--on-crash die: expected exit or restart",
     "--crash-budget 5: expected a number of restarts and a time, such as `5 in 10m`",
     "--rollback on: expected `off` or `on-crash-within` and a duration, such as `on-crash-within 30s`",
@@ -218,33 +216,6 @@ Deno.test("--envoy-arg rejects flags that epochd manages and the --flag=value fo
     withEnvoyFlags(dir, { "envoy-arg": ["--component-log-level", "upstream:debug"] }),
   );
   assert.deepEqual(config.services.envoy?.envoyArgs, ["--component-log-level", "upstream:debug"]);
-});
-
-Deno.test("--drain until_empty is rejected together with --on-supervisor-death serve", async () => {
-  await using dir = tempDir();
-  const flags = withEnvoyFlags(dir, { drain: "until_empty" });
-  const modes: Record<string, string | boolean>[] = [{}, { "cross-pod": true }, { slot: "a" }];
-  for (const more of modes) {
-    assert.equal((await loadValidConfig({ ...flags, ...more })).services.envoy?.drain, "until_empty");
-  }
-  assert.deepEqual(await loadConfigErrors({ ...flags, "on-supervisor-death": "serve" }), [
-    "--drain until_empty: is not possible with --on-supervisor-death serve, expected full_time",
-  ]);
-});
-
-Deno.test("hot restart sockets default to abstract names if the state directory path is too long for socket files", async () => {
-  await using dir = tempDir();
-  const long = `/${"s".repeat(MAX_SOCKET_DIR_BYTES)}`;
-  const flags = withEnvoyFlags(dir, { "state-dir": long });
-  const getSocketKind = ({ services }: RunConfig) => chooseHotRestartSockets(services.envoy!);
-  assert.deepEqual(await loadConfigErrors({ ...flags, "hot-restart-sockets": "files" }), [
-    "--hot-restart-sockets files: socket files require a state directory path of at most 69 bytes, expected a shorter path or `abstract`",
-  ]);
-  assert.equal(getSocketKind(await loadValidConfig(flags)), "abstract");
-  const fits = { ...flags, "state-dir": long.slice(0, -1) };
-  assert.equal(getSocketKind(await loadValidConfig(fits)), "files");
-  assert.equal(getSocketKind(await loadValidConfig({ ...fits, "cross-pod": true })), "files");
-  assert.equal(getSocketKind(await loadValidConfig({ ...fits, "hot-restart-sockets": "abstract" })), "abstract");
 });
 
 Deno.test("invalid gate URLs, invalid gate groups and conflicting gate flags are rejected", async () => {

@@ -29,13 +29,13 @@ Deno.test("the schema has the documented defaults", () => {
   assertIncludes(settings, {
     debounceMs: 500,
     debounceMaxMs: 5_000,
-    drainTimeMs: 30_000,
-    parentShutdownTimeMs: 45_000,
-    drain: "full_time",
+    drainTimeMs: 15_000,
+    parentShutdownTimeMs: 900_000,
+    udpParentShutdownTimeMs: 45_000,
+    maxDrainingEpochs: 3,
     liveTimeoutMs: 60_000,
     watchdogMs: 3_000,
     markerRefreshMs: 2_000,
-    minGapMs: "parent_shutdown_time",
     onCrash: "exit",
     crashBudget: 5,
     crashWindowMs: 600_000,
@@ -97,7 +97,7 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     concurrency: 3,
     drain_time: "2s",
     parent_shutdown_time: "4s",
-    drain: "until_empty",
+    max_draining_epochs: 5,
     watch_config: false,
     watch_files: true,
     watch_binary: true,
@@ -112,7 +112,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     grace_period: "60s",
     when_superseded: "wait",
     on_supervisor_death: "serve",
-    hot_restart_sockets: "files",
     jitter: "9s",
     gate_url: "https://airlock.example/base",
     gate_group: "edge",
@@ -125,7 +124,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     state_dir: "/run/state",
     live_timeout: "5s",
     watchdog: "700ms",
-    min_gap: 0,
     control_plane_wait: "8s",
     pre_drain_delay: "6s",
     on_stop: "end",
@@ -140,7 +138,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     verdict_min_requests: 50,
     verdict_max_error_ratio: "0.5%",
     verdict_slow_request: "250ms",
-    verdict_interrupt_drain: true,
     retry_limit: 9,
   };
   assertIncludes(toServiceConfig("edge", serviceSchema.parse(given)), {
@@ -151,7 +148,7 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     concurrency: 3,
     drainTimeMs: 2_000,
     parentShutdownTimeMs: 4_000,
-    drain: "until_empty",
+    maxDrainingEpochs: 5,
     watchConfig: false,
     watchFiles: true,
     watchBinary: true,
@@ -166,7 +163,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     gracePeriodMs: 60_000,
     whenSuperseded: "wait",
     onSupervisorDeath: "serve",
-    hotRestartSockets: "files",
     jitterMs: 9_000,
     gateUrl: "https://airlock.example/base",
     gateGroup: "edge",
@@ -179,7 +175,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     stateDir: "/run/state",
     liveTimeoutMs: 5_000,
     watchdogMs: 700,
-    minGapMs: 0,
     controlPlaneWaitMs: 8_000,
     preDrainDelayMs: 6_000,
     onStop: "end",
@@ -194,15 +189,13 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     verdictMinRequests: 50,
     verdictMaxErrorRatio: { percent: 0.5 },
     verdictSlowRequestMs: 250,
-    verdictInterruptDrain: true,
     retryLimit: 9,
   });
   const settings = toCoreSettings(toServiceConfig("edge", serviceSchema.parse(given)));
-  assert.equal(settings.minGapMs, 0);
   assert.equal(settings.rollbackWithinMs, 30_000);
   assert.equal(settings.crashBudget, 2);
   assert.equal(settings.crashWindowMs, 60_000);
-  const verdict = { windowMs: 60_000, minRequests: 50, maxErrorRatio: 0.005, slowRequestMs: 250, interruptDrain: true };
+  const verdict = { windowMs: 60_000, minRequests: 50, maxErrorRatio: 0.005, slowRequestMs: 250 };
   assert.deepEqual(settings.verdict, verdict);
 });
 
@@ -227,7 +220,7 @@ Deno.test("every field has a description, a lifecycle, a placeholder and a uniqu
 Deno.test("the schema defines the basic flags of epochd run", () => {
   const designed = [
     ...["envoy-path", "envoy-config", "envoy-arg", "base-id", "concurrency", "drain-time", "parent-shutdown-time"],
-    ...["watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "min-gap"],
+    ...["watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "max-draining-epochs"],
     ...["live-timeout", "on-crash", "on-lost-admin", "pre-drain-delay", "api-socket", "log-format", "log-level"],
   ];
   const flags = new Set(runFlags.map(({ field }) => field.flag));
@@ -236,7 +229,7 @@ Deno.test("the schema defines the basic flags of epochd run", () => {
 
 Deno.test("every default duration shown in the help is valid input", () => {
   for (const { field } of runFlags) {
-    if (field.unit !== "ms" || field.default === "parent_shutdown_time") continue;
+    if (field.unit !== "ms" || field.default === undefined) continue;
     const key = `${field.key} ${field.default}`;
     const parsed = serviceSchema.shape[field.key as keyof typeof serviceSchema.shape].parse(field.default);
     assert.equal(typeof parsed, "number", key);
@@ -249,7 +242,7 @@ Deno.test("the schema converts to JSON Schema with each field's lifecycle, defau
   const services = json.properties?.services as { additionalProperties: { properties: Record<string, unknown> } };
   const drain = services.additionalProperties.properties.drain_time as Record<string, unknown>;
   assert.equal(drain.lifecycle, "hot-restart");
-  assert.equal(drain.default, "30s");
+  assert.equal(drain.default, "15s");
   assert.equal(typeof drain.description, "string");
 });
 

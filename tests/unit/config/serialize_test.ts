@@ -9,7 +9,7 @@ Deno.test("a serialised configuration parses back to the same values for every v
         envoy_config: "/etc/envoy.yaml",
         drain_time: "90s",
         parent_shutdown_time: "2m",
-        min_gap: "0",
+        jitter: "0",
         crash_budget: "3 in 90s",
         rollback: "on-crash-within 30s",
         verdict_max_error_ratio: "0.5 %",

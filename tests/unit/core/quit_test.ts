@@ -52,7 +52,12 @@ for (const [when, lines] of Object.entries(QUITS)) {
 
 const OTHER_EXITS: Readonly<Record<string, readonly string[]>> = {
   "a predecessor": [...DRAINING, "+45000 exit 2 0"],
-  "a parent whose successor was never seen LIVE": [...SPAWNED, "+50000 exit 2 0"],
+  "a parent with UDP listeners whose successor was never seen LIVE": [
+    "serve",
+    "udp_listeners yes",
+    ...SPAWNED.slice(1),
+    "+50000 exit 2 0",
+  ],
   "a successor that never took the admin endpoint": [
     ...SPAWNED,
     ...["+60 exit 3 0", "+3 repaired 3 clean", "+2 identity 2 0 LIVE"],

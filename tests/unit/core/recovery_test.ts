@@ -28,36 +28,12 @@ function makePhaseWithInitialisingSuccessor(): Replacing {
   };
 }
 
-const exitOfTheParent = { kind: "child_exited", attempt: 2 } as const;
-
-Deno.test("if the parent exits at parent shutdown time, its unobserved successor keeps serving without an admin interface", () => {
-  const atMs = 1_000 + settings.parentShutdownTimeMs + 10;
-  const { state, effects, facts } = transition(
-    makeState(makePhaseWithInitialisingSuccessor(), { attempts: 3 }),
-    { ...exitOfTheParent, exit: { code: 0 }, atMs },
-    settings,
-  );
-  assert.equal(state.phase.kind, "serving");
-  assert.equal(state.phase.kind === "serving" && state.phase.health.kind, "admin_lost");
-  assert.equal(effects.some(({ kind }) => kind === "signal"), false);
-  const failed = facts.find((fact) => fact.kind === "handoff_failed");
-  assert.equal(failed?.kind === "handoff_failed" && failed.refusal.name, "admin_unreachable");
-});
-
-Deno.test("if the parent crashes or exits before parent shutdown time, its child is not assumed to be LIVE", () => {
-  for (
-    const [exit, ageMs] of [
-      [{ code: 137, signal: "SIGKILL" }, settings.parentShutdownTimeMs + 10],
-      [{ code: 0 }, settings.parentShutdownTimeMs - 1_000],
-    ] as const
-  ) {
-    const atMs = 1_000 + ageMs;
-    const { state } = transition(makeState(makePhaseWithInitialisingSuccessor(), { attempts: 3 }), {
-      ...exitOfTheParent,
-      exit,
-      atMs,
-    }, settings);
-    assert.equal(state.phase.kind, "starting");
+Deno.test("a starting successor is neither signalled nor assumed to be LIVE when its parent exits", () => {
+  for (const exit of [{ code: 137, signal: "SIGKILL" }, { code: 0 }]) {
+    const replacing = makeState(makePhaseWithInitialisingSuccessor(), { attempts: 3 });
+    const { state, effects } = transition(replacing, { kind: "child_exited", attempt: 2, exit, atMs: 2_000 }, settings);
+    assert.equal(state.phase.kind === "starting" && state.phase.step.kind, "initialising");
+    assert.equal(effects.some(({ kind }) => kind === "signal"), false);
   }
 });
 

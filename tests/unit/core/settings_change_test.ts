@@ -4,6 +4,7 @@ import type { EventData } from "../../../lib/core/model/event.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
+import { makeDraining } from "./states.ts";
 import { serviceSchema } from "../../../lib/settings/service_schema.ts";
 import { toCoreSettings } from "../../../lib/config/core_settings.ts";
 import { toServiceConfig } from "../../../lib/settings/service_config.ts";
@@ -48,7 +49,7 @@ Deno.test("a changed watchdog setting reschedules the running watchdog timer", (
   assert.equal(applyEventAndCollectTimers(serving, { kind: "settings" }, { watchdogMs: 900 }).set.watchdog, 300);
 });
 
-Deno.test("changed debounce and min_gap settings apply to a trigger that is already waiting", () => {
+Deno.test("changed debounce and max_draining_epochs settings apply to a trigger that is already waiting", () => {
   const debouncing: State = { ...serving, debouncing: { jitter: 0, subject: "bootstrap" } };
   assert.equal(applyEventAndCollectTimers(debouncing, { kind: "settings" }, { debounceMs: 50 }).set.debounce, 50);
   const pending = {
@@ -59,12 +60,14 @@ Deno.test("changed debounce and min_gap settings apply to a trigger that is alre
     sinceMs: 0,
     notBeforeMs: 0,
   } as const;
-  const waiting: State = { ...serving, pending: { ...pending, waitReason: "min_gap" } };
-  assert.equal(applyEventAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 5_000 }).set.min_gap, 4_000);
-  assert.equal(
-    applyEventAndCollectTimers(waiting, { kind: "settings" }, { minGapMs: 500 }).next.phase.kind,
-    "replacing",
-  );
+  const waiting: State = {
+    ...serving,
+    draining: [makeDraining(2, 0)],
+    pending: { ...pending, waitReason: "predecessor_drains" },
+  };
+  const phaseWithLimit = (maxDrainingEpochs: number) =>
+    applyEventAndCollectTimers(waiting, { kind: "settings" }, { maxDrainingEpochs }, 2_000).next.phase.kind;
+  assert.deepEqual([phaseWithLimit(1), phaseWithLimit(2)], ["serving", "replacing"]);
 });
 
 Deno.test("a changed live_timeout moves the deadline of a starting child, counted from its spawn", () => {
@@ -118,5 +121,5 @@ Deno.test("shortening parent_shutdown_time does not shorten the deadline of a ha
     sentAtMs: 900,
     response: { kind: "answered", identity },
   } as EventData, { parentShutdownTimeMs: 15_000 });
-  assert.ok(live.set.predecessor! > 600_000, JSON.stringify(live.set));
+  assert.equal(live.next.draining[0]?.deadlineMs, 601_000);
 });

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { activeAttemptIds, isEventStillRelevant } from "../../../lib/core/envoys/stale_events.ts";
 import type { Event } from "../../../lib/core/model/event.ts";
-import { makeChild, makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
+import { makeChild, makeDraining, makeEpoch, makeServingState, makeState, plan } from "./states.ts";
 
 function makeEnvoyExitEvent(spawnId: number): Event {
   return { kind: "child_exited", attempt: spawnId, exit: { code: 0 }, atMs: 1 };
 }
 
-Deno.test("an exit event is expected from the serving epoch, its predecessor and older epochs that are still exiting", () => {
-  const draining = { predecessor: makePredecessor(3, 1), thirdGenerations: [makePredecessor(2, 0)] };
+Deno.test("an exit event is expected from the serving epoch and from every draining one", () => {
+  const draining = [makeDraining(3, 1), makeDraining(2, 0)];
   const state = makeServingState({ epoch: makeEpoch(4, 2) }, draining);
   assert.deepEqual([...activeAttemptIds(state)].sort(), [2, 3, 4]);
   for (const attempt of [2, 3, 4]) assert.equal(isEventStillRelevant(state, makeEnvoyExitEvent(attempt)), true);

@@ -6,7 +6,7 @@
 
 import type { Child, Epoch, Plan } from "../../../lib/core/model/epoch.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
-import type { Envoys, Handoff, Predecessor } from "../../../lib/core/model/envoys.ts";
+import type { DrainingEpoch, Handoff } from "../../../lib/core/model/envoys.ts";
 import { initialState, type Phase, type Serving, type State } from "../../../lib/core/model/state.ts";
 import { launchPlanFromName } from "../../transcripts/script.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
@@ -34,11 +34,13 @@ export const handoff: Handoff = {
   beganAtMs: 1_000,
 };
 
-export function makePredecessor(spawnId: number, epochNumber: number): Predecessor {
-  return { epoch: makeEpoch(spawnId, epochNumber), handoff, drainsSinceMs: 1_500, revivals: 0, overdueAfterMs: 55_000 };
+/** Returns a draining epoch that this supervisor has started. */
+export function makeDraining(spawnId: number, number: number, patch: Partial<DrainingEpoch> = {}): DrainingEpoch {
+  const process = makeEpoch(spawnId, number);
+  return { number, process, handoff, sinceMs: 1_500, deadlineMs: 901_500, sharesUdp: false, ...patch };
 }
 
-export function makeServingState(patch: Partial<Serving> = {}, envoys: Partial<Envoys> = {}): State {
+export function makeServingState(patch: Partial<Serving> = {}, draining: readonly DrainingEpoch[] = []): State {
   const phase: Serving = {
     kind: "serving",
     epoch: makeEpoch(2, 0),
@@ -46,7 +48,7 @@ export function makeServingState(patch: Partial<Serving> = {}, envoys: Partial<E
     compare: undefined,
     ...patch,
   };
-  return makeState(phase, { envoys: { ...initialState.envoys, ...envoys } });
+  return makeState(phase, { draining });
 }
 
 export function makeState(phase: Phase, patch: Partial<State> = {}): State {

@@ -8,7 +8,7 @@ import {
   findEarlierRefusal,
   runningOrStartingPlan,
 } from "../../../lib/core/triggers/triggers.ts";
-import { makeEpoch, makePredecessor, makeServingState, makeState, plan, settings } from "./states.ts";
+import { handoff, makeDraining, makeEpoch, makeServingState, makeState, plan, settings } from "./states.ts";
 
 const usableContent = (digest: string) => ({ kind: "usable", digest }) as const;
 
@@ -21,8 +21,12 @@ function makeTriggerEvent(patch: Partial<Trigger>): Event {
   return { kind: "trigger", trigger: { ...base, ...patch }, atMs: 2_000 };
 }
 
-/** A state with a draining predecessor, in which new triggers are queued. */
-const waiting = makeServingState({ epoch: makeEpoch(3, 1) }, { predecessor: makePredecessor(2, 0) });
+/** A state at the limit of draining epochs, in which new triggers are queued. */
+const waiting = makeServingState({ epoch: makeEpoch(5, 3) }, [
+  makeDraining(4, 2),
+  makeDraining(3, 1),
+  makeDraining(2, 0),
+]);
 
 Deno.test("content counts as unchanged only if something is watched and all of it matches the running plan", () => {
   assert.equal(doWatchedFilesMatchCurrentPlan(makeServingState()), false);
@@ -44,7 +48,6 @@ Deno.test("content counts as unchanged only if something is watched and all of i
 });
 
 Deno.test("the target plan is that of the starting child if there is one, otherwise that of the serving epoch", () => {
-  const handoff = makePredecessor(1, 0).handoff;
   const phase = {
     kind: "replacing",
     from: makeEpoch(2, 0),

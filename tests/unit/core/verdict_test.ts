@@ -22,7 +22,6 @@ const TERMS: VerdictSettings = {
   minRequests: 100,
   maxErrorRatio: 0.02,
   slowRequestMs: 250,
-  interruptDrain: false,
 };
 
 const badOutOf = (bad: number, all: number): FailureCount => ({ bad, all });

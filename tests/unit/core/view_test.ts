@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { deriveStatus } from "../../../lib/core/status/view.ts";
-import type { PeerEpoch } from "../../../lib/core/model/envoys.ts";
 import type { QueuedTriggers, State } from "../../../lib/core/model/state.ts";
-import { makeEpoch, makePredecessor, makeServingState, makeState, plan } from "./states.ts";
+import { makeDraining, makeEpoch, makeServingState, makeState } from "./states.ts";
 
 /** Returns the status as an API client sees it, without the fields that are undefined. */
 function deriveStatusWithJsonRoundTrip(state: State, nowMs: number): ReturnType<typeof deriveStatus> {
@@ -28,12 +27,7 @@ Deno.test("the status shows all details of the serving epoch", () => {
 });
 
 Deno.test("the status lists epochs from newest to oldest", () => {
-  const state = {
-    ...makeServingState({ epoch: makeEpoch(4, 2) }, {
-      predecessor: makePredecessor(3, 1),
-      thirdGenerations: [makePredecessor(2, 0)],
-    }),
-  };
+  const state = makeServingState({ epoch: makeEpoch(4, 2) }, [makeDraining(3, 1), makeDraining(2, 0)]);
   const { step, epochs } = deriveStatusWithJsonRoundTrip(state, 2_000);
   assert.equal(step, "predecessor_drains");
   assert.deepEqual(epochs.map(({ epoch, role }) => [epoch, role]), [
@@ -41,6 +35,18 @@ Deno.test("the status lists epochs from newest to oldest", () => {
     [1, "predecessor"],
     [0, "predecessor"],
   ]);
+});
+
+Deno.test("the status shows each draining epoch's age, usage and deadline, which a stop brings forward", () => {
+  const usage = { connections: 5, busyConnections: 2, memoryBytes: 9, droppedUdpPackets: 0, hasSupervisor: true };
+  const state = makeServingState({ epoch: makeEpoch(3, 1) }, [makeDraining(2, 0, { usage })]);
+  const [shown] = deriveStatusWithJsonRoundTrip(state, 2_500).draining;
+  assert.deepEqual(
+    [shown?.epoch, shown?.pid, shown?.drainingForMs, shown?.endsInMs],
+    [0, 1002, 1_000, 899_000],
+  );
+  assert.deepEqual([shown?.connections, shown?.busyConnections, shown?.memoryBytes], [5, 2, 9]);
+  assert.equal(deriveStatus({ ...state, stopDrainsAtMs: 9_000 }, 2_500).draining[0]?.endsInMs, 6_500);
 });
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
@@ -96,10 +102,9 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
   const common = { sources: ["bootstrap"], forMs: 3_000 };
   assert.deepEqual(waiting(makeServingState(), "jitter", 41_000), { ...common, reason: "jitter", startsInMs: 37_000 });
   assert.deepEqual(waiting(makeServingState(), "jitter", 3_999), { ...common, reason: "jitter", startsInMs: 0 });
-  const newest = { ...makeEpoch(3, 1), plan: { ...plan("b1"), parentShutdownTimeMs: 45_000 }, liveAtMs: 2_000 };
-  const drains = makeServingState({ epoch: newest }, { predecessor: makePredecessor(2, 0) });
+  const drains = makeServingState({ epoch: makeEpoch(3, 1) }, [makeDraining(2, 0)]);
   const last = { ...common, reason: "predecessor_drains", startsInMs: 43_000, epoch: 0 };
-  assert.deepEqual(waiting(drains, "predecessor_drains"), last);
+  assert.deepEqual(waiting(drains, "predecessor_drains", 47_000), last);
   assert.deepEqual(waiting(makeServingState(), undefined), common);
   const invalidBootstrap = refusal("bootstrap_invalid", "no_such_field");
   const early = {
@@ -110,15 +115,15 @@ Deno.test("the status shows why a trigger is queued and when it will start", () 
 });
 
 Deno.test("the status shows a peer's draining epoch, with a note only while that blocks readiness", () => {
-  const peerEpoch = { epoch: 1, sinceMs: 1_000 } as unknown as PeerEpoch;
-  const withPeer = deriveStatusWithJsonRoundTrip(makeServingState({}, { peerEpoch }), 2_000);
+  const peerEpoch = makeDraining(0, 1, { process: undefined });
+  const withPeer = deriveStatusWithJsonRoundTrip(makeServingState({}, [{ ...peerEpoch, isOfOlderPod: true }]), 2_000);
   assert.deepEqual([withPeer.ready, withPeer.step, withPeer.note], [
     false,
     "predecessor_drains",
     "epoch 1 of another supervisor is draining; ready when it has exited",
   ]);
   const takenOver = deriveStatusWithJsonRoundTrip(
-    makeServingState({}, { peerEpoch: { ...peerEpoch, orphanPid: 7 } }),
+    makeServingState({}, [peerEpoch]),
     2_000,
   );
   assert.deepEqual([takenOver.ready, takenOver.step, takenOver.note], [true, "predecessor_drains", undefined]);

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { checkUdpListenersAndFetchTimeouts } from "../../../lib/doctor/bootstrap.ts";
+import { checkStreamsSurviveDrain, checkUdpListenersAndFetchTimeouts } from "../../../lib/doctor/bootstrap.ts";
 import type { Finding } from "../../../lib/doctor/check.ts";
 import { createFakeMachine } from "./fake_machine.ts";
 
@@ -37,7 +37,10 @@ Deno.test("doctor accepts HTTP/3 and TCP listeners, reads camelCase fields and n
   const found = (await checkBootstrapAndGetFindingLookup({
     staticResources: { listeners: [quic, { name: "tcp", address: makeSocketAddress("TCP") }] },
   }))("udp");
-  assert.deepEqual([found.verdict, found.found], ["ok", "1 HTTP/3 listener, not interrupted by a handoff"]);
+  assert.deepEqual([found.verdict, found.found], [
+    "ok",
+    "1 HTTP/3 listener, not interrupted by a handoff; only one epoch can drain, and it runs for 45s",
+  ]);
   const camel = {
     staticResources: {
       listeners: [{ address: { socketAddress: { protocol: "UDP", address: "::1", portValue: 53 } } }],
@@ -120,4 +123,30 @@ Deno.test("doctor reads every form of a duration that Envoy accepts", async () =
   }
   assert.equal((await check({ seconds: "2", nanos: 500_000_000 })).found, (await check("2.5s")).found);
   assert.match((await check(null)).found, /15s \(default\)/);
+});
+
+async function checkStreams(version: string, drain_time: string, layers: readonly unknown[] = [], more = {}) {
+  await using host = createFakeMachine();
+  const bootstrap = { layered_runtime: { layers: layers.map((static_layer) => ({ name: "x", static_layer })) } };
+  const envoy_config = host.dir.write("envoy.json", JSON.stringify(bootstrap));
+  const service = host.running({}, { envoy_config, envoy_path: host.dir.at("absent"), drain_time, ...more });
+  const identity = { ...service.serving!.identity!, version: `x/${version}/y` };
+  return (await checkStreamsSurviveDrain({ ...service, serving: { ...service.serving!, identity } })).verdict;
+}
+
+Deno.test("doctor warns of a drain_time above 15 s with Envoy 1.40 or later", async () => {
+  assert.equal(await checkStreams("1.40.0", "16s"), "warn");
+  assert.equal(await checkStreams("1.41.0-dev", "30s"), "warn");
+  assert.equal(await checkStreams("1.40.0", "15s"), "ok");
+  assert.equal(await checkStreams("1.39.3", "30s"), "ok");
+});
+
+Deno.test("doctor accepts a long drain_time if the last runtime layer with the flag turns it off", async () => {
+  const flag = "envoy.reloadable_features.use_connection_event_drain";
+  const nested = { envoy: { reloadable_features: { use_connection_event_drain: "false" } } };
+  assert.equal(await checkStreams("1.40.0", "30s", [{ [flag]: false }, {}]), "ok");
+  assert.equal(await checkStreams("1.40.0", "30s", [nested]), "ok");
+  assert.equal(await checkStreams("1.40.0", "30s", [nested, { [flag]: true }]), "warn");
+  const envoy_args = ["--config-yaml", `layeredRuntime: {layers: [{name: y, staticLayer: {${flag}: false}}]}`];
+  assert.equal(await checkStreams("1.40.0", "30s", [], { envoy_args }), "ok");
 });

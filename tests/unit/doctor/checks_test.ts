@@ -1,11 +1,15 @@
 import assert from "node:assert/strict";
-import { checkBaseId, checkHotRestartSocketKind, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
+import { EpochDirectories, getSocketName } from "../../../lib/adapters/relay/epoch_directories.ts";
+import { libc, SOCK_DGRAM } from "../../../lib/adapters/system/libc.ts";
+import { bindUnixSocket } from "../../../lib/adapters/system/unix_socket_names.ts";
+import { freeBaseId } from "../../support/envoy/base_ids.ts";
+import { checkBaseId, checkNetworkNamespace } from "../../../lib/doctor/base_id.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "../../../lib/doctor/files.ts";
 import type { CheckResult } from "../../../lib/doctor/check.ts";
 import { checkMemoryFitsTwoEnvoys } from "../../../lib/doctor/memory.ts";
 import { checkReferencedFilesAreReloaded } from "../../../lib/doctor/referenced_files.ts";
 import { checkSharedMemorySegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
-import { checkStandInHelperInstalled } from "../../../lib/doctor/stand_in.ts";
+import { checkRelayInstalled } from "../../../lib/doctor/relay.ts";
 import {
   checkDrainAndShutdownTimeouts,
   checkEnvoyOutlivesSupervisorIfConfigured,
@@ -88,20 +92,6 @@ Deno.test("doctor detects a shared memory segment that is missing, stuck in INIT
   assertFinding(await checkSharedMemorySegment(host.service()), "fail", /not created by an Envoy/);
 });
 
-Deno.test("doctor warns if the hot restart sockets in use differ from the configured kind", async () => {
-  await using host = createFakeMachine();
-  assertFinding(checkHotRestartSocketKind(host.service()), "ok", /^socket files in .*, not accessible to other users$/);
-  assertFinding(checkHotRestartSocketKind(host.service({}, { cross_pod: true })), "ok", /^socket files in /);
-  const abstract = { hot_restart_sockets: "abstract" } as const;
-  assertFinding(checkHotRestartSocketKind(host.service({}, abstract)), "ok", /^abstract sockets: any process/);
-  assertFinding(
-    checkHotRestartSocketKind(host.running()),
-    "warn",
-    /^epoch 4 inherited abstract sockets.*configured: files$/,
-  );
-  assertFinding(checkHotRestartSocketKind(host.running({}, abstract)), "ok", /^abstract sockets/);
-});
-
 Deno.test("doctor detects that epochd and Envoy see different /dev/shm mounts", async () => {
   await using host = createFakeMachine();
   host.write("/dev/shm/envoy_shared_memory_70", makeSegmentBytes());
@@ -120,14 +110,33 @@ Deno.test("doctor reports whether the base id is free, held by this supervisor o
     /epoch 4 is serving, but its hot restart sockets are not visible/,
   );
   host.write("/proc/net/unix", makeProcNetUnixLine(7, 1));
-  assertFinding(await checkBaseId(host.running()), "ok", /this supervisor's epoch 4/);
   assertFinding(await checkBaseId(host.service()), "fail", /not visible to epochd/);
   host.link("/proc/4711/fd/3", "socket:[99]");
   host.write("/proc/4711/comm", "envoy\n");
   assertFinding(await checkBaseId(host.service()), "fail", /held by process 4711 \(envoy\)/);
   assertFinding(await checkBaseId(host.service({}, { cross_pod: true })), "ok", /takes over from/);
-  host.write("/proc/net/unix", makeProcNetUnixLine(7, 1) + makeProcNetUnixLine(7, 2, 98));
-  assertFinding(await checkBaseId(host.running()), "fail", /in addition to this supervisor's own epochs/);
+});
+
+Deno.test("doctor tells this supervisor's epochs from another's draining epoch and from an unknown one", async () => {
+  await using host = createFakeMachine();
+  using sockets = new DisposableStack();
+  const config = { state_dir: host.dir.path, base_id: freeBaseId() };
+  const directories = new EpochDirectories(config.state_dir, config.base_id);
+  const startEpoch = (epoch: number) => {
+    const path = getSocketName(directories.create(epoch).socketPath, "parent", config.base_id, epoch);
+    sockets.adopt(bindUnixSocket(path, SOCK_DGRAM), (fd) => libc().close(fd));
+  };
+  startEpoch(4);
+  assertFinding(await checkBaseId(host.running({}, config)), "ok", /held by this supervisor's epoch 4$/);
+  startEpoch(3);
+  assertFinding(await checkBaseId(host.running({}, config)), "fail", /in addition to this supervisor's own epochs/);
+  const draining = [{ epoch: 3, drainingForMs: 1, endsInMs: 1 }];
+  const supervisor = { ...host.running().supervisor!, draining };
+  assertFinding(
+    await checkBaseId(host.running({ supervisor }, config)),
+    "ok",
+    /another supervisor's draining epoch 3$/,
+  );
 });
 
 Deno.test("doctor detects that epochd and Envoy are in different network namespaces", async () => {
@@ -155,17 +164,25 @@ Deno.test("doctor detects drain and shutdown times that conflict with each other
   await using host = createFakeMachine();
   const checkTimingWith = (config: Record<string, unknown>, inPod = false) =>
     checkDrainAndShutdownTimeouts(host.service({ inPod }, config));
-  assertFinding(checkTimingWith({})[0]!, "ok", /drain_time 30s < parent_shutdown_time 45s, shutdown has no deadline/);
+  assertFinding(checkTimingWith({})[0]!, "ok", /drain_time 15s < parent_shutdown_time 15m, shutdown has no deadline/);
   assertFinding(checkTimingWith({ grace_period: "60s" }, true)[0]!, "ok", /grace_period 60s|grace_period 1m/);
   assertFinding(checkTimingWith({}, true)[0]!, "warn", /grace_period is not set in this pod/);
-  assertFinding(checkTimingWith({ drain_time: "45s" })[0]!, "fail", /must be greater than drain_time \(45s\)/);
-  assertFinding(checkTimingWith({ grace_period: "50s" })[0]!, "fail", /kubelet kills an old epoch/);
+  const parent_shutdown_time = "45s";
   assertFinding(
-    checkTimingWith({ grace_period: "55s", pre_drain_delay: "30s" })[0]!,
+    checkTimingWith({ drain_time: "45s", parent_shutdown_time })[0]!,
+    "fail",
+    /must be greater than drain_time \(45s\)/,
+  );
+  assertFinding(
+    checkTimingWith({ grace_period: "50s", parent_shutdown_time })[0]!,
+    "fail",
+    /kubelet kills an old epoch/,
+  );
+  assertFinding(
+    checkTimingWith({ grace_period: "55s", pre_drain_delay: "45s" })[0]!,
     "fail",
     /kubelet kills Envoy while it is still draining at shutdown/,
   );
-  assertFinding(checkTimingWith({ min_gap: "0s" })[0]!, "warn", /min_gap is 0/);
 });
 
 Deno.test("doctor compares the worker count with the usable CPUs and with the serving epoch", async () => {
@@ -305,13 +322,13 @@ Deno.test("doctor checks that the state directory and ready marker are writable,
   assertFinding(checkStateDir(host.service({}, { state_dir: "/proc/1/epochd" })), "fail", /cannot be created/);
 });
 
-Deno.test("doctor warns if epochd-stand-in is missing or not executable", async () => {
+Deno.test("doctor fails if epochd-relay is missing or not executable", async () => {
   await using host = createFakeMachine();
-  const program = host.dir.write("epochd-stand-in", "");
-  assertFinding(checkStandInHelperInstalled(program), "warn", /cannot be executed/);
+  const program = host.dir.write("epochd-relay", "");
+  assertFinding(checkRelayInstalled(program), "fail", /cannot be executed/);
   Deno.chmodSync(program, 0o755);
-  assertFinding(checkStandInHelperInstalled(program), "ok", /is installed/);
-  assertFinding(checkStandInHelperInstalled(`${program}-not`), "warn", /is missing: the serving Envoy will abort/);
+  assertFinding(checkRelayInstalled(program), "ok", /is installed/);
+  assertFinding(checkRelayInstalled(`${program}-not`), "fail", /is missing: no hot restart/);
 });
 
 Deno.test("doctor uses Envoy's actual parent pid to check whether Envoy outlives epochd", async () => {

@@ -32,7 +32,7 @@ Deno.test("doctor merges the matcher of --config-yaml and names only the missing
 
 Deno.test("doctor warns of an exclusion pattern that it cannot evaluate", async () => {
   const text = "stats_config: {stats_matcher: {exclusion_list: {patterns: [{safe_regex: {regex: '[[:graph:]]+'}}]}}}";
-  assert.equal((await check(text)).verdict, "warn");
+  assert.equal((await check(LISTENER + text)).verdict, "warn");
 });
 
 Deno.test("doctor reports hidden statistics as unknown for a file that it cannot parse", async () => {

@@ -4,6 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { computeNextActionForPod } from "../../../lib/fleet/progress.ts";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
 import { type Flaw, formatOperatorStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
 
@@ -330,6 +331,20 @@ Deno.test("an unusable standby in an unchanged pod blocks the rollout only until
   assert.equal(formatOperatorStep(step), "wait for a usable standby: slot b cannot take over: a typo (pod-node1)");
   world.applyOperatorStep(step);
   assert.deepEqual(runUntilIdle(world), ["wait for a change"]);
+});
+
+Deno.test("a slot gets a new image only after its epochs have drained", () => {
+  const pod = { ...createStableFleet(1).fleet.pods[0]!, images: { a: "new", b: "old" } };
+  const { a } = pod.slotStatuses;
+  assert.ok(a?.kind === "serves");
+  const next = (slotStatuses: typeof pod.slotStatuses) =>
+    computeNextActionForPod({ ...pod, slotStatuses }, "images", { images: { a: "new", b: "new" } }, undefined, []);
+  const standby = { kind: "standby_began", able: "yes", refusals: [] } as const;
+  const waiting = { kind: "wait", for: "the epochs of slot b to drain" };
+  assert.deepEqual(next({ a, b: { ...standby, isDraining: true } }), waiting);
+  assert.deepEqual(next({ a, b: { kind: "busy", phase: "superseded", refusals: [] } }), waiting);
+  assert.deepEqual(next({ a: { ...a, isOtherSlotDraining: true }, b: { kind: "silent", problem: "" } }), waiting);
+  assert.deepEqual(next({ a, b: standby }), { kind: "act", action: { kind: "set_image", slot: "b", image: "new" } });
 });
 
 /**

@@ -80,6 +80,10 @@ Deno.test("the operator classifies an epochd status as serving, standby or busy,
   }]);
   const standby = parseServiceStatus({ phase: "standing_by", step: "unable", note: "why", epochs: [] });
   assert.deepEqual(standby, { kind: "standby_began", able: "no", refusals: [{ detail: "why" }] });
+  const old = { ...epoch, role: "predecessor" };
+  assert.ok("isDraining" in parseServiceStatus({ phase: "standing_by", step: "able", epochs: [old] }));
+  assert.ok("isOtherSlotDraining" in parseServiceStatus({ draining: [{ epoch: 0 }] }));
+  assert.ok(!("isOtherSlotDraining" in parseServiceStatus({ draining: [{ epoch: 0, pid: 7 }] })));
   assert.equal(parseServiceStatus({ phase: "starting" }).kind, "busy");
   assert.equal(parseFirstServiceStatus({}).kind, "silent");
 });

@@ -39,21 +39,11 @@ Deno.test("the preload library is written to the first usable directory, or to a
   assert.match(new TextDecoder().decode(stdout), /memfd:libepochd-preload\.so/);
 });
 
-Deno.test("the preload library is appended to LD_PRELOAD, with the supervisor's pid only if Envoy must exit with it", () => {
-  const pid = String(Deno.pid);
-  const alone = { lastMessage: "/last_message", followsSupervisor: false };
-  const following = { lastMessage: "/last_message", followsSupervisor: true };
-  assert.deepEqual(preloadEnv("/x.so", alone, undefined), {
-    LD_PRELOAD: "/x.so",
-    EPOCHD_LAST_MESSAGE: "/last_message",
-  });
-  assert.deepEqual(preloadEnv("/x.so", following, "/other.so"), {
-    LD_PRELOAD: "/other.so:/x.so",
-    EPOCHD_LAST_MESSAGE: "/last_message",
-    EPOCHD_SUPERVISOR_PID: pid,
-  });
-  assert.deepEqual(preloadEnv(undefined, following, "/other.so"), {});
-  assert.deepEqual(preloadEnv("/x.so", following, ""), {}, "an empty LD_PRELOAD must disable the library");
+Deno.test("the preload library is appended to LD_PRELOAD", () => {
+  assert.deepEqual(preloadEnv("/x.so", "/last", undefined), { LD_PRELOAD: "/x.so", EPOCHD_LAST_MESSAGE: "/last" });
+  assert.equal(preloadEnv("/x.so", "/last", "/other.so").LD_PRELOAD, "/other.so:/x.so");
+  assert.deepEqual(preloadEnv(undefined, "/last", "/other.so"), {});
+  assert.deepEqual(preloadEnv("/x.so", "/last", ""), {}, "an empty LD_PRELOAD must disable the library");
 });
 
 Deno.test("a modified preload library is overwritten, without writing through a symlink", async () => {
@@ -70,19 +60,4 @@ Deno.test("a modified preload library is overwritten, without writing through a 
   assert.equal(writeLibrary([dir.path], ""), good);
   assert.ok(isSame() && Deno.lstatSync(good).isFile);
   assert.equal(Deno.readTextFileSync(other), "theirs");
-});
-
-Deno.test("the preload library kills a process whose supervisor is already dead, and its children do not inherit the pid", async () => {
-  await using dir = tempDir();
-  const env = preloadEnv(writeLibrary([dir.path], ""), {
-    lastMessage: dir.at("last_message"),
-    followsSupervisor: true,
-  });
-  const run = async (environment: Record<string, string>) => {
-    const script = "cat /proc/self/environ | tr '\\0' '\\n' | grep -c '^EPOCHD_SUPERVISOR_PID=[0-9]' || true";
-    const { signal, stdout } = await new Deno.Command("sh", { args: ["-c", script], env: environment }).output();
-    return [signal, new TextDecoder().decode(stdout)];
-  };
-  assert.deepEqual(await run(env), [null, "0\n"]);
-  assert.deepEqual(await run({ ...env, EPOCHD_SUPERVISOR_PID: "1" }), ["SIGKILL", ""]);
 });

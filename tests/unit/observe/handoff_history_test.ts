@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import { HandoffHistory } from "../../../lib/observe/handoff_history/handoff_history.ts";
-import type { ConnectionCount } from "../../../lib/observe/telemetry_source.ts";
+import type { DrainingStatus } from "../../../lib/core/status/status.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
@@ -9,12 +9,12 @@ const began: Fact = { kind: "handoff_began", handoff: 1, from: 0, to: 1, source:
 const live: Fact = { kind: "handoff_live", handoff: 1, from: 0, to: 1, requests: ["r1"], tookMs: 260 };
 const done: Fact = { kind: "handoff_done", handoff: 1, from: 0, to: 1, requests: ["r1"], drainedMs: 4_000 };
 
-function createHistoryRecorder(directory: string, connectionCount: () => Promise<ConnectionCount | undefined>) {
+function createHistoryRecorder(directory: string, getDrainingEpochs: () => readonly DrainingStatus[]) {
   const problems: string[] = [];
   const history = new HandoffHistory({
     pid: 42,
     getDirectory: () => directory,
-    connectionCount,
+    getDrainingEpochs,
     onError: (problem) => problems.push(problem),
     pollMs: 5,
   });
@@ -30,16 +30,18 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
   let polls = 0;
   const { history, emit } = createHistoryRecorder(dir.path, () => {
     polls++;
-    return Promise.resolve({ active: 12, draining });
+    const times = { drainingForMs: 1, endsInMs: 1 };
+    return [
+      { epoch: 1, ...times, connections: 50, busyConnections: 50 },
+      { epoch: 0, ...times, connections: draining, busyConnections: draining },
+    ];
   });
   history.recordRequester("r1", "key ci from 10.0.0.7", "CVE-2026-1", "uid 0, gid 0, pid 7 (curl)");
   emit(began, live);
   await until("the connection count is polled", () => polls >= 1);
   draining = 3;
-  await until("the connection count is polled again", () => polls >= 3);
-  // After the parent has exited, Envoy's next stats flush reports 0, which must not be recorded as the parent's last
-  // count.
-  draining = 0;
+  const before = polls;
+  await until("the connection count is polled again", () => polls > before);
   emit(done);
   await history.finishOpenEntriesAndFlush();
   const [entry] = await history.recent(["edge"], 5);
@@ -51,9 +53,9 @@ Deno.test("a handoff history entry records the caller and the predecessor's conn
   assert.deepEqual([entry?.connectionsAtDrain, entry?.connectionsAtEnd, entry?.pid], [9, 3, 42]);
 });
 
-Deno.test("a handoff is recorded without connection counts if Envoy is unreachable, with its source as the caller", async () => {
+Deno.test("a handoff is recorded without connection counts if they are unknown, with its source as the caller", async () => {
   await using dir = tempDir();
-  const { history, emit, problems } = createHistoryRecorder(dir.path, () => Promise.reject(new Error("gone")));
+  const { history, emit, problems } = createHistoryRecorder(dir.path, () => []);
   emit({ ...began, source: "signal", requests: [] }, live, done);
   await history.finishOpenEntriesAndFlush();
   const [entry] = await history.recent(["edge"], 5);
@@ -63,7 +65,7 @@ Deno.test("a handoff is recorded without connection counts if Envoy is unreachab
 
 Deno.test("a handoff in progress is listed first and recorded as cut_short on shutdown", async () => {
   await using dir = tempDir();
-  const { history, emit } = createHistoryRecorder(dir.path, () => Promise.resolve(undefined));
+  const { history, emit } = createHistoryRecorder(dir.path, () => []);
   emit(began, live, done, { ...began, handoff: 2, from: 1, to: 2 });
   await until("both handoffs are listed", async () => (await history.recent(["edge"], 5)).length === 2);
   assert.deepEqual((await history.recent(["edge"], 5)).map(({ outcome }) => outcome), ["in_progress", "done"]);

@@ -79,6 +79,42 @@ Deno.test("joining a peer's epoch is recorded as a handoff that ends when that e
   assert.deepEqual([from, to, source, outcome, drainMs, handoff], [4, 5, "join", "done", 9_000, undefined]);
 });
 
+Deno.test("handoffs that drain at the same time end in any order, and a cut drain is cut_short with its count", () => {
+  const of = (from: number) => ({ handoff: from + 1, from, to: from + 1, requests: [] });
+  const start = (from: number): Fact[] => [
+    { kind: "handoff_began", ...of(from), source: "signal" },
+    { kind: "handoff_live", ...of(from), tookMs: 260 },
+  ];
+  const cut = (epoch: number, connections?: number): Fact => {
+    return { kind: "drain_cut", epoch, why: "deadline", connections, drainedMs: 1 };
+  };
+  const { entries } = recordHandoffs(
+    ...[0, 1, 2, 3].flatMap(start),
+    { kind: "predecessor_empty", epoch: 2, drainedMs: 1, idleConnections: 4 },
+    cut(0, 7),
+    cut(3, undefined),
+    cut(1, 0),
+    ...[2, 0, 3, 1].map((from): Fact => ({ kind: "handoff_done", ...of(from), drainedMs: 2 })),
+  );
+  assert.deepEqual(entries.map((one) => [one.from, one.outcome, one.connectionsAtEnd, one.cutReason]), [
+    [2, "done", 0, undefined],
+    [0, "cut_short", 7, "deadline"],
+    [3, "cut_short", undefined, "deadline"],
+    [1, "done", 0, undefined],
+  ]);
+});
+
+Deno.test("a join stays in progress when an older epoch of the peer exits or the successor is revived", () => {
+  const { entries } = recordHandoffs(
+    { kind: "start_began", epoch: 5, cause: "join" },
+    { kind: "epoch_live", epoch: 5, pid: 9, version: "x/1.40.0/y", tookMs: 170 },
+    { kind: "peer_ended", epoch: 3, drainedMs: 1_000 },
+    { kind: "start_began", epoch: 5, cause: "revival" },
+    { kind: "peer_ended", epoch: 4, drainedMs: 9_000 },
+  );
+  assert.deepEqual(entries.map(({ outcome, drainMs }) => [outcome, drainMs]), [["done", 9_000]]);
+});
+
 Deno.test("a first start is not recorded as a handoff, and each join attempt gets its own entry", () => {
   const { entries, tracker } = recordHandoffs(
     { kind: "start_began", epoch: 0, cause: "first" },
@@ -93,7 +129,15 @@ Deno.test("a first start is not recorded as a handoff, and each join attempt get
 Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {
   const verdictReason = "300 of 300 (100 %) requests failed";
   const { entries } = recordHandoffs(
-    { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [], outcome: "bad", why: verdictReason, backInMs: 0 },
+    {
+      kind: "epoch_judged",
+      epoch: 1,
+      handoff: 1,
+      requests: [],
+      outcome: "bad",
+      why: verdictReason,
+      isRolledBack: true,
+    },
     { kind: "handoff_began", handoff: 2, from: 1, to: 2, source: "verdict", requests: [] },
     { kind: "handoff_live", handoff: 2, from: 1, to: 2, requests: [], tookMs: 260 },
     { kind: "handoff_done", handoff: 2, from: 1, to: 2, requests: [], drainedMs: 4_000 },

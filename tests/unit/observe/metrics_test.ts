@@ -27,6 +27,10 @@ const serving: ServiceStatus = {
       ageMs: 9,
     },
   ],
+  draining: [
+    { epoch: 3, pid: 9, drainingForMs: 1_500, endsInMs: 60_000, connections: 3, memoryBytes: 4_096 },
+    { epoch: 2, drainingForMs: 9_000, endsInMs: 500, connections: 2, memoryBytes: 8_192 },
+  ],
   handoffs: 1,
   refusals: 0,
   refused: [],
@@ -37,8 +41,7 @@ function createMetricsWithFacts(...facts: Fact[]): Metrics {
   const metrics = new Metrics({
     status: () => ({ edge: serving }),
     droppedLogLines: () => 3,
-    connectionsCut: () => new Map([["edge", 2]]),
-    connectionsDraining: () => Promise.resolve({ edge: 5 }),
+    relayFailures: () => 4,
   });
   facts.forEach((fact, index) => metrics.observe({ seq: index + 1, service: "edge", wallMs: 0, fact }));
   return metrics;
@@ -120,13 +123,45 @@ Deno.test("gauges are read from the current status at scrape time", async () => 
   assert.match(findLineByPrefix(text, "process_open_fds"), / [1-9]\d*$/);
 });
 
-Deno.test("metrics show draining connections, cut connections and the digests of the serving epoch", async () => {
+function assertHasLines(text: string, lines: readonly string[]): void {
+  assert.deepEqual(lines.filter((line) => !text.includes(`\n${line}\n`)), []);
+}
+
+Deno.test("each draining epoch has gauges for its age, deadline, connections and memory", async () => {
+  assertHasLines((await createMetricsWithFacts().render()).text, [
+    'epochd_draining_epoch_age_seconds{service="edge",epoch="3"} 1.5',
+    'epochd_draining_epoch_deadline_seconds{service="edge",epoch="2"} 0.5',
+    'epochd_draining_epoch_connections{service="edge",epoch="2"} 2',
+    'epochd_draining_epoch_memory_bytes{service="edge",epoch="3"} 4096',
+    'epochd_connections_draining{service="edge"} 5',
+  ]);
+});
+
+Deno.test("an unknown connection count of a draining epoch has no sample", async () => {
+  const edge = { ...serving, draining: [{ epoch: 3, drainingForMs: 1, endsInMs: 1 }] };
+  const metrics = new Metrics({ status: () => ({ edge }), droppedLogLines: () => 0, relayFailures: () => 0 });
+  assert.doesNotMatch((await metrics.render()).text, /^epochd_(connections_draining|draining_epoch_connections)/m);
+});
+
+Deno.test("cut connections, cuts with an unknown count, dropped UDP packets and relay restarts are counted", async () => {
+  const cut = { kind: "drain_cut", epoch: 1, drainedMs: 1 } as const;
+  const { text } = await createMetricsWithFacts(
+    { ...cut, why: "limit", connections: 2 },
+    { ...cut, why: "limit", connections: 3 },
+    { ...cut, why: "deadline", connections: undefined },
+    { kind: "udp_packets_dropped", epoch: 1, packets: 7 },
+  ).render();
+  assertHasLines(text, [
+    'epochd_connections_cut_total{service="edge",reason="limit"} 5',
+    'epochd_connections_cut_total{service="edge",reason="deadline"} 0',
+    'epochd_uncounted_cuts_total{service="edge",reason="deadline"} 1',
+    'epochd_udp_packets_dropped_total{service="edge"} 7',
+    'epochd_relay_restarts_total{service="edge"} 4',
+  ]);
+});
+
+Deno.test("metrics show the digests of the serving epoch", async () => {
   const { text } = await createMetricsWithFacts().render();
-  assert.equal(
-    findLineByPrefix(text, "epochd_connections_cut_total{"),
-    'epochd_connections_cut_total{service="edge"} 2',
-  );
-  assert.equal(findLineByPrefix(text, "epochd_connections_draining{"), 'epochd_connections_draining{service="edge"} 5');
   assert.equal(
     findLineByPrefix(text, "epochd_epoch_info{"),
     'epochd_epoch_info{service="edge",bootstrap_digest="b",executable_digest="e"} 1',

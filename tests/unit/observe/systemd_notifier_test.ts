@@ -18,6 +18,7 @@ const serving: ServiceStatus = {
   phase: "serving",
   ready: true,
   epochs: [{ ...epoch, role: "newest", version: "1.40.0", liveForMs: 1 }],
+  draining: [],
   handoffs: 0,
   refusals: 0,
   refused: [],
@@ -164,19 +165,26 @@ Deno.test("the systemd status line shows the serving epoch, any handoff in progr
   const formatStatus = (services: Readonly<Record<string, ServiceStatus>>, refused?: string) =>
     formatStatusLine({ services }, refused);
   assert.equal(formatStatus({ edge: serving }), "epoch 3 (Envoy 1.40.0) serving");
-  const draining = { ...serving, epochs: [...serving.epochs, { ...epoch, epoch: 2, role: "predecessor" as const }] };
+  const draining = {
+    ...serving,
+    draining: [
+      { epoch: 2, drainingForMs: 5_000, endsInMs: 40_000, connections: 3, memoryBytes: 14 * 2 ** 20 },
+      { epoch: 1, drainingForMs: 9_000, endsInMs: 36_000 },
+    ],
+  };
   assert.equal(
     formatStatus(
       { a: draining, b: { ...serving, phase: "replacing", step: "preflight" } },
       "bootstrap_invalid: line 3",
     ),
-    "a: epoch 3 (Envoy 1.40.0) serving, epoch 2 draining; " +
+    "a: epoch 3 (Envoy 1.40.0) serving, epoch 2 draining for 5 s (3 connections, 14 MiB, deadline in 40 s), " +
+      "epoch 1 draining for 9 s (connections unknown, deadline in 36 s); " +
       "b: epoch 3 (Envoy 1.40.0) serving, handoff in progress (preflight); last refused: bootstrap_invalid: line 3",
   );
   assert.equal(
     formatStatus({ edge: { ...serving, phase: "joining", step: "deciding", epochs: [] } }),
     "joining (deciding)",
   );
-  assert.ok(formatStatus({ edge: serving }, "x\ny".padEnd(5_000, "z")).length <= 400);
+  assert.ok(formatStatus({ edge: serving }, "x\ny".padEnd(5_000, "z")).length <= 600);
   assert.equal(formatStatus({ edge: serving }, "x\ny").includes("\n"), false);
 });

@@ -1,14 +1,9 @@
 import assert from "node:assert/strict";
 import { Telemetry } from "../../../lib/observe/telemetry.ts";
 import type { ConnectionCount } from "../../../lib/observe/telemetry_source.ts";
-import type { EpochStatus } from "../../../lib/core/status/status.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
-
-function makeEpochStatus(role: EpochStatus["role"]): EpochStatus {
-  return { epoch: 1, attempt: 1, role, bootstrapDigest: "b", binaryDigest: "c", admin: "127.0.0.1:1", ageMs: 1 };
-}
 
 function createTelemetryForFakeSupervisor(
   control: FakeControl,
@@ -19,6 +14,7 @@ function createTelemetryForFakeSupervisor(
     control,
     pid: 1,
     droppedLogLines: () => 0,
+    relayFailures: () => 0,
     getStateDir: () => directory,
     connectionCount,
     envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not used by this test" }),
@@ -52,13 +48,13 @@ Deno.test("connection counts are cached for a second and include the predecessor
     return Promise.resolve({ active: 5, draining: 2 });
   });
   control.services = {
-    edge: { ...servingStatus, epochs: [makeEpochStatus("newest"), makeEpochStatus("predecessor")] },
+    edge: { ...servingStatus, draining: [{ epoch: 0, drainingForMs: 1, endsInMs: 1 }] },
   };
   const results = await Promise.all([1, 2, 3].map(() => telemetry.connections()));
   assert.deepEqual(results[0], { edge: { active: 5, draining: 2 } });
   assert.equal(polls, 1);
   await new Promise((resolve) => setTimeout(resolve, 1_050));
-  control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
+  control.services = { edge: servingStatus };
   assert.deepEqual(await telemetry.connections(), { edge: { active: 5 } });
   assert.equal(polls, 2);
 });
@@ -76,27 +72,4 @@ Deno.test("a handoff appears in the history with its caller, both while in progr
   control.emit(facts.done);
   await telemetry.close();
   assert.deepEqual((await telemetry.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
-});
-
-Deno.test("a predecessor's connections are a gauge while it drains and are counted as cut when it exits", async () => {
-  await using dir = tempDir();
-  const control = new FakeControl();
-  let draining = 3;
-  const telemetry = createTelemetryForFakeSupervisor(control, dir.path, () => Promise.resolve({ active: 7, draining }));
-  const readMetric = async (name: string) =>
-    new RegExp(`^${name}\\{service="edge"\\} (\\d+)$`, "m").exec((await telemetry.metrics()).text)?.[1];
-  assert.equal(await readMetric("epochd_connections_cut_total"), "0");
-  assert.equal(await readMetric("epochd_connections_draining"), "0");
-  const facts = makeHandoffFacts("r1");
-  control.services = {
-    edge: { ...servingStatus, epochs: [makeEpochStatus("newest"), makeEpochStatus("predecessor")] },
-  };
-  for (const fact of [facts.began, facts.live]) control.emit(fact);
-  assert.equal(await readMetric("epochd_connections_draining"), "3");
-  draining = 2;
-  control.services = { edge: { ...servingStatus, epochs: [makeEpochStatus("newest")] } };
-  control.emit(facts.done);
-  await telemetry.close();
-  assert.equal(await readMetric("epochd_connections_cut_total"), "2");
-  assert.equal(await readMetric("epochd_connections_draining"), "0");
 });

@@ -221,7 +221,7 @@ Deno.test("an API change is written back to epochd.yaml, preserving comments and
   );
   expectApplied(await applyPatch(fixture, edgePatch({ drain_time: null })));
   assert.equal(fixture.readYaml(), before.replace(/ {4}drain_time: .*\n/, ""));
-  assert.equal(fixture.configuration.running.written.services.edge?.drain_time, "30s");
+  assert.equal(fixture.configuration.running.written.services.edge?.drain_time, "15s");
 });
 
 Deno.test("an API change is refused if epochd.yaml was edited or is read-only, unless persist is false", async () => {

@@ -13,6 +13,7 @@ import { findUpgradeBlocker } from "../../../lib/runtime/upgrade/upgrade_blocker
 const serving: ServiceStatus = {
   phase: "serving",
   ready: true,
+  draining: [],
   epochs: [{
     epoch: 1,
     attempt: 1,
@@ -35,7 +36,7 @@ const makeServiceConfig = (more: Partial<ServiceConfig> = {}) =>
   ({
     crossPod: true,
     liveTimeoutMs: 1_000,
-    parentShutdownTimeMs: 1_000,
+    drainTimeMs: 1_000,
     controlPlaneWaitMs: 0,
     ...more,
   }) as ServiceConfig;
@@ -111,6 +112,22 @@ Deno.test("a successful upgrade logs each phase and finally hands over to the ne
   await fixture.upgrade.handOverOrTerminateSuccessor(true);
   assert.deepEqual(fixture.loggedKinds(), ["upgrade_began", "upgrade_taken_over", "upgrade_handed_over"]);
   assert.deepEqual(fixture.calls, ["released"]);
+});
+
+Deno.test("the handover happens once, only after the new epochd serves, and fails if this one serves again", async () => {
+  const fixture = createUpgradeFixture();
+  const { upgrade } = fixture;
+  await fixture.begin();
+  await upgrade.handOverIfTakenOver();
+  assert.equal(upgrade.isHandedOver, false);
+  fixture.setSuccessorStatus({ envoy: serving });
+  await fixture.tick(200);
+  await upgrade.handOverIfTakenOver();
+  upgrade.forwardStopToNewSupervisor();
+  await upgrade.handOverOrTerminateSuccessor(true);
+  assert.deepEqual([upgrade.isHandedOver, fixture.calls], [true, ["released"]]);
+  upgrade.failIfHandedOver();
+  assert.deepEqual([upgrade.isHandedOver, upgrade.status?.phase], [false, "failed"]);
 });
 
 Deno.test("if the new epochd exits before it serves, its Envoys are terminated and another upgrade may start", async () => {

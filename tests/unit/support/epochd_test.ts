@@ -38,7 +38,7 @@ setInterval(() => {}, 1000000);
 `;
 
 function makeHarnessOptions(scratch: TempDir, extraArguments: readonly string[] = []): EpochdOptions {
-  const program = [Deno.execPath(), "run", "-A", "--no-config", scratch.write("stand_in.js", FAKE_EPOCHD)] as const;
+  const program = [Deno.execPath(), "run", "-A", "--no-config", scratch.write("fake_epochd.js", FAKE_EPOCHD)] as const;
   const bootstrapPath = scratch.write("envoy.yaml", bootstrapText({ listenPort: 1, adminPort: freePort() }));
   return {
     envoyPath: fakeEnvoy(scratch.path).path,

@@ -19,7 +19,7 @@ interface FakeEnvoyFixture extends AsyncDisposable {
   readonly admin: { readonly port: number };
   readonly baseId: number;
   readonly bootstrapPath: string;
-  start(epoch: number, parentShutdownTimeS?: number, ...extraArguments: string[]): BareEnvoy;
+  start(epoch: number, parentShutdownTimeS?: number): BareEnvoy;
 }
 
 function createFixture(behaviours: FakeBehaviours = {}, format: "yaml" | "json" = "yaml"): FakeEnvoyFixture {
@@ -35,8 +35,8 @@ function createFixture(behaviours: FakeBehaviours = {}, format: "yaml" | "json" 
     admin,
     baseId,
     bootstrapPath,
-    start(epoch, parentShutdownTimeS = 1, ...extraArguments) {
-      const options = { envoyPath: fake.path, bootstrapPath, baseId, epoch, parentShutdownTimeS, extraArguments };
+    start(epoch, parentShutdownTimeS = 1) {
+      const options = { envoyPath: fake.path, bootstrapPath, baseId, epoch, parentShutdownTimeS };
       const envoy = spawnEnvoy(options);
       started.push(envoy);
       return envoy;
@@ -150,7 +150,7 @@ Deno.test("a fake Envoy epoch that is killed after LIVE can start again while it
   assert.equal((await parent.exit).code, 0);
 });
 
-Deno.test("a third fake Envoy terminates the first, and a child aborts if its parent is terminated", async () => {
+Deno.test("a third fake Envoy terminates the first", async () => {
   await using fixture = createFixture();
   const first = fixture.start(0);
   await first.untilLive(fixture.admin);
@@ -159,9 +159,6 @@ Deno.test("a third fake Envoy terminates the first, and a child aborts if its pa
   await fixture.start(2, 60).untilLive(fixture.admin);
   assert.equal((await first.exit).code, 0);
   assert.deepEqual(fixture.fake.recordsOf("signal"), []);
-  second.kill("SIGTERM");
-  assert.equal((await second.exit).code, 0);
-  await until("epoch 2 aborts", () => fixture.fake.recordsOf("end", 2)[0]?.signal === "SIGABRT");
 });
 
 Deno.test("the fake Envoy fails without a parent or segment, or if its socket name is in use", async () => {
@@ -175,15 +172,6 @@ Deno.test("the fake Envoy fails without a parent or segment, or if its socket na
   assert.equal((await fixture.start(1).exit).signal, "SIGABRT");
   assert.equal(readSharedMemoryFlags(fixture.baseId), 1n);
   await fixture.start(0).untilLive(fixture.admin);
-});
-
-Deno.test("the fake Envoy starts without a parent if given --skip-hot-restart-on-no-parent", async () => {
-  await using fixture = createFixture();
-  const zero = fixture.start(0);
-  await zero.untilLive(fixture.admin);
-  zero.kill("SIGTERM");
-  await zero.exit;
-  await fixture.start(1, 1, "--skip-hot-restart-on-no-parent").untilLive(fixture.admin);
 });
 
 Deno.test("the fake Envoy can stay in INITIALIZING, hang its admin interface and ignore SIGTERM", async () => {

@@ -9,6 +9,7 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { fakeEnvoy } from "../../../support/fake_envoy/fake_envoy.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { ScenarioContext } from "../support/context.ts";
@@ -226,12 +227,13 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   mayFail: ["refused", "reset", "closed_early"],
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context, []);
-    await fixture.sighupAndWait();
+    const held = await fixture.holdStreamAndHandOver();
     replaceWithText(path, "no program\n");
     const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
+    await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
     return "epoch 1 restarted from /proc/PID/exe of epoch 0";
   },

@@ -11,15 +11,14 @@ import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until, within } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { EpochStatus, ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
 
 const RESTART = ["--on-crash", "restart"];
-/** Keeps the predecessor draining until the scenario has finished with its successor. */
-const LONG_DRAIN = { parentShutdownTimeMs: 8_000 };
-/** Request failures allowed between the crash and the next LIVE epoch. Streams on the predecessor must survive. */
+/** Request failures allowed between the crash and the next LIVE epoch. Streams on draining epochs must survive. */
 const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
 
 /** Asserts that epochd exits with `code` and leaves no ready marker, Envoy or hot restart socket behind. */
@@ -50,7 +49,7 @@ async function crashDuringStuckHandoff(
   await fixture.waitForEvent("epoch_progress", undefined, since);
   await killServingEnvoy(fixture);
   await fixture.waitForEvent("service_gap", undefined, since);
-  // The parent and the child Envoy die together. If epochd sees the child's exit first, it does not retry the handoff.
+  // If both Envoys die and epochd sees the child's exit first, it does not retry the handoff.
   const { refusal: first } = await fixture.waitForEvent("handoff_failed", undefined, since);
   if (first !== "child_died") {
     // The crash interrupted the handoff, so epochd tries the stuck bootstrap once more and then times out.
@@ -85,29 +84,30 @@ function postQuitQuitQuit(fixture: ScenarioFixture): Promise<unknown> {
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "a serving epoch killed during a drain is restarted, and the predecessor's stream survives",
+  name: "a serving epoch killed while three epochs drain is restarted, and their streams survive",
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const fixture = await context.startServing(LONG_DRAIN);
-    const held = fixture.traffic.hold();
-    await held.opened;
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing();
+    const streams = [];
+    for (let epoch = 0; epoch < 3; epoch++) streams.push(await fixture.holdStreamAndHandOver());
     const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    Deno.kill(fixture.getEpochPid(3), "SIGKILL");
     const gap = await waitForOutageDurationMs(fixture, since);
-    assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 1);
-    assert.equal((await held.finish()).kind, "complete");
-    await fixture.assertHealthy(1);
-    assert.equal(fixture.countEvents("handoff_done"), 1);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-    return `epoch 1 restarted; connections refused for ${gap} ms; the stream completed`;
+    assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 3);
+    await fixture.waitForMoreRequests();
+    await Promise.all(streams.map(assertStreamCompletes));
+    await fixture.assertHealthy(3);
+    assert.equal(fixture.countEvents("drain_cut"), 0);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 4);
+    assert.equal(fixture.countEvents("handoff_done"), 4);
+    return `epoch 3 restarted; connections refused for ${gap} ms; the streams completed`;
   },
 }, {
   name: "epochd exits with 1 if the serving epoch is killed repeatedly during one drain",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
-    const fixture = await context.startServing({ parentShutdownTimeMs: 30_000 });
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing();
+    await fixture.holdStreamAndHandOver();
     let revivals = 0;
     for (;;) {
       const since = fixture.getLogPosition();
@@ -125,13 +125,19 @@ export const scenarios: readonly Scenario[] = [{
   name: "a queued change is still applied after the serving epoch is killed during a drain",
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const fixture = await context.startServing(LONG_DRAIN);
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing({
+      drainTimeMs: 200_000,
+      extraArguments: ["--max-draining-epochs", "1"],
+      // With this drain time, Envoy would take long to close keep-alive connections.
+      traffic: { keepAliveClients: 0 },
+    });
+    const held = await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
     await fixture.waitForEvent("trigger_deferred", undefined, since);
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     await waitForOutageDurationMs(fixture, since);
+    await assertStreamCompletes(held);
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
     assert.equal(live.to, 2);
     await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
@@ -179,8 +185,8 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_crash restart: the service recovers when both epochs are killed together",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
-    const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments: RESTART });
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing({ extraArguments: RESTART });
+    await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     for (const epoch of [0, 1]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
     const gap = await waitForOutageDurationMs(fixture, since);
@@ -194,8 +200,8 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_crash exit: when both epochs are killed together, epochd exits with 1 or restarts epoch 1",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
-    const fixture = await context.startServing(LONG_DRAIN);
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing();
+    await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     for (const epoch of [1, 0]) Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
     // Before this event, the status can still show the dead epoch as the only serving one.
@@ -275,18 +281,18 @@ export const scenarios: readonly Scenario[] = [{
     return `restarted as epoch 0; connections refused for ${gap} ms`;
   },
 }, {
-  name: "on_crash restart: the service recovers from an external SIGTERM during a drain",
-  mayFail: NO_EPOCH_SERVES,
+  name: "a serving epoch that gets an external SIGTERM during a drain is restarted, and the stream survives",
+  mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const fixture = await context.startServing({ ...LONG_DRAIN, extraArguments: RESTART });
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing();
+    const held = await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGTERM");
-    await fixture.waitForEvent("serving_epoch_died", undefined, since);
-    const { epoch } = await waitForSingleEpoch(fixture);
-    await fixture.assertHealthy(epoch);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
-    return `epoch ${epoch} serves; the terminated Envoy also terminated its predecessor`;
+    const gap = await waitForOutageDurationMs(fixture, since);
+    await assertStreamCompletes(held);
+    await fixture.assertHealthy(1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
+    return `epoch 1 restarted; connections refused for ${gap} ms; the stream completed`;
   },
 }, {
   name: "on_crash restart: the last good bootstrap serves after `pkill envoy` while the successor waits for xDS",

@@ -5,13 +5,14 @@
  */
 
 import assert from "node:assert/strict";
+import { serverInfo } from "../../../support/envoy/admin.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { fakeEnvoy } from "../../../support/fake_envoy/fake_envoy.ts";
 import { freePort } from "../../../support/ports.ts";
-import { isAlive } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { mountSmallFileSystem } from "../support/small_file_system.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
@@ -107,13 +108,14 @@ export const scenarios: readonly Scenario[] = [{
   name: "on_hang kill: a serving epoch paused during a drain is killed and restarted with the same number",
   mayFail: ["refused", "reset", "closed_early", "timeout"],
   async run(context) {
-    const fixture = await context.startServing({ parentShutdownTimeMs: 12_000, extraArguments: KILL_ON_HANG });
-    await fixture.sighupAndWait();
+    const fixture = await context.startServing({ extraArguments: KILL_ON_HANG });
+    const held = await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     context.use(pauseProcess(fixture.getEpochPid(1)));
     await detectHangWithShortWatchdog(fixture, since);
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
     assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 1);
+    await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
     return "killed and restarted as epoch 1";
   },
@@ -137,12 +139,11 @@ export const scenarios: readonly Scenario[] = [{
     return "queued while paused, then epoch 1 with the change";
   },
 }, {
-  name: "a handoff completes even if epochd is paused until the predecessor has exited",
+  name: "a handoff completes even if epochd is paused until the successor is LIVE",
   async run(context) {
     const unresponsiveXds = context.use(startBlackHole(freePort()));
     const fixture = await context.startServing();
     const since = fixture.getLogPosition();
-    const parent = fixture.getEpochPid(0);
     let stopped: ReturnType<typeof pauseProcess> | undefined;
     fixture.epochd.log.onEvent(({ event }) => {
       if (event === "epoch_progress") stopped ??= context.use(pauseProcess(fixture.epochd.pid));
@@ -151,7 +152,10 @@ export const scenarios: readonly Scenario[] = [{
       generation: "slow",
       xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_000 },
     });
-    await until("the predecessor has exited", () => stopped !== undefined && !isAlive(parent));
+    await until("the successor serves", () => fixture.traffic.snapshot().generations.includes("slow"));
+    // Each stats flush now goes without epochd's reply, which must not block the admin for good.
+    const admin = { port: fixture.adminPort };
+    await until("the successor's admin reports LIVE", async () => (await serverInfo(admin)).state === "LIVE");
     stopped?.resume();
     await fixture.waitForEvent("handoff_done", undefined, since);
     await fixture.assertHealthy(1);
@@ -183,31 +187,34 @@ export const scenarios: readonly Scenario[] = [{
     return "not ready while paused, then epoch 1 serves";
   },
 }, {
-  name: "epochd resumes a paused predecessor before it makes the successor hang",
+  name:
+    "a paused draining epoch delays neither the serving epoch nor a handoff, and its stream continues after SIGCONT",
   async run(context) {
-    const fixture = await context.startServing({ parentShutdownTimeMs: 8_000, extraArguments: ["--on-hang", "kill"] });
-    const live = await fixture.sighupAndWait();
-    const since = fixture.getLogPosition();
-    context.use(pauseProcess(fixture.getEpochPid(0)));
-    await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-    assert.equal(fixture.countEvents("epoch_hung", since), 0);
-    assert.equal(fixture.countEvents("predecessor_overdue", since), 0);
-    await fixture.assertHealthy(1);
+    const fixture = await context.startServing({ traffic: { keepAliveClients: 0 } });
+    const held = fixture.traffic.hold({ stallMs: 120_000 });
+    await held.opened;
+    await fixture.sighupAndWait();
+    await until("only the stream is left", async () => await fixture.fetchDrainingConnections(0) === 1);
+    const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
+    await until("epoch 0 does not respond", async () => await fixture.fetchDrainingConnections(0) === undefined);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-    return "epochd sent SIGCONT; the predecessor exited normally; epoch 1 serves";
+    stopped.resume();
+    await assertStreamCompletes(held);
+    await fixture.assertHealthy(2);
+    assert.equal(fixture.countEvents("drain_cut"), 0);
+    return "epoch 2 followed while epoch 0 was paused; the stream completed";
   },
 }, {
-  name: "briefly pausing a draining predecessor drops no request",
+  name: "a paused draining epoch is resumed at its deadline, so that it exits without SIGKILL",
+  mayFail: ["broken_stream"],
   async run(context) {
-    const fixture = await context.startServing({ parentShutdownTimeMs: 6_000 });
-    const live = await fixture.sighupAndWait();
-    const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
-    // Stats are flushed every second, and each flush makes the successor query its paused parent.
-    await fixture.waitForMoreRequests(400);
-    stopped.resume();
-    await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, 0);
+    const fixture = await context.startServing({ parentShutdownTimeMs: 8_000, traffic: { keepAliveClients: 0 } });
+    await fixture.holdStreamAndHandOver();
+    context.use(pauseProcess(fixture.getEpochPid(0)));
+    assert.equal((await fixture.waitForEvent("drain_cut", undefined, 0)).why, "deadline");
+    assert.equal((await fixture.waitForEvent("epoch_exited", undefined, 0)).exitCode, 0);
     await fixture.assertHealthy(1);
-    return "epoch 1 kept serving";
+    return "epoch 0 exited normally; epoch 1 kept serving";
   },
 }, {
   name: "a hung epoch is detected even while the ready marker's disk is full",

@@ -9,6 +9,7 @@ import { setInitializingFlag } from "../../../support/envoy/base_ids.ts";
 import { freePort } from "../../../support/ports.ts";
 import { until } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import { MAX_RECOVERY_MS, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 
@@ -25,6 +26,9 @@ async function startHandoffAndKillSuccessorAfter(
 ): Promise<{ readonly fate: KillOutcome; readonly epoch: number }> {
   const since = fixture.getLogPosition();
   const from = (await fixture.fetchStatus()).epochs[0]?.epoch ?? 0;
+  // The stream keeps the predecessor draining if the successor is already LIVE at the kill.
+  const held = fixture.traffic.hold();
+  await held.opened;
   const killed = new Promise<void>((resolve) => {
     let done = false;
     fixture.epochd.log.onEvent((event) => {
@@ -41,6 +45,8 @@ async function startHandoffAndKillSuccessorAfter(
   });
   fixture.epochd.signal("SIGHUP");
   await killed;
+  await fixture.waitForEvent("epoch_exited", ({ epoch }) => epoch === from + 1, since);
+  await assertStreamCompletes(held);
   return await waitForRecovery(fixture, since, from);
 }
 
@@ -102,9 +108,8 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
           gap === undefined ? "no gap reported" : "gap reported",
           fate === "failed" ? "no gap reported" : "gap reported",
         );
-        const isExplained = gap !== undefined || hasAbortedOnStaleReply(fixture, since);
         assert.ok(
-          isExplained || failed === 0,
+          gap !== undefined || failed === 0,
           `${failed} requests failed at kill point ${index}, but no service gap was reported`,
         );
         assert.ok(
@@ -117,17 +122,6 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
       return `${fates.failed} failed before LIVE, ${fates.revived} restarted after LIVE; every following handoff succeeded`;
     },
   };
-}
-
-/**
- * Returns true if a successor aborted, presumably on a hot restart reply meant for the killed one. The parent resends a
- * reply every second, and the next successor uses the same socket name. Envoy 1.40 aborts on the unexpected reply and
- * drops the connections that it has already accepted.
- */
-function hasAbortedOnStaleReply(fixture: ScenarioFixture, since: number): boolean {
-  return fixture.epochd.log.events.slice(since).some(({ event, role, exitSignal }) =>
-    event === "epoch_exited" && role === "child" && exitSignal === "SIGABRT"
-  );
 }
 
 const all = Array.from({ length: KILL_POINTS }, (_, index) => index);

@@ -1,6 +1,6 @@
 /**
- * Predecessors that exit before parent_shutdown_time. A stand-in process then replies to their successor's hot restart
- * requests, because Envoy aborts after ten seconds without its parent.
+ * Draining epochs and starting successors that die or hang. That must not harm any other Envoy or its streams. See
+ * hang.ts for draining epochs that are only paused.
  *
  * @module
  */
@@ -8,314 +8,206 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../../support/envoy/admin.ts";
 import { listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
-import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
-import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
+import { ENVOY_VERSIONS, envoyPath } from "../../../support/envoy/envoys.ts";
+import { listRelays } from "../../../support/envoy/relays.ts";
+import { freePort } from "../../../support/ports.ts";
+import { tempDir } from "../../../support/tempdir.ts";
+import type { HeldStream } from "../../../support/traffic/held_stream.ts";
 import { until, within } from "../../../support/until.ts";
-import { NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
+import { startBlackHole } from "../../../support/xds/xds.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
+import { mustRun } from "../../triggers/support/program.ts";
+import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { FixtureOptions, ScenarioContext } from "../support/context.ts";
 
-/** A parent shutdown time longer than the ten seconds after which Envoy aborts without its parent. */
-const OUTLASTS_ABORT = { parentShutdownTimeMs: 13_000, drainTimeMs: 1_000 };
-/** Traffic without keep-alive clients, whose connections would die with the predecessor. */
-const NEW_CONNECTIONS = { keepAliveClients: 0, newConnectionClients: 4 };
+/** Traffic without keep-alive clients, whose connections would die with a draining epoch. */
+const NEW_CONNECTIONS = { keepAliveClients: 0, requestsPerSecond: 100 };
+const MANY_EPOCHS = ["--max-draining-epochs", "10"];
+/** Envoy aborts if its parent's socket is closed for ten seconds, counted from its next stats flush. */
+const OUTLASTS_ABORT_MS = 12_000;
 
-type Serve = Pick<
-  FixtureOptions,
-  "bootstrap" | "extraArguments" | "parentShutdownTimeMs" | "drainTimeMs" | "environment"
->;
+/** Performs `count` handoffs. Returns the stream on each replaced epoch, oldest first. */
+async function startDrainingEpochs(fixture: ScenarioFixture, count: number): Promise<HeldStream[]> {
+  const streams = [];
+  while (streams.length < count) streams.push(await fixture.holdStreamAndHandOver());
+  return streams;
+}
 
-/** Starts epochd and performs one handoff, so that epoch 1 serves and epoch 0 drains. */
-async function startWithDrainingPredecessor(
-  context: ScenarioContext,
-  version: EnvoyVersion,
-  options: Serve = OUTLASTS_ABORT,
-): Promise<ScenarioFixture> {
-  const fixture = await context.startServing({ envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, ...options });
-  await fixture.sighupAndWait();
-  await fixture.waitForMoreRequests();
-  return fixture;
+async function killEpoch(fixture: ScenarioFixture, epoch: number, signal: Deno.Signal): Promise<void> {
+  const pid = fixture.getEpochPid(epoch);
+  Deno.kill(pid, signal);
+  await fixture.waitForEvent("epoch_exited", (event) => event.pid === pid, 0);
+}
+
+/** Returns the epochs that have exited, in that order. */
+function listExitedEpochs({ epochd }: ScenarioFixture): unknown[] {
+  return epochd.log.events.filter(({ event }) => event === "epoch_exited").map(({ epoch }) => epoch);
+}
+
+async function assertNoProcessLeft({ epochd }: ScenarioFixture): Promise<void> {
+  await until(
+    "no Envoy, relay or hot restart socket is left",
+    () => [...epochd.envoyPids(), ...listRelays(epochd.baseId), ...listHotRestartSockets(epochd.baseId)].length === 0,
+  );
 }
 
 /**
- * Sends `signal` to the predecessor Envoy. Returns the pid of the stand-in process that epochd starts to respond on the
- * dead Envoy's hot restart socket.
+ * Starts epochd with epoch 1 serving and epoch 0 draining, and blocks the main thread of epoch 0 for good. It then
+ * ignores SIGTERM, but its worker still serves the returned stream.
  */
-async function killPredecessorAndGetStandInPid(
-  fixture: ScenarioFixture,
-  epoch: number,
-  signal: Deno.Signal = "SIGKILL",
-): Promise<number> {
-  const since = fixture.getLogPosition();
-  Deno.kill(fixture.getEpochPid(epoch), signal);
-  const { pid } = await fixture.waitForEvent("stand_in_began", (event) => event.epoch === epoch, since);
-  return Number(pid);
-}
-
-/**
- * Waits until the stand-in process, which replaces the dead Envoy of `epoch` on its hot restart socket, has exited on
- * the successor's Terminate request.
- */
-function waitForStandInProcessExit(fixture: ScenarioFixture, epoch: number, since = 0): Promise<unknown> {
-  const isTermination = (event: Record<string, unknown>) => event.epoch === epoch && event.why === "terminated";
-  return fixture.waitForEvent("stand_in_ended", isTermination, since);
-}
-
-interface TerminatingPredecessor {
-  readonly fixture: ScenarioFixture;
-  /**
-   * Pid of the stand-in process, which waits to bind the predecessor's hot restart socket once that Envoy has exited.
-   */
-  readonly standIn: number;
-  /** Resumes the paused predecessor, so that it exits before epochd has to kill it. */
-  readonly resumePredecessor: () => void;
-}
-
-/** Pauses the predecessor and runs `epochd drain --finish`, so that the predecessor has a pending SIGTERM. */
-async function startWithTerminatingPredecessor(context: ScenarioContext): Promise<TerminatingPredecessor> {
-  const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
-    parentShutdownTimeMs: 60_000,
-    // Avoid stats flushes, which would block the successor on its paused parent.
-    bootstrap: { statsFlushIntervalMs: 200_000 },
-    extraArguments: ["--on-crash", "restart"],
+async function startWithHungDrainingEpoch(context: ScenarioContext, options: FixtureOptions = {}) {
+  const directory = context.use(tempDir());
+  const path = directory.write("lds.json", JSON.stringify({ resources: [] }));
+  await mustRun("mkfifo", directory.at("fifo"));
+  const fixture = await context.startServing({
+    ...options,
+    traffic: NEW_CONNECTIONS,
+    bootstrap: { change: (it) => it.dynamic_resources = { lds_config: { path_config_source: { path } } } },
   });
-  const predecessor = fixture.getEpochPid(0);
-  Deno.kill(predecessor, "SIGSTOP");
-  const { code, stderr } = await fixture.epochd.command("drain", "--finish");
-  assert.equal(code, 0, stderr);
-  await fixture.waitForEvent("drain_finished", undefined, 0);
-  const [standIn] = processesWithArgument(String(fixture.epochd.baseId), "0");
-  assert.ok(standIn !== undefined, "no stand-in was started");
-  const resumePredecessor = () => {
-    if (isAlive(predecessor)) Deno.kill(predecessor, "SIGCONT");
-  };
-  return { fixture, standIn, resumePredecessor };
+  // Only epoch 0 watches the file. It blocks in open(2) when that is replaced by a FIFO without a writer.
+  const held = await fixture.holdStreamAndHandOver(() => fixture.writeBootstrap({ change: undefined }));
+  Deno.renameSync(directory.at("fifo"), path);
+  await until("epoch 0 does not respond", async () => await fixture.fetchDrainingConnections(0) === undefined);
+  return { fixture, held };
 }
 
-async function runConcurrentlyForEachEnvoyVersion(run: (version: EnvoyVersion) => Promise<unknown>): Promise<void> {
-  await Promise.all(ENVOY_VERSIONS.map(run));
-}
-
-const bySignal = (["SIGKILL", "SIGTERM", "SIGSEGV"] as const).map((signal): Scenario => ({
-  name: `the successor keeps serving when its draining predecessor dies of ${signal}, on every Envoy version`,
+export const scenarios: readonly Scenario[] = [{
+  name: "draining epochs that die of SIGKILL, SIGTERM and SIGSEGV harm no other Envoy, on every Envoy version",
+  mayFail: ["broken_stream"],
   async run(context) {
-    await runConcurrentlyForEachEnvoyVersion(async (version) => {
-      const fixture = await startWithDrainingPredecessor(context, version);
-      await killPredecessorAndGetStandInPid(fixture, 0, signal);
-      assert.match(
-        (await fixture.fetchStatus()).note ?? "",
-        /^epoch 0 died while draining; a stand-in responds to epoch 1/,
-      );
-      await waitForStandInProcessExit(fixture, 0);
-      await fixture.assertHealthy(1);
-      assert.equal((await fixture.sighupAndWait()).to, 2);
-      assert.equal(fixture.countEvents("serving_epoch_died") + fixture.countEvents("epoch_hung"), 0);
-    });
-    return "epoch 1 outlived the ten seconds and terminated the stand-in; epoch 2 followed";
-  },
-}));
-
-/**
- * The scenario in which the epochd-stand-in executable is missing. It is skipped for a compiled epochd, because only
- * one that runs from source looks for that executable in TOOLS_DIR.
- */
-const withoutStandIn: readonly Scenario[] = Deno.env.get("EPOCHD_TEST_PROGRAM") !== undefined ? [] : [{
-  name: "without epochd-stand-in, killing the predecessor logs the missing path and ends in a restart in place",
-  mayFail: NO_EPOCH_SERVES,
-  async run(context) {
-    const restart = { parentShutdownTimeMs: 60_000, extraArguments: ["--on-crash", "restart"] };
-    const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
-      ...restart,
-      environment: { TOOLS_DIR: "/nowhere" },
-    });
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-    const last = await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs === undefined, since);
-    assert.match(String(last.problem), /^run \/nowhere\/.*epochd-stand-in.*: no such file/);
-    const { exitSignal } = await fixture.waitForEvent("serving_epoch_died", undefined, since);
-    assert.equal(exitSignal, "SIGABRT");
-    await fixture.assertHealthy(0);
-    return "epoch 1 aborted and was restarted as epoch 0";
-  },
-}];
-
-export const scenarios: readonly Scenario[] = [...bySignal, ...withoutStandIn, {
-  name: "each stand-in exits normally when six predecessors in a row are killed",
-  async run(context) {
-    await runConcurrentlyForEachEnvoyVersion(async (version) => {
-      const fixture = await startWithDrainingPredecessor(context, version, {
-        ...OUTLASTS_ABORT,
-        extraArguments: ["--min-gap", "0"],
-      });
-      for (let epoch = 0; epoch < 6; epoch++) {
-        await killPredecessorAndGetStandInPid(fixture, epoch);
-        const since = fixture.getLogPosition();
-        assert.equal((await fixture.sighupAndWait()).to, epoch + 2);
-        await waitForStandInProcessExit(fixture, epoch, since);
+    await Promise.all(ENVOY_VERSIONS.map(async (version) => {
+      const options = { envoyPath: envoyPath(version), traffic: NEW_CONNECTIONS, extraArguments: MANY_EPOCHS };
+      const fixture = await context.startServing(options);
+      const streams = await startDrainingEpochs(fixture, 4);
+      const onServing = fixture.traffic.hold();
+      await onServing.opened;
+      // Epoch 1 survives the death of its parent and its child. Without the relay, SIGTERM would be passed on to it.
+      for (const [epoch, signal] of [[2, "SIGTERM"], [3, "SIGKILL"], [0, "SIGSEGV"]] as const) {
+        await killEpoch(fixture, epoch, signal);
       }
-      await fixture.waitForMoreRequests();
-      assert.equal(fixture.countEvents("serving_epoch_died"), 0);
-    });
-    return "six predecessors killed; epoch 7 serves";
+      const endMs = performance.now() + OUTLASTS_ABORT_MS;
+      await until("Envoy would have aborted by now", () => performance.now() > endMs, { everyMs: 250 });
+      assert.equal((await serverInfo({ port: fixture.adminPort }, MAX_RECOVERY_MS)).epoch, 4);
+      assert.equal((await fixture.sighupAndWait()).to, 5);
+      assert.deepEqual(listExitedEpochs(fixture), [2, 3, 0]);
+      await Promise.all([streams[1]!, onServing].map(assertStreamCompletes));
+      await fixture.assertHealthy(5);
+    }));
+    return "the other draining epoch and the serving epoch kept their streams; the next handoff succeeded";
   },
 }, {
-  name: "a queued change is applied immediately when the draining predecessor is killed",
+  name: "a starting successor that is terminated, killed or paused harms no other Envoy",
   async run(context) {
-    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
+    const unresponsiveXds = context.use(startBlackHole(freePort()));
+    const fixture = await context.startServing({ extraArguments: [...MANY_EPOCHS, "--retry-limit", "0"] });
+    const streams = await startDrainingEpochs(fixture, 1);
+    for (const signal of ["SIGTERM", "SIGKILL", "SIGSTOP"] as const) {
+      const onServing = fixture.traffic.hold();
+      streams.push(onServing);
+      await onServing.opened;
+      const since = fixture.getLogPosition();
+      const xds = { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 0 } as const;
+      fixture.writeBootstrap({ generation: signal, xds });
+      const { epoch } = await fixture.waitForEvent("epoch_progress", undefined, since);
+      Deno.kill(fixture.getEpochPid(Number(epoch)), signal);
+      if (signal === "SIGSTOP") await fixture.patchSettings({ live_timeout: "2s" });
+      await fixture.waitForEvent("handoff_failed", undefined, since);
+      await fixture.patchSettings({ live_timeout: "60s" });
+      // The successor took the admin address, so an epoch with the last good bootstrap follows.
+      const { from } = await fixture.waitForEvent("handoff_live", undefined, since);
+      await until(`epoch ${from} is draining`, () => fixture.fetchDrainingConnections(Number(from)));
+    }
+    await Promise.all(streams.map(assertStreamCompletes));
+    await fixture.assertHealthy(4);
+    return "the streams on the serving epoch and on all draining epochs completed";
+  },
+}, {
+  name: "a hung draining epoch blocks neither the serving epoch nor a handoff, and is killed after its deadline",
+  mayFail: ["broken_stream"],
+  async run(context) {
+    const parentShutdownTimeMs = 8_000;
+    const { fixture } = await startWithHungDrainingEpoch(context, { parentShutdownTimeMs });
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff({ change: undefined }), 2);
+    const onServing = fixture.traffic.hold();
+    await onServing.opened;
+    assert.equal((await serverInfo({ port: fixture.adminPort }, MAX_RECOVERY_MS)).epoch, 2);
+    const cut = await fixture.waitForEvent("drain_cut", ({ epoch }) => epoch === 0, 0);
+    assert.deepEqual([cut.why, cut.connections], ["deadline", undefined]);
+    assert.ok(Number(cut.drainedMs) >= parentShutdownTimeMs, `terminated after ${cut.drainedMs} ms`);
+    assert.equal((await fixture.waitForEvent("epoch_exited", ({ epoch }) => epoch === 0, 0)).exitSignal, "SIGKILL");
+    await assertStreamCompletes(onServing);
+    await fixture.assertHealthy(2);
+    assert.equal(fixture.countEvents("epoch_hung"), 0);
+    return "epoch 2 followed; epoch 0 ignored SIGTERM and was killed";
+  },
+}, {
+  name: "a hung draining epoch does not block the restart of a crashed serving epoch",
+  mayFail: ["refused", "reset", "closed_early"],
+  async run(context) {
+    const { fixture, held } = await startWithHungDrainingEpoch(context);
+    const since = fixture.getLogPosition();
+    await killEpoch(fixture, 1, "SIGKILL");
+    const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
+    assert.ok(Number(refusedMs) < 2 * MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff({ change: undefined }), 2);
+    await assertStreamCompletes(held);
+    await killEpoch(fixture, 0, "SIGKILL");
+    await fixture.assertHealthy(2);
+    return `epoch 1 restarted; connections refused for ${Math.round(Number(refusedMs))} ms; the stream completed`;
+  },
+}, {
+  name: "a serving epoch killed while the only draining epoch is being terminated is restarted as epoch 0",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const { fixture } = await startWithHungDrainingEpoch(context, { extraArguments: ["--on-crash", "restart"] });
+    const since = fixture.getLogPosition();
+    const command = fixture.epochd.command("terminate", "0");
+    assert.equal((await fixture.waitForEvent("drain_cut", undefined, since)).why, "request");
+    await killEpoch(fixture, 1, "SIGKILL");
+    assert.equal((await command).code, 0);
+    await fixture.waitForEvent("epoch_live", undefined, since);
+    await fixture.assertHealthy(0);
+    assert.equal((await fixture.sighupAndWait()).to, 1);
+    return "restarted as epoch 0, because no stream was left to keep";
+  },
+}, {
+  name: "a change that waits at max_draining_epochs is applied immediately when a draining epoch is killed",
+  mayFail: ["broken_stream"],
+  async run(context) {
+    const extraArguments = ["--max-draining-epochs", "1"];
+    const fixture = await context.startServing({ drainTimeMs: 200_000, traffic: NEW_CONNECTIONS, extraArguments });
+    await fixture.holdStreamAndHandOver();
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
-    await fixture.waitForEvent("trigger_deferred", undefined, since);
-    await killPredecessorAndGetStandInPid(fixture, 0);
-    assert.equal((await fixture.waitForEvent("handoff_live", undefined, since)).to, 2);
-    await waitForStandInProcessExit(fixture, 0, since);
+    await fixture.waitForEvent("trigger_deferred", ({ reason }) => reason === "predecessor_drains", since);
+    await killEpoch(fixture, 0, "SIGKILL");
     await until("the changed bootstrap is served", () => fixture.traffic.snapshot().generations.includes("waiting"));
-    return "epoch 2 serves the change; the stand-in was terminated";
+    return "epoch 2 serves the change";
   },
 }, {
-  name: "the stand-in replies to a request that the killed predecessor left unanswered, on every Envoy version",
+  name: "stopping epochd after a draining epoch was killed exits with 0 and leaves no process behind",
+  mayFail: ["broken_stream"],
   async run(context) {
-    await runConcurrentlyForEachEnvoyVersion(async (version) => {
-      const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
-      const admin = { port: fixture.adminPort };
-      // epochd resumes a paused predecessor, so keep pausing it until a request is pending on its socket.
-      const hold = setInterval(() => Deno.kill(fixture.getEpochPid(0), "SIGSTOP"), 5);
-      try {
-        await until(
-          "the successor is blocked on its parent",
-          () => serverInfo(admin, 300).then(() => false, () => true),
-        );
-      } finally {
-        clearInterval(hold);
-      }
-      await killPredecessorAndGetStandInPid(fixture, 0);
-      await until(
-        "the successor's admin responds",
-        () => serverInfo(admin).then(({ epoch }) => epoch === 1, () => false),
-      );
-      await fixture.waitForMoreRequests();
-      assert.equal((await fixture.sighupAndWait()).to, 2);
-    });
-    return "the stand-in replied to the pending request; epoch 2 followed";
+    const fixture = await context.startServing({ traffic: NEW_CONNECTIONS });
+    await startDrainingEpochs(fixture, 2);
+    await killEpoch(fixture, 1, "SIGKILL");
+    await fixture.traffic.stop();
+    fixture.epochd.signal("SIGTERM");
+    assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
+    assert.deepEqual(fixture.epochd.log.events.filter(({ signal }) => signal === "SIGKILL"), []);
+    await assertNoProcessLeft(fixture);
+    return "exit 0; every Envoy exited on SIGTERM";
   },
 }, {
-  name: "a killed stand-in is restarted",
-  async run(context) {
-    const fixture = await startWithDrainingPredecessor(context, "1.39.3");
-    const first = await killPredecessorAndGetStandInPid(fixture, 0);
-    const since = fixture.getLogPosition();
-    Deno.kill(first, "SIGKILL");
-    await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
-    const { pid } = await fixture.waitForEvent("stand_in_began", undefined, since);
-    assert.notEqual(Number(pid), first);
-    await waitForStandInProcessExit(fixture, 0, since);
-    await fixture.assertHealthy(1);
-    return "stand-in restarted; epoch 1 kept serving";
-  },
-}, {
-  name: "epochd gives up on a stand-in that is killed repeatedly, then restarts the aborted Envoy in place",
+  name: "killing epochd after a draining epoch was killed leaves no process behind",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
-    const fixture = await startWithDrainingPredecessor(context, "1.40.0", {
-      parentShutdownTimeMs: 60_000,
-      extraArguments: ["--on-crash", "restart"],
-    });
-    let pid = await killPredecessorAndGetStandInPid(fixture, 0);
-    for (;;) {
-      const since = fixture.getLogPosition();
-      Deno.kill(pid, "SIGKILL");
-      const { waitMs } = await fixture.waitForEvent("stand_in_failed", undefined, since);
-      if (waitMs === undefined) break;
-      pid = Number((await fixture.waitForEvent("stand_in_began", undefined, since)).pid);
-    }
-    const { exitSignal } = await fixture.waitForEvent("serving_epoch_died", undefined, 0);
-    assert.equal(exitSignal, "SIGABRT");
-    await fixture.assertHealthy(0);
-    assert.equal((await fixture.sighupAndWait()).to, 1);
-    return "five attempts, then epoch 1 aborted and was restarted as epoch 0";
-  },
-}, {
-  name: "stopping epochd while a stand-in runs exits with 0 and leaves no process behind",
-  async run(context) {
-    await runConcurrentlyForEachEnvoyVersion(async (version) => {
-      const fixture = await startWithDrainingPredecessor(context, version, { parentShutdownTimeMs: 60_000 });
-      const pid = await killPredecessorAndGetStandInPid(fixture, 0);
-      await fixture.traffic.stop();
-      fixture.epochd.signal("SIGTERM");
-      assert.equal((await within("epochd's exit", fixture.epochd.exit)).code, 0);
-      const killed = fixture.epochd.log.events.filter(({ event, signal }) =>
-        event === "epoch_ending" && signal === "SIGKILL"
-      );
-      assert.deepEqual(killed, []);
-      await until(
-        "the stand-in and the hot restart sockets are gone",
-        () => !isAlive(pid) && listHotRestartSockets(fixture.epochd.baseId).length === 0,
-      );
-    });
-    return "exit 0; the serving epoch terminated the stand-in and exited on SIGTERM";
-  },
-}, {
-  name: "killing epochd while a stand-in runs leaves no process behind",
-  mayFail: NO_EPOCH_SERVES,
-  async run(context) {
-    const fixture = await startWithDrainingPredecessor(context, "1.38.3", { parentShutdownTimeMs: 60_000 });
-    const pid = await killPredecessorAndGetStandInPid(fixture, 0);
-    Deno.kill(fixture.epochd.pid, "SIGKILL");
-    await until("the stand-in has exited", () => !isAlive(pid));
-    // This is slow: before it exits, Envoy tries ten times to send Terminate to its missing parent.
-    await until("the hot restart sockets are gone", () => listHotRestartSockets(fixture.epochd.baseId).length === 0);
-    return "the stand-in exited with epochd, and Envoy after its retries";
-  },
-}, {
-  name: "a stand-in that is killed while it waits for the predecessor to exit is restarted",
-  async run(context) {
-    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
-    const since = fixture.getLogPosition();
-    Deno.kill(standIn, "SIGKILL");
-    await fixture.waitForEvent("stand_in_failed", ({ waitMs }) => waitMs !== undefined, since);
-    resumePredecessor();
-    await fixture.waitForEvent("stand_in_began", undefined, since);
-    await fixture.assertHealthy(1);
-    assert.equal((await fixture.sighupAndWait()).to, 2);
-    await waitForStandInProcessExit(fixture, 0, since);
-    assert.equal(fixture.countEvents("serving_epoch_died"), 0);
-    return "stand-in restarted; epoch 1 kept serving; epoch 2 followed";
-  },
-}, {
-  name: "a serving epoch killed while its predecessor is being terminated is restarted as epoch 0",
-  mayFail: NO_EPOCH_SERVES,
-  async run(context) {
-    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    await fixture.waitForEvent("serving_epoch_died", undefined, since);
-    resumePredecessor();
-    await fixture.assertHealthy(0);
-    await until("the stand-in has exited", () => !isAlive(standIn));
-    assert.equal((await fixture.sighupAndWait()).to, 1);
-    return "restarted as epoch 0, because the exiting predecessor cannot be a parent";
-  },
-}, {
-  name: "killing epochd while a predecessor is being terminated leaves no process behind",
-  mayFail: NO_EPOCH_SERVES,
-  async run(context) {
-    const { fixture, standIn, resumePredecessor } = await startWithTerminatingPredecessor(context);
-    Deno.kill(fixture.epochd.pid, "SIGKILL");
-    await until("the stand-in has exited", () => !isAlive(standIn));
-    resumePredecessor();
-    await until("the hot restart sockets are gone", () => listHotRestartSockets(fixture.epochd.baseId).length === 0);
-    return "both Envoys and the stand-in exited with epochd";
-  },
-}, {
-  name: "a handoff that starts just as the stand-in is killed waits for its replacement",
-  async run(context) {
-    const fixture = await startWithDrainingPredecessor(context, "1.40.0", { parentShutdownTimeMs: 60_000 });
-    const standIn = await killPredecessorAndGetStandInPid(fixture, 0);
-    const since = fixture.getLogPosition();
-    Deno.kill(standIn, "SIGKILL");
-    assert.equal((await fixture.sighupAndWait()).to, 2);
-    await waitForStandInProcessExit(fixture, 0, since);
-    await fixture.waitForMoreRequests();
-    assert.equal(fixture.countEvents("serving_epoch_died"), 0);
-    return "stand-in restarted; epoch 2 followed";
+    const fixture = await context.startServing({ traffic: NEW_CONNECTIONS });
+    await startDrainingEpochs(fixture, 2);
+    await killEpoch(fixture, 1, "SIGKILL");
+    fixture.epochd.signal("SIGKILL");
+    await assertNoProcessLeft(fixture);
+    return "the Envoys and their relays exited with epochd";
   },
 }];

@@ -36,21 +36,18 @@ function readSignalMask(pid: number, name: "SigIgn" | "SigBlk"): bigint {
   return BigInt(`0x${new RegExp(`^${name}:\\s*(\\w+)`, "m").exec(status)?.[1]}`);
 }
 
-/** Kills epochd before its Envoy can request the parent-death signal, then starts another epochd. */
-async function killEpochdAfterSpawnAndRestart(
-  context: ScenarioContext,
-  extraArguments: readonly string[] = [],
-): Promise<{ readonly orphaned: boolean }> {
+/**
+ * Kills epochd before its Envoy can request the parent-death signal, then starts another epochd. Returns that and the
+ * orphan's pid once the new Envoy is LIVE.
+ */
+async function killEpochdAfterSpawnAndRestart(context: ScenarioContext, extraArguments: readonly string[] = []) {
   const envoy = createBlockingEnvoy(context, envoyPath(), { holdsEpoch0: true });
   const fixture = context.startEpochd({ extraArguments, envoyPath: envoy.path });
   const spawned = await fixture.waitForEvent("epoch_spawned", undefined, 0);
   fixture.epochd.signal("SIGKILL");
   await fixture.epochd.exit;
   envoy.releaseAll();
-  const orphaned = await until("the Envoy is listening or has exited", () => {
-    if (!isAlive(Number(spawned.pid))) return { orphaned: false };
-    return isPortInUse(fixture.listenPort) && { orphaned: true };
-  });
+  await until("the orphan is listening", () => isPortInUse(fixture.listenPort));
   const { baseId } = fixture.epochd;
   const next = context.use(startEpochd({
     envoyPath: envoyPath(),
@@ -60,10 +57,7 @@ async function killEpochdAfterSpawnAndRestart(
     extraArguments,
   }));
   await next.waitForEvent("epoch_live");
-  assert.equal(isAlive(Number(spawned.pid)), false);
-  const ended = next.log.events.filter(({ event }) => event === "orphans_terminated");
-  if (orphaned.orphaned) assert.deepEqual(ended.map(({ pids }) => pids), [[String(spawned.pid)]]);
-  return orphaned;
+  return { next, orphan: Number(spawned.pid) };
 }
 
 function isPortInUse(port: number): boolean {
@@ -150,15 +144,18 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "an Envoy orphaned by killing epochd right after the spawn is terminated by the next epochd",
   async run(context) {
-    assert.equal((await killEpochdAfterSpawnAndRestart(context)).orphaned, true);
+    const { next, orphan } = await killEpochdAfterSpawnAndRestart(context);
+    assert.equal(isAlive(orphan), false);
+    assert.deepEqual((await next.waitForEvent("orphans_terminated")).pids, [String(orphan)]);
     return "the orphan was terminated";
   },
 }, {
-  name: "with --cross-pod, Envoy exits with its epochd even if epochd is killed right after the spawn",
+  name: "with --cross-pod, the next epochd takes over from an Envoy orphaned right after the spawn",
   async run(context) {
-    for (let round = 0; round < 5; round++) {
-      assert.equal((await killEpochdAfterSpawnAndRestart(context, ["--cross-pod"])).orphaned, false);
-    }
-    return "no orphan in 5 kills";
+    const { next, orphan } = await killEpochdAfterSpawnAndRestart(context, ["--cross-pod"]);
+    assert.equal((await next.waitForEvent("epoch_live")).epoch, 1);
+    await until("the orphan has exited", () => !isAlive(orphan));
+    await next.waitForEvent("ready_changed", ({ ready }) => ready === true);
+    return "epoch 1 succeeded the orphan, which exited";
   },
 }];

@@ -7,7 +7,9 @@
 import assert from "node:assert/strict";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { tempDir } from "../../../support/tempdir.ts";
+import type { HeldStream } from "../../../support/traffic/held_stream.ts";
 import { until } from "../../../support/until.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
@@ -20,41 +22,34 @@ function installEnvoy(version: EnvoyVersion, path: string): void {
   Deno.renameSync(`${path}.new`, path);
 }
 
-/** Starts Envoy 1.39.3 as epoch 0 and upgrades to 1.40.0 as epoch 1. With `drained`, waits for epoch 0 to exit. */
-async function startAndUpgradeEnvoy(
-  context: ScenarioContext,
-  extraArguments: readonly string[],
-  options: { drained: boolean },
-) {
+/** Starts Envoy 1.39.3 as epoch 0 and upgrades to 1.40.0 as epoch 1. Epoch 0 drains until `held` ends. */
+async function startAndUpgradeEnvoy(context: ScenarioContext) {
   const directory = context.use(tempDir());
   const path = directory.at("envoy");
   installEnvoy("1.39.3", path);
-  const fixture = await context.startServing({
-    envoyPath: path,
-    directory,
-    extraArguments: [...extraArguments, "--watch-binary"],
-    parentShutdownTimeMs: options.drained ? 2_000 : 8_000,
-  });
-  const since = fixture.getLogPosition();
-  installEnvoy("1.40.0", path);
-  const live = await fixture.waitForEvent("handoff_live", undefined, since);
-  if (options.drained) await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-  return { fixture, path };
+  const extraArguments = [...ROLLBACK, "--watch-binary"];
+  const fixture = await context.startServing({ envoyPath: path, directory, extraArguments });
+  const held = await fixture.holdStreamAndHandOver(() => installEnvoy("1.40.0", path));
+  return { fixture, path, held };
 }
 
-/** Applies a bootstrap named "bad" and kills its epoch after LIVE. Returns the log position just before the kill. */
-async function applyBootstrapThenKillNewEnvoy(
-  fixture: ScenarioFixture,
-  options: { drained: boolean },
-): Promise<number> {
-  const since = fixture.getLogPosition();
-  fixture.writeBootstrap({ generation: "bad" });
-  const live = await fixture.waitForEvent("handoff_live", undefined, since);
+/** Completes the stream on epoch 0 and waits until that epoch has exited. */
+async function finishDrain(fixture: ScenarioFixture, held: HeldStream): Promise<void> {
+  await assertStreamCompletes(held);
+  await fixture.waitForEvent("handoff_done", undefined, 0);
+}
+
+/**
+ * Applies a bootstrap named "bad" and kills its epoch after LIVE. Returns the log position just before the kill, and the
+ * stream on epoch 0. With `drained`, that stream has completed and epoch 0 has exited before the kill.
+ */
+async function applyBootstrapThenKillNewEnvoy(fixture: ScenarioFixture, options: { drained: boolean }) {
+  const held = await fixture.holdStreamAndHandOver(() => fixture.writeBootstrap({ generation: "bad" }));
   await until("the bad bootstrap is served", () => fixture.traffic.snapshot().generations.includes("bad"));
-  if (options.drained) await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, since);
-  const died = fixture.getLogPosition();
-  Deno.kill(fixture.getEpochPid(Number(live.to)), "SIGKILL");
-  return died;
+  if (options.drained) await finishDrain(fixture, held);
+  const since = fixture.getLogPosition();
+  Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+  return { since, held };
 }
 
 /** Returns the x-generation header, which identifies the serving bootstrap, from a request on a new connection. */
@@ -75,13 +70,11 @@ export const scenarios: readonly Scenario[] = [{
   name: "a bootstrap that crashes during the drain is rolled back and not applied again",
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const fixture = await context.startServing({ extraArguments: ROLLBACK, parentShutdownTimeMs: 8_000 });
-    const held = fixture.traffic.hold();
-    await held.opened;
-    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
+    const fixture = await context.startServing({ extraArguments: ROLLBACK });
+    const { since, held } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
     const gap = await waitForRollbackOutageMs(fixture, since);
     assert.equal(await fetchGenerationHeader(fixture), "first");
-    assert.equal((await held.finish()).kind, "complete");
+    await assertStreamCompletes(held);
     const { refused } = await fixture.assertHealthy(1);
     assert.equal(refused[0]?.refusal.name, "child_died");
     // Restore the file and write the bad bootstrap again: epochd must refuse it without starting Envoy.
@@ -99,7 +92,7 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
-    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
+    const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     const gap = await waitForRollbackOutageMs(fixture, since);
     assert.equal(await fetchGenerationHeader(fixture), "first");
     await fixture.assertHealthy(0);
@@ -112,8 +105,8 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const extraArguments = ["--rollback", "on-crash-within 1s", "--on-crash", "restart"];
     const fixture = await context.startServing({ extraArguments });
-    // The drain outlasts the 1 s rollback window.
-    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
+    // Epoch 0 exits when it has been empty for a second, so its drain outlasts the rollback window.
+    const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "restart");
     await fixture.waitForEvent("service_gap", undefined, since);
     assert.equal(await fetchGenerationHeader(fixture), "bad");
@@ -124,8 +117,8 @@ export const scenarios: readonly Scenario[] = [{
   name: "with rollback off, a bootstrap that crashes early is restarted unchanged",
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const fixture = await context.startServing({ parentShutdownTimeMs: 8_000 });
-    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
+    const fixture = await context.startServing();
+    const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "revival");
     await fixture.waitForEvent("service_gap", undefined, since);
     assert.equal(await fetchGenerationHeader(fixture), "bad");
@@ -136,7 +129,7 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
-    const since = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
+    const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     await waitForRollbackOutageMs(fixture, since);
     Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     assert.equal(
@@ -150,12 +143,13 @@ export const scenarios: readonly Scenario[] = [{
   name: "a binary that crashes during the drain is rolled back",
   mayFail: FAILURES_DURING_GAP,
   async run(context) {
-    const { fixture } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: false });
+    const { fixture, held } = await startAndUpgradeEnvoy(context);
     const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     const gap = await waitForRollbackOutageMs(fixture, since);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
+    await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
     return `epoch 1 runs 1.39.3; connections refused for ${gap} ms`;
   },
@@ -163,7 +157,8 @@ export const scenarios: readonly Scenario[] = [{
   name: "a binary that crashes after the drain is rolled back even though the old file was replaced",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
-    const { fixture, path } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: true });
+    const { fixture, path, held: stream } = await startAndUpgradeEnvoy(context);
+    await finishDrain(fixture, stream);
     const since = fixture.getLogPosition();
     Deno.kill(fixture.getEpochPid(1), "SIGKILL");
     const gap = await waitForRollbackOutageMs(fixture, since);
@@ -182,7 +177,8 @@ export const scenarios: readonly Scenario[] = [{
 }, {
   name: "after several upgrades, epochd holds open only the current and the last good binary",
   async run(context) {
-    const { fixture, path } = await startAndUpgradeEnvoy(context, ROLLBACK, { drained: true });
+    const { fixture, path, held: stream } = await startAndUpgradeEnvoy(context);
+    await finishDrain(fixture, stream);
     for (const version of ["1.38.3", "1.39.3", "1.40.0"] as const) {
       const since = fixture.getLogPosition();
       installEnvoy(version, path);

@@ -62,7 +62,8 @@ export class ScenarioContext implements AsyncDisposable {
     const epochd = this.use(startEpochd({
       envoyPath: envoyPath(),
       drainTimeMs: 1_000,
-      parentShutdownTimeMs: 2_000,
+      // An epoch exits as soon as it is empty, so only a held stream makes it drain for this long.
+      parentShutdownTimeMs: 300_000,
       ...rest,
       directory,
       bootstrapPath: fixture.bootstrapPath,

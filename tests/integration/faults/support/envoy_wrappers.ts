@@ -38,7 +38,7 @@ export interface BlockingEnvoy {
  * injected too late. Epoch 0 starts immediately unless `holdsEpoch0` is set.
  */
 export function createBlockingEnvoy(
-  context: ScenarioContext,
+  context: Pick<ScenarioContext, "use">,
   envoyPath: string,
   { holdsEpoch0 = false } = {},
 ): BlockingEnvoy {

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { readSharedMemoryFlags } from "../../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText, writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import type { Epochd } from "../../../support/epochd.ts";
+import type { HeldStream } from "../../../support/traffic/held_stream.ts";
 import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import type { LogEvent, WaitOptions } from "../../../support/log_lines.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
@@ -28,6 +29,7 @@ export interface ServiceStatus {
   readonly ready: boolean;
   readonly note?: string;
   readonly epochs: readonly EpochStatus[];
+  readonly draining: readonly { readonly epoch: number; readonly connections?: number }[];
   readonly refused: readonly { readonly refusal: { readonly name: string; readonly detail: string } }[];
 }
 
@@ -83,6 +85,28 @@ export class ScenarioFixture {
     const since = this.getLogPosition();
     this.epochd.signal("SIGHUP");
     return await this.waitForEvent(eventName, undefined, since);
+  }
+
+  /**
+   * Opens a stream on the serving epoch and then replaces that epoch, which drains until the stream ends. Without a
+   * stream it would exit about a second after LIVE.
+   *
+   * @param trigger Starts the handoff. By default it sends SIGHUP.
+   */
+  async holdStreamAndHandOver(trigger = () => this.epochd.signal("SIGHUP")): Promise<HeldStream> {
+    const held = this.traffic.hold();
+    await held.opened;
+    const since = this.getLogPosition();
+    trigger();
+    const { from } = await this.waitForEvent("handoff_live", undefined, since);
+    // By then it has also closed its listeners, so the next stream reaches its successor.
+    await until(`epoch ${from} reports the stream`, () => this.fetchDrainingConnections(Number(from)));
+    return held;
+  }
+
+  /** Returns the connections of a draining epoch, or undefined if it has exited or does not respond. */
+  async fetchDrainingConnections(epoch: number): Promise<number | undefined> {
+    return (await this.fetchStatus()).draining.find((one) => one.epoch === epoch)?.connections;
   }
 
   /**

@@ -19,8 +19,7 @@ export async function startGoSupervisor(
 ): Promise<GoSupervisor> {
   const { stateDir, adminPort, epoch = 0 } = options;
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
-  const more = epoch > 0 ? { extraArguments: ["--skip-hot-restart-on-no-parent"] } : {};
-  const envoy = spawnEnvoy({ ...options, ...more });
+  const envoy = spawnEnvoy(options);
   await envoy.untilLive({ port: adminPort });
   const [missedFile, stopFile] = [`${stateDir}/.missed-${epoch}`, `${stateDir}/.stop-${epoch}`];
   Deno.writeTextFileSync(missedFile, "");

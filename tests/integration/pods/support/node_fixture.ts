@@ -8,6 +8,7 @@ import { freeBaseId } from "../../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import { freePorts } from "../../../support/ports.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
+import { type HeldStream, holdStream } from "../../../support/traffic/held_stream.ts";
 import { startTraffic, type Traffic, type TrafficOptions } from "../../../support/traffic/traffic.ts";
 import { startUpstream } from "../../../support/traffic/upstream.ts";
 import { cleanUpPods, Pod, type PodOptions } from "./pod.ts";
@@ -25,6 +26,8 @@ export interface NodeFixture extends AsyncDisposable {
   writeBootstrap(name: string, changes?: Partial<BootstrapOptions>): string;
   startPod(name: string, options?: StartPodOptions): Pod;
   startTraffic(options?: Partial<TrafficOptions>): Traffic;
+  /** Opens a stream, which keeps the serving epoch running once that drains. */
+  openStream(): Promise<HeldStream>;
 }
 
 export function createNodeFixture(base: Partial<BootstrapOptions> = {}, baseId = freeBaseId()): NodeFixture {
@@ -35,6 +38,7 @@ export function createNodeFixture(base: Partial<BootstrapOptions> = {}, baseId =
   const common: BootstrapOptions = { listenPort, adminPort, upstreamPort, ...base };
   const pods: Pod[] = [];
   const traffics: Traffic[] = [];
+  const streams: HeldStream[] = [];
   const bootstrap = (name: string, changes: Partial<BootstrapOptions> = {}) =>
     writeBootstrap(directory.at(`${name}.yaml`), { ...common, generation: name, ...changes });
   return {
@@ -56,7 +60,14 @@ export function createNodeFixture(base: Partial<BootstrapOptions> = {}, baseId =
       traffics.push(traffic);
       return traffic;
     },
+    async openStream() {
+      const stream = holdStream({ target: { port: listenPort }, everyMs: 200 });
+      streams.push(stream);
+      await stream.opened;
+      return stream;
+    },
     async [Symbol.asyncDispose]() {
+      for (const stream of streams) stream.abandon();
       for (const traffic of traffics) await traffic.stop();
       await cleanUpPods(pods, baseId);
       await upstream[Symbol.asyncDispose]();

@@ -5,6 +5,9 @@
  * @module
  */
 
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import type { DrainingStatus } from "../../../../lib/core/status/status.ts";
 import { listHotRestartSockets, removeSharedMemory } from "../../../support/envoy/base_ids.ts";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
 import { type CommandResult, epochdCommand, type Program, runEpochd } from "../../../support/epochd.ts";
@@ -28,6 +31,7 @@ export interface PodOptions {
   readonly envoyPath?: string;
   readonly concurrency?: number;
   readonly drainTime?: string;
+  /** Default: epochd's, so that a stream keeps a draining epoch running for the whole test. */
   readonly parentShutdownTime?: string;
   readonly gracePeriod?: string;
   /** Default: 3s. Raise it in tests that require constant readiness, because a CPU-starved Envoy counts as hung. */
@@ -43,7 +47,7 @@ export interface PodOptions {
   readonly wrapper?: readonly string[];
 }
 
-type PodStatus = Record<string, unknown> & { phase: string; ready: boolean };
+type PodStatus = Record<string, unknown> & { phase: string; ready: boolean; draining: readonly DrainingStatus[] };
 
 const ISOLATION = ["unshare", "--pid", "--fork", "--kill-child=SIGKILL", "--mount-proc", "--mount"];
 
@@ -102,6 +106,15 @@ export class Pod extends LoggedProcess {
     return this.waitForEvent("ready_changed", ({ ready }) => ready === true, undefined, since);
   }
 
+  /** Waits until the status lists exactly these draining epochs, newest first, each with one connection. */
+  async waitForDrainingStreams(epochs: readonly number[]): Promise<void> {
+    await until(`${this.options.name} reports one connection on each of the epochs ${epochs}`, async () => {
+      const { draining } = await this.status();
+      assert.deepEqual(draining.map(({ epoch, connections }) => [epoch, connections]), epochs.map((one) => [one, 1]));
+      return true;
+    }, { everyMs: 250 });
+  }
+
   async status(): Promise<PodStatus> {
     const { code, stdout, stderr } = await this.command("status", "--json");
     if (code !== 0) throw new Error(`status of ${this.options.name}: ${stderr}`);
@@ -149,7 +162,6 @@ function buildRunArguments(options: PodOptions, apiSocket: string, marker: strin
     ["--base-id", String(options.baseId)],
     ["--concurrency", String(options.concurrency ?? 1)],
     ["--drain-time", options.drainTime ?? "1s"],
-    ["--parent-shutdown-time", options.parentShutdownTime ?? "2s"],
     ["--grace-period", options.gracePeriod ?? "0s"],
     ["--state-dir", options.stateDir],
     ["--api-socket", apiSocket],
@@ -159,6 +171,7 @@ function buildRunArguments(options: PodOptions, apiSocket: string, marker: strin
     ["--watchdog", options.watchdog ?? "3s"],
     ["--cross-pod"],
   ];
+  if (options.parentShutdownTime !== undefined) own.push(["--parent-shutdown-time", options.parentShutdownTime]);
   const isOverridden = (flag: string) => flags.includes(flag) || flags.includes(flag.replace(/^--/, "--no-"));
   return [
     "run",
@@ -176,4 +189,5 @@ export async function cleanUpPods(pods: readonly Pod[], baseId: number): Promise
     return findLeftovers().length === 0 && listHotRestartSockets(baseId).length === 0;
   });
   removeSharedMemory(baseId);
+  rmSync(`/dev/shm/epochd_sockets_${baseId}`, { recursive: true, force: true });
 }

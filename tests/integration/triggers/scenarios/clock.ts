@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { compileC, zig } from "../../../../tools/native/probe.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import { probeMarker } from "../support/program.ts";
 
@@ -45,6 +46,8 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
     writeOffset();
     const environment = { CLOCK_OFFSET_FILE: offsetFile, LD_PRELOAD: await compileFakeClockLibrary(directory) };
     const fixture = await context.startServing({ directory, environment, extraArguments: ["--debounce", "1s"] });
+    const held = fixture.traffic.hold();
+    await held.opened;
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "second" });
     const changed = await fixture.waitForEvent("content_changed", undefined, since);
@@ -56,13 +59,17 @@ export const scenarios: readonly Scenario[] = [DAY_MS, -DAY_MS].map((jumpMs): Sc
     jump();
     await fixture.waitForEvent("handoff_live", undefined, since);
     jump();
+    // The deadline must not have moved: the stream survives several polls, and the epoch exits once it is empty.
+    const { received } = held;
+    await until("the stream has continued for a second", () => held.received >= received + 20);
+    await assertStreamCompletes(held);
     const done = await fixture.waitForEvent("handoff_done", undefined, since);
     const drainedMs = Number(done.drainedMs);
-    assert.ok(drainedMs > 1_500 && drainedMs < 60_000, `the 2 s drain took ${drainedMs} ms`);
+    assert.ok(drainedMs > 1_000 && drainedMs < 60_000, `the drain took ${drainedMs} ms`);
     // Log timestamps use the wall clock, so they prove that the clock did jump.
     const shownMs = Date.parse(String(done.time)) - done.receivedAtMs;
     assert.ok(Math.abs(shownMs - 3 * jumpMs) < 60_000, `the log's clock is off by ${shownMs} ms`);
-    for (const wrong of ["epoch_hung", "handoff_failed", "predecessor_overdue", "marker_failed", "bug"]) {
+    for (const wrong of ["epoch_hung", "handoff_failed", "drain_cut", "marker_failed", "bug"]) {
       assert.equal(fixture.countEvents(wrong), 0, wrong);
     }
     const { epochs, ready } = await fixture.fetchStatus();

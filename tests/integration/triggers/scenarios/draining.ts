@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { findEnvoyLogLines } from "../../fixture.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
 import { adminRequest } from "../../../support/envoy/admin.ts";
 import { fetchOnce, HttpConnection } from "../../../support/traffic/http_client.ts";
 import { msBetween } from "../../../support/log_lines.ts";
@@ -17,11 +17,12 @@ import type { ScenarioContext } from "../../faults/support/context.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 
 const LONG_DRAIN = { drainTimeMs: 60_000, parentShutdownTimeMs: 90_000 };
+const STREAMS_ONLY = { newConnectionClients: 0, keepAliveClients: 0 };
 
 /** Replaces the background traffic with a generator that opens only the streams that the scenario requests. */
 async function switchTrafficToLongLivedStreams(context: ScenarioContext, fixture: ScenarioFixture) {
   await fixture.traffic.stop();
-  return context.startTraffic(fixture.listenPort, { newConnectionClients: 0, keepAliveClients: 0 });
+  return context.startTraffic(fixture.listenPort, STREAMS_ONLY);
 }
 
 async function assertExitsWithZero(fixture: ScenarioFixture): Promise<void> {
@@ -37,15 +38,6 @@ function listSignalsAndExits(fixture: ScenarioFixture, since: number): string[] 
   return fixture.epochd.log.events.slice(since)
     .filter(({ event }) => event === "epoch_ending" || event === "epoch_exited")
     .map(({ event, role, epoch }) => `${event === "epoch_ending" ? "ending" : "ended"} ${role} ${epoch}`);
-}
-
-/**
- * Returns true if Envoy logged SIGTERM or SIGINT before its successor's Terminate request, on which it signals itself.
- */
-function wasTerminatedByExternalSignal(fixture: ScenarioFixture, epoch: number): boolean {
-  const log = findEnvoyLogLines(fixture.epochd, epoch).join("\n");
-  const beforeTheRequest = log.split("shutting down due to child request")[0] ?? "";
-  return /caught (ENVOY_)?SIG(TERM|INT)/.test(beforeTheRequest);
 }
 
 export const scenarios: readonly Scenario[] = [
@@ -137,48 +129,37 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "on two SIGTERMs during a handoff drain, epochd signals the serving epoch before the predecessor",
+    name: "a second SIGTERM also terminates a draining epoch, and logs the connection that it cuts",
     mayFail: ["broken_stream"],
     async run(context) {
-      const fixture = await context.startServing(LONG_DRAIN);
-      const streams = await switchTrafficToLongLivedStreams(context, fixture);
-      const stream = streams.hold({ chunks: 10_000, everyMs: 50 });
-      await stream.opened;
-      await fixture.sighupAndWait();
-      const since = fixture.getLogPosition();
+      const fixture = await context.startServing({ ...LONG_DRAIN, traffic: STREAMS_ONLY });
+      const stream = await fixture.holdStreamAndHandOver();
       fixture.epochd.signal("SIGTERM");
-      await fixture.waitForEvent("drain_began", undefined, since);
-      assert.equal(stream.received > 0 && !wasTerminatedByExternalSignal(fixture, 0), true);
+      await fixture.waitForEvent("drain_began", undefined, 0);
       fixture.epochd.signal("SIGTERM");
       await assertExitsWithZero(fixture);
-      // A terminating Envoy first tells its parent to exit, so the two can be reaped in either order.
-      const order = listSignalsAndExits(fixture, since);
-      const findPosition = (entry: string) => order.includes(entry) ? order.indexOf(entry) : Infinity;
-      assert.equal(order[0], "ending newest 1", order.join(", "));
-      assert.ok(findPosition("ending predecessor 0") > findPosition("ended newest 1"), order.join(", "));
-      assert.equal(wasTerminatedByExternalSignal(fixture, 0), false);
-      return "the serving epoch was signalled and terminated its predecessor";
+      const { epoch, why, connections, drainedMs } = await fixture.waitForEvent("drain_cut", undefined, 0);
+      assert.deepEqual([epoch, why, connections], [0, "stop", 1]);
+      assert.ok(Number(drainedMs) < LONG_DRAIN.drainTimeMs, `drained for ${drainedMs} ms`);
+      assert.equal((await stream.outcome).kind, "broken");
+      return "exited immediately and logged the cut";
     },
   },
   {
     name: "one SIGTERM during a handoff drain lets the predecessor's stream finish",
     async run(context) {
-      const fixture = await context.startServing({ drainTimeMs: 4_000, parentShutdownTimeMs: 5_000 });
-      const streams = await switchTrafficToLongLivedStreams(context, fixture);
-      const stream = streams.hold();
-      await stream.opened;
-      await fixture.sighupAndWait();
+      const fixture = await context.startServing({ ...LONG_DRAIN, traffic: STREAMS_ONLY });
+      const stream = await fixture.holdStreamAndHandOver();
       const since = fixture.getLogPosition();
       fixture.epochd.signal("SIGTERM");
-      assert.equal((await stream.finish()).kind, "complete");
+      await fixture.waitForEvent("drain_began", undefined, since);
+      const { received } = stream;
+      await until("the stream continues during the drain", () => stream.received >= received + 40);
+      await assertStreamCompletes(stream);
       await assertExitsWithZero(fixture);
-      assert.deepEqual(listSignalsAndExits(fixture, since), [
-        "ended predecessor 0",
-        "ending newest 1",
-        "ended newest 1",
-      ]);
-      assert.equal(wasTerminatedByExternalSignal(fixture, 0), false);
-      return "the predecessor exited without a signal from epochd";
+      assert.equal((await fixture.waitForEvent("drain_ended", undefined, since)).why, "quiet");
+      assert.equal(fixture.countEvents("drain_cut"), 0);
+      return "exited early; the stream completed";
     },
   },
   {

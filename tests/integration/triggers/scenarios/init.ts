@@ -50,7 +50,7 @@ const asInit: readonly Scenario[] = [
       Deno.kill(init, "SIGHUP");
       await fixture.waitForEvent("handoff_done", (event) => event.to === 3, 0);
       await assertNoZombies(fixture, init);
-      assert.equal(childrenOf(init).length, 1);
+      await until("only one Envoy and its relay are left", () => childrenOf(init).length === 2);
       await assertExitsOnSigterm(fixture, init);
       return "4 epochs, no zombie, exit 0";
     },
@@ -61,7 +61,7 @@ const asInit: readonly Scenario[] = [
     async run(context) {
       const { fixture, init } = await startAsPid1(context, ["--on-crash", "restart"]);
       const since = fixture.getLogPosition();
-      for (const { pid } of childrenOf(init)) Deno.kill(pid, "SIGKILL");
+      for (const { pid, name } of childrenOf(init)) if (name.startsWith("envoy")) Deno.kill(pid, "SIGKILL");
       await fixture.waitForEvent("epoch_live", undefined, since);
       await assertNoZombies(fixture, init);
       await fixture.waitForMoreRequests();
@@ -78,7 +78,7 @@ const asInit: readonly Scenario[] = [
       await until("the orphan has become a zombie", () => zombiesOf(init).some(({ name }) => name === "sleep"));
       assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
       assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-      assert.equal(zombiesOf(init).every(({ name }) => name === "sleep"), true, "Envoys must still be reaped");
+      await until("Envoys and relays are reaped", () => zombiesOf(init).every(({ name }) => name === "sleep"));
       await assertExitsOnSigterm(fixture, init);
       return "one zombie remains; handoffs still work";
     },

@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { freeBaseId, readSharedMemoryFlags } from "../../../support/envoy/base_ids.ts";
 import { bootstrapText } from "../../../support/envoy/bootstrap.ts";
 import { envoyPath, spawnEnvoy } from "../../../support/envoy/envoys.ts";
+import { msBetween } from "../../../support/log_lines.ts";
 import { freePort } from "../../../support/ports.ts";
 import { isAlive, processesWithArgument } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -20,7 +21,7 @@ import { startBlockedHandoff, startServingWithXds } from "../support/control_pla
 import { createHangingValidator } from "../../faults/support/envoy_wrappers.ts";
 
 /**
- * Time limit for epochd's exit: 10 s of drain, 5 s until SIGKILL, 2 s for a predecessor, plus slack. It is shorter than
+ * Time limit for epochd's exit: 10 s of drain, 5 s until SIGKILL, plus slack. It is shorter than
  * the 30 s wait for a control plane.
  */
 const EXIT_TIMEOUT_MS = 25_000;
@@ -136,14 +137,21 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "SIGTERM while the predecessor drains exits with 0 without signalling the predecessor",
+    name: "SIGTERM while two epochs drain cuts their streams at the drain time and exits with 0",
+    mayFail: ["broken_stream"],
     async run(context) {
-      const fixture = await context.startServing();
-      await fixture.sighupAndWait();
-      await assertCleanShutdownUnderTraffic(fixture);
-      const ending = fixture.epochd.log.events.filter(({ event }) => event === "epoch_ending");
-      assert.deepEqual(ending.map(({ epoch, role }) => [epoch, role]), [[1, "newest"]]);
-      return "exit 0; the predecessor was never signalled";
+      const drainTimeMs = 2_000;
+      const traffic = { newConnectionClients: 0, keepAliveClients: 0 };
+      const fixture = await context.startServing({ drainTimeMs, traffic });
+      for (let epoch = 0; epoch < 2; epoch++) await fixture.holdStreamAndHandOver();
+      await sendSigtermAndAssertCleanExit(fixture);
+      const requested = await fixture.waitForEvent("stop_requested", undefined, 0);
+      for (const epoch of [0, 1]) {
+        const cut = await fixture.waitForEvent("drain_cut", (event) => event.epoch === epoch, 0);
+        assert.equal(cut.why, "stop");
+        assert.ok(msBetween(requested, cut) > drainTimeMs - 500, `epoch ${epoch} was cut before the drain time`);
+      }
+      return "exit 0; both cuts were logged";
     },
   },
   {

@@ -85,15 +85,15 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "after epochd is killed during a drain, both Envoys exit and the next epochd starts at epoch 0",
+    name: "after epochd is killed during a drain, all Envoys exit and the next epochd starts at epoch 0",
+    mayFail: ["broken_stream"],
     async run(context) {
-      const fixture = await context.startServing({ drainTimeMs: 30_000, parentShutdownTimeMs: 60_000 });
-      await fixture.sighupAndWait();
-      await fixture.traffic.stop();
-      const envoys = [fixture.getEpochPid(0), fixture.getEpochPid(1)];
+      const fixture = await context.startServing({ traffic: { newConnectionClients: 0, keepAliveClients: 0 } });
+      for (let epoch = 0; epoch < 2; epoch++) await fixture.holdStreamAndHandOver();
+      const envoys = [0, 1, 2].map((epoch) => fixture.getEpochPid(epoch));
       await killEpochd(fixture);
       const next = await context.startServing({ baseId: fixture.epochd.baseId });
-      assert.deepEqual(envoys.map(isAlive), [false, false]);
+      assert.deepEqual(envoys.filter(isAlive), []);
       await next.assertHealthy(0);
       return "served as epoch 0";
     },

@@ -12,10 +12,8 @@ function makeProcNetUnixLine(name: string, inode = 12956): string {
 
 const padAbstractName = (name: string) => `@${name}`.padEnd(108, "@");
 
-function describeSockets(text: string, baseId: number): string[] {
-  return parseHotRestartSockets(text, baseId).map(({ role, udp, socketIndex }) =>
-    `${role}${udp ? " udp" : ""} ${socketIndex}`
-  );
+function listSuffixes(text: string, baseId: number): string[] {
+  return parseHotRestartSockets(text, baseId).map(({ suffix }) => suffix);
 }
 
 Deno.test("an epoch's four hot restart sockets are parsed from /proc/net/unix despite name padding", () => {
@@ -28,7 +26,7 @@ Deno.test("an epoch's four hot restart sockets are parsed from /proc/net/unix de
     makeProcNetUnixLine("/run/other.sock"),
     "",
   ].join("\n");
-  deepStrictEqual(describeSockets(text, 771), ["child 1", "parent udp 1", "child udp 1", "parent 1"]);
+  deepStrictEqual(listSuffixes(text, 771), ["7711", "7711", "7711", "7711"]);
   deepStrictEqual(parseHotRestartSockets(text, 771).map(({ inode }) => inode), [1, 2, 3, 4]);
 });
 
@@ -36,40 +34,37 @@ Deno.test("hot restart sockets of another base id are ignored", () => {
   const text = ["77100", "771", "17710", "7713", "7719", "7720", "7709"].map((id) =>
     makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${id}`))
   ).join("\n");
-  deepStrictEqual(describeSockets(text, 771), []);
-  deepStrictEqual(describeSockets(text, 7710), ["parent 0"]);
+  deepStrictEqual(listSuffixes(text, 771), []);
+  deepStrictEqual(listSuffixes(text, 7710), ["77100"]);
 });
 
 Deno.test("base id 0 uses the socket numbers 0 to 2", () => {
   const text = ["0", "2", "3", "10"].map((id) =>
     makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${id}`))
   ).join("\n");
-  deepStrictEqual(describeSockets(text, 0), ["parent 0", "parent 2"]);
-  deepStrictEqual(describeSockets(text, 1), ["parent 0"]);
+  deepStrictEqual(listSuffixes(text, 0), ["0", "2"]);
+  deepStrictEqual(listSuffixes(text, 1), ["10"]);
 });
 
 Deno.test("socket numbers from 2^31 up are sign-extended to 64 bits in hot restart socket names", () => {
-  const makeParentSocketLines = (...numbers: string[]) =>
-    numbers.map((number) => makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${number}`))).join("\n");
   // These are the names that Envoy 1.40.0 uses for --base-id 262729538, followed by the boundary cases.
-  deepStrictEqual(describeSockets(makeParentSocketLines("18446744072041879700", "18446744072041879701"), 262_729_538), [
-    "parent 0",
-    "parent 1",
-  ]);
-  deepStrictEqual(describeSockets(makeParentSocketLines("2147483640", "2147483642"), 214_748_364), [
-    "parent 0",
-    "parent 2",
-  ]);
-  deepStrictEqual(describeSockets(makeParentSocketLines("18446744071562067970"), 214_748_365), ["parent 0"]);
-  deepStrictEqual(describeSockets(makeParentSocketLines("18446744073709551600", "18446744073709551602"), 429_496_728), [
-    "parent 0",
-    "parent 2",
-  ]);
+  const cases = [
+    [262_729_538, ["18446744072041879700", "18446744072041879701"]],
+    [214_748_364, ["2147483640", "2147483642"]],
+    [214_748_365, ["18446744071562067970"]],
+    [429_496_728, ["18446744073709551600", "18446744073709551602"]],
+  ] as const;
+  for (const [baseId, suffixes] of cases) {
+    const lines = suffixes.map((suffix) =>
+      makeProcNetUnixLine(padAbstractName(`envoy_domain_socket_parent_${suffix}`))
+    );
+    deepStrictEqual(listSuffixes(lines.join("\n"), baseId), suffixes);
+  }
 });
 
 Deno.test("a socket number from 2^31 up does not match without sign extension", () => {
   deepStrictEqual(
-    describeSockets(makeProcNetUnixLine(padAbstractName("envoy_domain_socket_parent_2627295380")), 262_729_538),
+    listSuffixes(makeProcNetUnixLine(padAbstractName("envoy_domain_socket_parent_2627295380")), 262_729_538),
     [],
   );
 });
@@ -80,8 +75,8 @@ Deno.test("socket names that only resemble hot restart sockets are ignored", () 
     "@my_envoy_domain_socket_parent_70",
     "envoy_domain_socket_parent_70",
   ];
-  deepStrictEqual(describeSockets(others.map((name) => makeProcNetUnixLine(name)).join("\n"), 7), []);
-  deepStrictEqual(describeSockets(makeProcNetUnixLine("@envoy_domain_socket_parent_70"), 7), ["parent 0"]);
+  deepStrictEqual(listSuffixes(others.map((name) => makeProcNetUnixLine(name)).join("\n"), 7), []);
+  deepStrictEqual(listSuffixes(makeProcNetUnixLine("@envoy_domain_socket_parent_70"), 7), ["70"]);
 });
 
 Deno.test("the process that holds a socket is found by the socket's inode", async () => {

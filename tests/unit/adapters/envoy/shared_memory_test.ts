@@ -1,5 +1,8 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { SharedMemory } from "../../../../lib/adapters/envoy/shared_memory.ts";
+import { EpochDirectories, getSocketName, type SocketRole } from "../../../../lib/adapters/relay/epoch_directories.ts";
+import { SOCK_DGRAM } from "../../../../lib/adapters/system/libc.ts";
+import { UnixSocket } from "../../../support/system/unix_socket.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 const BASE_ID = 7;
@@ -13,7 +16,22 @@ interface SegmentFixture {
 async function withFakeSharedMemory(act: (fake: SegmentFixture) => Promise<void>): Promise<void> {
   await using dir = tempDir();
   dir.write("proc/net/unix", "");
-  await act({ dir, segment: new SharedMemory(BASE_ID, { shmDir: dir.path, procDir: dir.at("proc"), exitWaitMs: 0 }) });
+  await act({
+    dir,
+    segment: new SharedMemory(BASE_ID, {
+      shmDir: dir.path,
+      procDir: dir.at("proc"),
+      stateDir: dir.path,
+      exitWaitMs: 0,
+    }),
+  });
+}
+
+/** Binds a hot restart socket in a new socket directory, and lists it in the fake /proc. */
+function bindEpochSocket(dir: TempDir, epoch: number, role: SocketRole): UnixSocket {
+  const name = getSocketName(new EpochDirectories(dir.path, BASE_ID).create(epoch).socketPath, role, BASE_ID, epoch);
+  dir.write("proc/net/unix", `0: 00000002 00000000 00000000 0002 01 4242 ${name}`);
+  return UnixSocket.bind(name, SOCK_DGRAM);
 }
 
 function writeSharedMemorySegment(
@@ -105,32 +123,25 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
 
 Deno.test("an epoch counts as alive only if its process is running and its parent socket exists", () =>
   withFakeSharedMemory(async (fake) => {
-    const readVitals = async (state: string, sockets: string[]) => {
+    const readVitals = async (state: string, epoch = 4, role: SocketRole = "parent") => {
       fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
-      fake.dir.write("proc/net/unix", sockets.map(makeProcNetUnixLine).join("\n"));
+      using _socket = bindEpochSocket(fake.dir, epoch, role);
       return await fake.segment.checkProcessHealth(42, 4);
     };
-    const own = ["envoy_domain_socket_parent_71"];
-    deepStrictEqual(await readVitals("S", own), {
+    deepStrictEqual(await readVitals("S"), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
       listens: undefined,
     });
-    deepStrictEqual(await readVitals("D", own), {
+    deepStrictEqual(await readVitals("D"), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
       listens: undefined,
     });
-    deepStrictEqual(await readVitals("T", own), { alive: false, detail: "process 42 is stopped" });
-    deepStrictEqual(await readVitals("Z", own), { alive: false, detail: "process 42 is a zombie" });
-    for (
-      const other of [
-        "envoy_domain_socket_parent_70",
-        "envoy_domain_socket_child_71",
-        "envoy_domain_socket_udp_parent_71",
-      ]
-    ) {
-      deepStrictEqual(await readVitals("S", [other]), {
+    deepStrictEqual(await readVitals("T"), { alive: false, detail: "process 42 is stopped" });
+    deepStrictEqual(await readVitals("Z"), { alive: false, detail: "process 42 is a zombie" });
+    for (const [epoch, role] of [[1, "parent"], [4, "child"], [4, "udp_parent"]] as const) {
+      deepStrictEqual(await readVitals("S", epoch, role), {
         alive: false,
         detail: "process 42 is running, the parent socket of epoch 4 is gone",
         listens: undefined,
@@ -144,7 +155,8 @@ Deno.test("a healthy epoch's sockets are cached until one of its file descriptor
     const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
     const makeTcpRow = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
     dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
-    dir.write("proc/net/unix", makeProcNetUnixLine("envoy_domain_socket_parent_71"));
+    using sockets = new DisposableStack();
+    sockets.use(bindEpochSocket(dir, 4, "parent"));
     // 0x26AD is port 9901.
     dir.write("proc/42/net/tcp", [" sl", makeTcpRow("26AD", 100), makeTcpRow("1F90", 101), ""].join("\n"));
     Deno.mkdirSync(dir.at("proc/42/fd"));
@@ -153,8 +165,8 @@ Deno.test("a healthy epoch's sockets are cached until one of its file descriptor
     }
     const healthy = await segment.checkProcessHealth(42, 4, admin);
     deepStrictEqual([healthy.alive, healthy.listens], [true, { admin: true, traffic: true }]);
-    // The result comes from the cache, so emptying /proc/net/unix has no effect.
-    dir.write("proc/net/unix", "");
+    // The result comes from the cache, so closing the socket has no effect.
+    sockets.dispose();
     deepStrictEqual(await segment.checkProcessHealth(42, 4, admin), healthy);
     Deno.removeSync(dir.at("proc/42/fd/5"));
     const after = await segment.checkProcessHealth(42, 4, admin);

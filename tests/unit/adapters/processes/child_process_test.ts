@@ -7,6 +7,7 @@ import {
 } from "../../../../lib/adapters/processes/child_process.ts";
 import type { Plan } from "../../../../lib/core/model/epoch.ts";
 import type { ChildProcess, SpawnRequest } from "../../../../lib/runtime/service/ports.ts";
+import { NO_RELAYS } from "../../../support/envoy/no_relays.ts";
 import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
@@ -36,13 +37,14 @@ function writeEnvoyScript(dir: TempDir, text: string): string {
 }
 
 function spawnOrThrow(request: SpawnRequest, isBinaryUnchanged = true): ChildProcess {
-  const spawned = new EnvoyProcesses({ getFlags: () => flags, hasDigest: () => isBinaryUnchanged }).spawn(request);
+  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => isBinaryUnchanged })
+    .spawn(request);
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   return spawned.process;
 }
 
 function expectSpawnRefusal(binaryPath: string) {
-  const spawned = new EnvoyProcesses({ getFlags: () => flags, hasDigest: () => true }).spawn({
+  const spawned = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true }).spawn({
     epoch: 0,
     plan: makeEnvoyLaunchPlan(binaryPath),
   });
@@ -66,7 +68,7 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
 
 Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
   await using dir = tempDir();
-  const processes = new EnvoyProcesses({ getFlags: () => flags, hasDigest: () => true });
+  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true });
   const spawned = processes.spawn({ epoch: 0, plan: makeEnvoyLaunchPlan(writeEnvoyScript(dir, "exec sleep 600")) });
   if (spawned.kind === "failed") throw new Error(spawned.refusal.detail);
   const readOomScoreAdj = (pid: number | "self") => Number(Deno.readTextFileSync(`/proc/${pid}/oom_score_adj`));
@@ -167,13 +169,13 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
     const again = spawnOrThrow(request, false);
     // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
     deepStrictEqual(await within("the child to exit", again.exit), { code: 1 });
-    const gone = new EnvoyProcesses({ getFlags: () => flags, hasDigest: () => true }).spawn(request);
+    const gone = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true }).spawn(request);
     strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
   } finally {
     running.kill("SIGKILL");
     await running.status;
   }
-  const dead = new EnvoyProcesses({ getFlags: () => flags, hasDigest: () => false })
+  const dead = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => false })
     .spawn({ epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid });
   strictEqual(dead.kind, "failed");
   if (dead.kind === "failed") {

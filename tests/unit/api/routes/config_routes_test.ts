@@ -20,7 +20,7 @@ Deno.test("GET of the configuration returns an ETag, and 304 if If-None-Match ma
   assert.deepEqual(parseJsonBody(config).services, parseJsonBody(services));
   assert.deepEqual(parseJsonBody(services).edge, parseJsonBody(edge));
   assert.equal(parseJsonBody(edge).drain_time, "10s");
-  assert.equal(parseJsonBody(edge).parent_shutdown_time, "45s");
+  assert.equal(parseJsonBody(edge).max_draining_epochs, 3);
   const targets = { "/v1/config": config, "/v1/config/services": services, "/v1/config/services/edge": edge };
   for (const [target, { headers }] of Object.entries(targets)) {
     const etag = headers.get("etag") ?? "";
@@ -42,7 +42,7 @@ Deno.test("PATCH of a service is a merge patch in which null resets a field to i
   assert.equal(set.status, 202);
   assert.equal(parseJsonBody(set).verdict, "hot_restart");
   const edge = parseJsonBody(await sendRequest(api.path, "GET", "/v1/config/services/edge"));
-  assert.deepEqual([edge.watchdog, edge.drain_time], ["5s", "30s"]);
+  assert.deepEqual([edge.watchdog, edge.drain_time], ["5s", "15s"]);
   const dynamic = await patchEdgeService(api, { watchdog: null });
   assert.deepEqual([dynamic.status, parseJsonBody(dynamic).verdict], [200, "dynamic"]);
   const unchanged = await patchEdgeService(api, { watchdog: "3s" });

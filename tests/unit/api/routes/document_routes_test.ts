@@ -55,7 +55,7 @@ Deno.test("the JSON schema of epochd.yaml gives the lifecycle, description and f
     ]);
   }
   assert.equal(service.drain_time?.["x-unit"], "ms");
-  assert.equal(service.drain_time?.default, "30s");
+  assert.equal(service.drain_time?.default, "15s");
   assert.ok(!JSON.stringify(schema).includes("placeholder"));
 });
 

@@ -160,3 +160,16 @@ Deno.test("the API logs an internal error and hides its details from the client"
   const bug = api.logged.find(({ kind }) => kind === "bug");
   assert.ok(bug?.kind === "bug" && bug.problem.includes("secret state"));
 });
+
+Deno.test("POST terminate accepts a draining epoch, and explains any other epoch or service", async () => {
+  await using api = await startTestApi();
+  api.control.drainingEpochs.add(3);
+  const terminate = async (service: string, epoch: string) => {
+    const { status, body } = await sendRequest(api.path, "POST", `/v1/services/${service}/epochs/${epoch}/terminate`);
+    return [status, parseJsonBody(body).detail ?? parseJsonBody(body)];
+  };
+  assert.deepEqual(await terminate("edge", "3"), [202, { service: "edge", epoch: 3 }]);
+  assert.deepEqual(await terminate("edge", "4"), [409, "epoch 4 is not draining"]);
+  assert.deepEqual(await terminate("edge", "-1"), [400, "epoch -1: expected an epoch number, such as 3"]);
+  assert.deepEqual(await terminate("core", "3"), [404, "no service core, expected one of: edge"]);
+});

@@ -9,6 +9,7 @@ export const servingStatus: ServiceStatus = {
   phase: "serving",
   ready: true,
   epochs: [],
+  draining: [],
   handoffs: 0,
   refusals: 0,
   refused: [],
@@ -60,13 +61,11 @@ export class FakeControl implements Control {
     return { request: recorded.request };
   }
 
-  /** The number of the draining epoch, by service name. */
-  readonly drains = new Map<string, number>();
+  /** The numbers of the epochs that can be terminated. */
+  readonly drainingEpochs = new Set<number>();
 
-  finishDrain(service: string) {
-    if (!(service in this.services)) return undefined;
-    const epoch = this.drains.get(service);
-    return epoch === undefined ? { refusal: refusal("drain_not_finished", "no epoch drains") } : { epoch };
+  terminateDrainingEpoch(_service: string, epoch: number) {
+    return this.drainingEpochs.delete(epoch) ? undefined : refusal("not_terminated", `epoch ${epoch} is not draining`);
   }
 
   /** Called synchronously when the API asks to release a service's fleet lock. */

@@ -1,0 +1,95 @@
+/**
+ * Sends requests and signals to an Envoy through its relay, and supplies the statistics that it asks its parent for.
+ *
+ * @module
+ */
+
+import { Buffer } from "node:buffer";
+import { constants } from "node:os";
+import { join } from "node:path";
+import type { ChildSignal } from "../../core/model/effect.ts";
+import { openShortName, sendDatagram } from "../system/unix_socket_names.ts";
+import type { EpochDirectory } from "./epoch_directories.ts";
+
+/** The size of the relay's header, and its limit for a whole response. */
+const HEADER_BYTES = 16;
+const MAX_RESPONSE_BYTES = HEADER_BYTES + 2 ** 26;
+const RECONNECT_MS = 50;
+
+export interface RelayResponse {
+  readonly droppedUdpPackets: number;
+  readonly hasSupervisor: boolean;
+  /** Envoy's reply. Empty if Envoy has exited. */
+  readonly reply: Uint8Array;
+}
+
+/**
+ * Passes a hot restart request to an Envoy. It waits as long as that Envoy and its relay exist, because Envoy does not
+ * repeat the counter deltas of a reply that nobody reads.
+ *
+ * @throws {Error} If the relay cannot be reached, or dies before it has responded.
+ */
+export async function sendRelayRequest({ path }: EpochDirectory, request: Uint8Array): Promise<RelayResponse> {
+  using socket = openShortName(join(path, "rpc"));
+  using connection = await Deno.connect({ transport: "unix", path: socket.name });
+  await writeAll(connection, request);
+  const chunks: Uint8Array[] = [];
+  const buffer = new Uint8Array(65_536);
+  let total = 0;
+  for (let count; (count = await connection.read(buffer)) !== null;) {
+    if ((total += count) > MAX_RESPONSE_BYTES) throw new Error(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
+    chunks.push(buffer.slice(0, count));
+  }
+  const response = Buffer.concat(chunks);
+  return {
+    droppedUdpPackets: Number(response.readBigUInt64BE(0)),
+    hasSupervisor: response.readBigUInt64BE(8) !== 0n,
+    reply: response.subarray(HEADER_BYTES),
+  };
+}
+
+/** Signals an Envoy, which may be in another PID namespace. Does nothing if it has no relay. */
+export function signalThroughRelay({ path }: EpochDirectory, signal: ChildSignal): void {
+  sendDatagram(join(path, "signal"), Uint8Array.of(constants.signals[signal]));
+}
+
+/** Handles what one Envoy expects from its parent. */
+export interface StatsSupplier {
+  /** Returns the encoded reply to a Stats request. The relay gives Envoy an empty one if this takes a second. */
+  onStatsRequest(): Promise<Uint8Array>;
+  /** Called when Envoy has sent Terminate, after which it requests no statistics. */
+  onTerminate(): void;
+  /** Called when the relay has died, possibly with a reply that Envoy has not received. */
+  onDisconnect(): void;
+}
+
+/** Stays connected to a relay's `stats` socket until `signal` aborts. That also shows that its Envoy is supervised. */
+export async function supplyStats(
+  { path }: EpochDirectory,
+  supplier: StatsSupplier,
+  signal: AbortSignal,
+): Promise<void> {
+  let current: Deno.Conn | undefined;
+  signal.addEventListener("abort", () => current?.close());
+  for (let failures = 0; !signal.aborted; failures++) {
+    try {
+      using connection = await Deno.connect({ transport: "unix", path: join(path, "stats") });
+      [current, failures] = [connection, 0];
+      const byte = new Uint8Array(1);
+      while (!signal.aborted && await connection.read(byte) !== null) {
+        if (String.fromCharCode(...byte) === "T") supplier.onTerminate();
+        else await writeAll(connection, await supplier.onStatsRequest());
+      }
+    } catch (error) {
+      // Nothing creates the socket again once someone has removed it.
+      if (error instanceof Deno.errors.NotFound) return;
+    }
+    current = undefined;
+    supplier.onDisconnect();
+    if (failures > 0 && !signal.aborted) await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+  }
+}
+
+async function writeAll(connection: Deno.Conn, bytes: Uint8Array): Promise<void> {
+  for (let written = 0; written < bytes.length;) written += await connection.write(bytes.subarray(written));
+}

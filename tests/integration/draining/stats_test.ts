@@ -1,0 +1,127 @@
+/**
+ * Compares what a statsd sink receives with what the clients did, while several epochs drain.
+ *
+ * @module
+ */
+import assert from "node:assert/strict";
+import { addStatsdSink } from "../../../bench/continuity/run.ts";
+import { startStatsdReceiver } from "../../../bench/continuity/statsd.ts";
+import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
+import { adminRequest } from "../../support/envoy/admin.ts";
+import type { Json } from "../../support/envoy/listeners.ts";
+import { freePort } from "../../support/ports.ts";
+import { fetchOnce } from "../../support/traffic/http_client.ts";
+import { until } from "../../support/until.ts";
+import { assertNoFailures, assertStreamCompletes, createFixture, type Fixture } from "../fixture.ts";
+import {
+  createPods,
+  handOff,
+  LONG_DEADLINE,
+  openStream,
+  waitForExit,
+  waitUntilOnlyOneEpochAccepts,
+} from "./helpers.ts";
+
+const REQUESTS = "http.main.downstream_rq_total";
+const COMPLETED = "http.main.downstream_rq_completed";
+/** A draining epoch increments this when its stream ends. */
+const CLOSED = "http.main.downstream_cx_destroy";
+const ACTIVE = "http.main.downstream_rq_active";
+const GENERATION = "server.hot_restart_generation";
+const LIGHT_TRAFFIC = { requestsPerSecond: 40, timeoutMs: 60_000, keepAliveClients: 0 };
+
+function startSink() {
+  const receiver = startStatsdReceiver(freePort());
+  const read = (name: string) => receiver.value(`envoy.${name}`) ?? 0;
+  return {
+    read,
+    change: (bootstrap: Json) => addStatsdSink(bootstrap, receiver.port),
+    /** Waits until the sink has exactly these values. */
+    async waitFor(expected: Readonly<Record<string, number>>) {
+      const readAll = () => Object.fromEntries(Object.keys(expected).map((name) => [name, read(name)]));
+      await until("the sink has the expected values", () => (assert.deepEqual(readAll(), expected), true), {
+        timeoutMs: 60_000,
+      });
+    },
+    /** Waits for a flush that latches its counters after this call. */
+    async waitForFlush({ admin }: Fixture) {
+      const before = read("http.admin.downstream_rq_4xx");
+      await adminRequest(admin, "/no_such_path");
+      await until("the sink has received a flush", () => read("http.admin.downstream_rq_4xx") > before);
+    },
+    [Symbol.asyncDispose]: () => receiver[Symbol.asyncDispose](),
+  };
+}
+
+for (const version of ENVOY_VERSIONS) {
+  Deno.test(`Envoy ${version}: a sink counts each request once, and gauges include exactly the running epochs`, async () => {
+    await using sink = startSink();
+    await using fixture = createFixture({ bootstrap: { change: sink.change, statsFlushIntervalMs: 500 } });
+    const epochd = await fixture.start({ ...LONG_DEADLINE, envoyPath: envoyPath(version) });
+    const traffic = fixture.startTraffic(LIGHT_TRAFFIC);
+    const streams = [];
+    for (let epoch = 0; epoch < 3; epoch++) {
+      streams.push(await openStream(fixture));
+      await handOff(fixture, epochd);
+    }
+    const report = await traffic.stop();
+    assertNoFailures(report);
+    const total = report.requests + 3;
+    await sink.waitFor({ [REQUESTS]: total, [ACTIVE]: 3, "server.total_connections": 3, [GENERATION]: 4 });
+
+    // The middle epoch exits first, and the one after it is killed with its stream open.
+    await assertStreamCompletes(streams[1]!);
+    await waitForExit(epochd, 1);
+    await sink.waitFor({ [ACTIVE]: 2, [CLOSED]: total - 2 });
+    Deno.kill(Number((await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2)).pid), "SIGKILL");
+    await waitForExit(epochd, 2);
+    for (let flush = 0; flush < 2; flush++) await sink.waitForFlush(fixture);
+    assert.equal(sink.read(ACTIVE), 1);
+    await assertStreamCompletes(streams[0]!);
+    await waitForExit(epochd, 0);
+    for (let flush = 0; flush < 2; flush++) await sink.waitForFlush(fixture);
+    const names = [REQUESTS, CLOSED, ACTIVE, "server.total_connections", "cluster.upstream.membership_total"];
+    assert.deepEqual([...names, GENERATION].map(sink.read), [total, total - 1, 0, 0, 1, 4]);
+  });
+}
+
+Deno.test("a sink counts the requests of epochs that exit before their successor's first periodic flush", async () => {
+  await using sink = startSink();
+  await using fixture = createFixture({ bootstrap: { change: sink.change, statsFlushIntervalMs: 299_000 } });
+  const epochd = await fixture.start({ ...LONG_DEADLINE, extraArguments: ["--no-watch-config"] });
+  for (const epoch of [0, 1]) {
+    const held = await openStream(fixture);
+    for (let sent = 0; sent < 5; sent++) await fetchOnce(fixture.listener, { path: "/direct", timeoutMs: 60_000 });
+    await handOff(fixture, epochd);
+    await assertStreamCompletes(held);
+    await waitForExit(epochd, epoch);
+  }
+  fixture.editBootstrap({ statsFlushIntervalMs: 500 });
+  await handOff(fixture, epochd);
+  await waitForExit(epochd, 2);
+  await sink.waitForFlush(fixture);
+  await sink.waitFor({ [REQUESTS]: 12, [COMPLETED]: 12, [CLOSED]: 12, [ACTIVE]: 0, [GENERATION]: 4 });
+});
+
+Deno.test("a sink counts each request once across two supervisors", async () => {
+  await using sink = startSink();
+  await using fixture = createFixture({ bootstrap: { change: sink.change, statsFlushIntervalMs: 500 } });
+  await using pods = createPods(fixture, LONG_DEADLINE);
+  const old = await pods.start();
+  const traffic = fixture.startTraffic(LIGHT_TRAFFIC);
+  const streams = [await openStream(fixture)];
+  await handOff(fixture, old);
+  streams.push(await openStream(fixture));
+  const next = await pods.start();
+  await waitUntilOnlyOneEpochAccepts(fixture, next, 2);
+  const report = await traffic.stop();
+  assertNoFailures(report);
+  const total = report.requests + 2;
+  await sink.waitFor({ [REQUESTS]: total, [ACTIVE]: 2, [GENERATION]: 3 });
+  for (const [epoch, held] of streams.entries()) {
+    await assertStreamCompletes(held);
+    await waitForExit(old, epoch);
+  }
+  await sink.waitForFlush(fixture);
+  await sink.waitFor({ [REQUESTS]: total, [CLOSED]: total, [ACTIVE]: 0, [GENERATION]: 3 });
+});
