@@ -54,7 +54,7 @@ export function launchPlanFromName(name: string): Plan {
  *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
- * `polled` line every epoch is draining, and one without `cx` has not responded.
+ * `polled` line every epoch without `:accepting` is draining, and one without `cx` has not responded.
  */
 export function parseEvent(line: string, nowMs: number, state: State): EventData {
   const [word = "", ...args] = line.split(" ");
@@ -289,7 +289,7 @@ function parseObservedEpoch(word: string, nowMs: number, state: State): Observed
   const [connections, busyConnections = connections] = value("cx")?.split("/").map(Number) ?? [];
   return {
     number,
-    drainingForMs: flags.includes("draining") ? nowMs - sinceMs : undefined,
+    drainingForMs: flags.includes("draining") && !flags.includes("accepting") ? nowMs - sinceMs : undefined,
     sharesUdp: flags.includes("udp"),
     isOwn: runningEnvoys(state).some(([envoy]) => envoy.number === number),
     isForeign: flags.includes("foreign"),

@@ -1,6 +1,6 @@
 /**
- * Probes and binds unix sockets, whose names are abstract if they start with `@`. It calls libc directly, because Deno can neither connect a datagram
- * socket nor create one that a child inherits (2.6.10, 2.9.8).
+ * Probes and binds unix sockets, whose names are abstract if they start with `@`. It calls libc directly, because Deno
+ * can neither connect a datagram socket nor create one that a child inherits (2.6.10, 2.9.8).
  *
  * @module
  */

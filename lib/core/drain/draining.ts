@@ -43,6 +43,8 @@ export function trackDrainingEpoch(
 /** Requests the state of all draining epochs. */
 export function pollDrainingEpochs(b: StepBuilder): void {
   b.addEffects({ kind: "query_draining" });
+  // The response sets the timer again. This one is for a poll that fails, as it does without a free descriptor.
+  if (b.state.draining.length > 0) b.setTimer("drain_poll", 2 * DRAIN_POLL_MAX_MS);
 }
 
 /** Updates the list from a poll, terminates the epochs that are due, and schedules the next poll. */
@@ -59,7 +61,9 @@ export function onDrainingEpochsObserved(
   for (const entry of b.state.draining) {
     if (sentAtMs < entry.sinceMs) continue;
     const seen = epochs.find(({ number }) => number === entry.number);
-    if (seen === undefined && entry.process === undefined) {
+    // An epoch that accepts connections again is a new one with the same number.
+    const isGone = seen === undefined || (entry.wasSeenDraining && seen.drainingForMs === undefined);
+    if (isGone && entry.process === undefined) {
       // A successor of the serving epoch makes that send Terminate early.
       if (epochs[0]?.number === serving?.number) markUnreadUdpSockets(b, entry);
       removeDrainingEpoch(b, entry);
@@ -72,7 +76,8 @@ export function onDrainingEpochsObserved(
 
 function updateFromPoll(b: StepBuilder, entry: DrainingEpoch, seen: ObservedEpoch | undefined): void {
   const usage = seen?.usage;
-  const packets = (usage?.droppedUdpPackets ?? 0) - (entry.usage?.droppedUdpPackets ?? 0);
+  const droppedUdpPackets = usage?.droppedUdpPackets ?? entry.droppedUdpPackets;
+  const packets = (droppedUdpPackets ?? 0) - (entry.droppedUdpPackets ?? 0);
   if (packets > 0 && entry.process !== undefined) {
     b.report({ kind: "udp_packets_dropped", epoch: entry.number, packets });
   }
@@ -80,7 +85,9 @@ function updateFromPoll(b: StepBuilder, entry: DrainingEpoch, seen: ObservedEpoc
   const holding = b.nowMs >= drainTimeEndMs(b, entry) ? usage?.busyConnections : usage?.connections;
   updateEntry(b, entry, {
     usage,
+    droppedUdpPackets,
     isUnresponsive: usage === undefined,
+    wasSeenDraining: entry.wasSeenDraining || seen?.drainingForMs !== undefined,
     sharesUdp: seen?.drainingForMs === undefined ? entry.sharesUdp : seen.sharesUdp === true,
     quietSinceMs: holding === 0 ? entry.quietSinceMs ?? b.nowMs : undefined,
   });
@@ -96,7 +103,7 @@ function terminateIfDue(b: StepBuilder, entry: DrainingEpoch): void {
     if (b.nowMs - signalledAtMs < KILL_AFTER_MS) return;
     b.report({ kind: "epoch_ending", epoch, pid: process?.pid, signal: "SIGKILL", role: "predecessor" });
     signalDrainingEpoch(b, entry, "SIGKILL");
-    return updateEntry(b, entry, { signalledAtMs: b.nowMs });
+    return updateEntry(b, entry, { signalledAtMs: b.nowMs, kills: (entry.kills ?? 0) + 1 });
   }
   const drainedMs = b.nowMs - sinceMs;
   const why = entry.cutReason ?? findExceededLimit(b, entry);
@@ -166,8 +173,15 @@ export function remainingDrainingEpochs({ draining }: State): readonly DrainingE
 /** Whether a shutdown waits for this epoch. A restart at epoch 0 also waits for those of a peer. */
 export function mustExitBeforeStop({ phase }: State, entry: DrainingEpoch): boolean {
   if (entry.process !== undefined) return true;
+  // A relay that does not know its Envoy's pid can only ask it to exit, which a hung one ignores.
+  if ((entry.kills ?? 0) > 1) return false;
   return phase.kind === "stopping" && (phase.after !== undefined || isOrphan(entry) || entry.cutReason !== undefined ||
     entry.signalledAtMs !== undefined);
+}
+
+/** Returns how long the draining epochs may still drain after the first SIGTERM. */
+export function drainTimeAtStopMs({ settings }: StepBuilder): number {
+  return settings.onStop === "end" ? 0 : settings.drainTimeMs;
 }
 
 /** Limits how long the epochs that a shutdown waits for may still drain. */
@@ -230,11 +244,11 @@ export function forgetPeerEpochsFrom(b: StepBuilder, number: number): void {
  * serving epoch would not read them until then, unless a successor attaches to it.
  */
 function markUnreadUdpSockets(b: StepBuilder, entry: DrainingEpoch): void {
-  const { phase, draining } = b.state;
-  if (phase.kind !== "serving" || !entry.sharesUdp || draining[0]?.number !== entry.number) return;
+  const serving = currentServingEpoch(b.state);
+  if (serving === undefined || !entry.sharesUdp || b.state.draining[0]?.number !== entry.number) return;
   // An Envoy that crashes whenever it drains must not cause handoffs for ever.
   if (entry.handoff?.source === "recovery" || drainDeadlineMs(b.state, entry) - b.nowMs <= KILL_AFTER_MS) return;
-  b.setPhase({ ...phase, hasUnreadUdpSockets: true });
+  b.set({ unreadUdpAttempt: serving.attempt });
 }
 
 function removeDrainingEpoch(b: StepBuilder, { number, process, handoff, sinceMs }: DrainingEpoch): void {

@@ -16,7 +16,7 @@ import { mayStartNewBinaryNeedingCrashWatch } from "../probation/trial.ts";
 import { countRollbackAttempt, pendingRollback } from "../probation/judgement.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { doWatchedFilesMatchCurrentPlan, dropRequests } from "../triggers/triggers.ts";
-import { cutDrainingEpoch } from "../drain/draining.ts";
+import { cutDrainingEpoch, pollDrainingEpochs } from "../drain/draining.ts";
 
 /**
  * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
@@ -108,8 +108,14 @@ export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, predecessorRes
   const { attempt } = phase.step;
   const oldest = b.state.draining.findLast(({ process }) => process !== undefined);
   if (b.state.isMemoryShort && oldest !== undefined) {
-    if (oldest.cutReason === undefined) cutDrainingEpoch(b, oldest, "memory");
-    return b.setPhase({ ...phase, step: { kind: "freeing_memory", attempt, plan, before: predecessorResources } });
+    if (phase.step.kind === "freeing_memory") {
+      if (oldest.cutReason === undefined) cutDrainingEpoch(b, oldest, "memory");
+      return;
+    }
+    // Measure again, because the last poll may have counted the memory of `envoy --mode validate`.
+    pollDrainingEpochs(b);
+    const step = { kind: "freeing_memory", attempt, plan, before: predecessorResources, sinceMs: b.nowMs } as const;
+    return b.setPhase({ ...phase, step });
   }
   const step = {
     kind: "locking",

@@ -79,8 +79,8 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
       return handleControlPlaneWait(b, phase, step, event);
     case "freeing_memory":
       // Only a poll tells whether the exit of one epoch has freed enough.
-      if (event.kind === "draining_observed") lockAndSpawnSuccessor(b, step.plan, step.before);
-      return;
+      if (event.kind !== "draining_observed" || event.sentAtMs < step.sinceMs) return;
+      return lockAndSpawnSuccessor(b, step.plan, step.before);
     case "locking":
       return handleHandoffLockStep(b, phase, step, event);
     case "initialising":

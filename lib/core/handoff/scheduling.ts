@@ -14,10 +14,11 @@ import { dequeueTriggers, dropQueuedChangeIfKnownInvalid } from "../triggers/tri
 
 /** Starts a pending rollback, a recovery or the queued handoff if nothing blocks it. Otherwise records why it waits. */
 export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
-  const { phase, pending } = b.state;
+  const { phase, pending, unreadUdpAttempt } = b.state;
   const back = pendingRollback(b.state);
   if (back !== undefined && phase.kind === "serving") return startErrorRateRollback(b, phase, back.notBeforeMs);
-  if (phase.kind === "serving" && phase.hasUnreadUdpSockets && phase.health.kind === "answering") {
+  if (phase.kind === "serving" && phase.epoch.attempt === unreadUdpAttempt && phase.health.kind === "answering") {
+    b.set({ unreadUdpAttempt: undefined });
     beginRecoveryHandoff(b, phase);
     return startQueuedHandoffIfUnblocked(b);
   }

@@ -20,7 +20,7 @@ import {
   STANDBY_POLL_MS,
   VERIFY_LOCK_MS,
 } from "../model/timing.ts";
-import { limitDrainsForStop, mustExitBeforeStop } from "../drain/draining.ts";
+import { drainTimeAtStopMs, limitDrainsForStop, mustExitBeforeStop } from "../drain/draining.ts";
 import { buildEpochExitedFact, drainTimeoutMs, killChild, terminateEnvoy } from "../envoys/termination.ts";
 import { envoysToStop, hasOwnDrainingEpoch, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
 import {
@@ -65,7 +65,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     // Let the peer's successor finish starting, whatever the number of signals. kubelet limits the wait.
     const times = (phase.stop?.times ?? 0) + 1;
     b.report({ kind: "stop_requested", source, times });
-    if (phase.kind === "superseded") limitDrainsForStop(b, times > 1 ? 0 : b.settings.drainTimeMs);
+    if (phase.kind === "superseded") limitDrainsForStop(b, times > 1 ? 0 : drainTimeAtStopMs(b));
     return b.setPhase({ ...phase, stop: { reason: `stopped by ${source}`, times } });
   }
   b.report({ kind: "stop_requested", source, times: 1 });
@@ -169,7 +169,7 @@ function killServingEpoch(b: StepBuilder, { newest }: Stopping): void {
 function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
   const { newest } = phase;
   if (newest === undefined) {
-    limitDrainsForStop(b, b.settings.onStop === "end" || phase.after !== undefined ? 0 : b.settings.drainTimeMs);
+    limitDrainsForStop(b, phase.after === undefined ? drainTimeAtStopMs(b) : 0);
     return exitOrRestartOnceEnvoysAreGone(b, phase);
   }
   const { attempt, number: epoch, plan: { admin } } = newest;

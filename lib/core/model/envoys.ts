@@ -53,6 +53,10 @@ export interface DrainingEpoch {
   readonly sharesUdp: boolean;
   /** Absent before the first poll, and while the epoch does not respond. */
   readonly usage?: EpochUsage;
+  /** The count of the last poll that it responded to. */
+  readonly droppedUdpPackets?: number;
+  /** True once a poll has confirmed that it was told to drain. */
+  readonly wasSeenDraining?: boolean;
   /** True if it did not respond to the last poll. */
   readonly isUnresponsive?: boolean;
   /** Since when no client would notice the epoch's exit. */
@@ -61,6 +65,8 @@ export interface DrainingEpoch {
   readonly cutReason?: CutReason;
   /** When the epoch was last sent SIGTERM or SIGKILL. */
   readonly signalledAtMs?: number;
+  /** How often it was sent SIGKILL. */
+  readonly kills?: number;
   /** Set if the epoch belongs to an older pod, which stays Ready, and so is not deleted, until the epoch has exited. */
   readonly isOfOlderPod?: boolean;
 }

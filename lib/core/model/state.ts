@@ -96,6 +96,7 @@ export type ReplaceStep =
   /** Terminate draining epochs until the cgroup has memory for the successor. */
   | {
     readonly kind: "freeing_memory";
+    readonly sinceMs: number;
     readonly attempt: number;
     readonly plan: Plan;
     readonly before: Inventory | undefined;
@@ -177,8 +178,6 @@ export interface Serving {
   readonly kind: "serving";
   readonly epoch: Epoch;
   readonly health: Health;
-  /** Set if the predecessor, which was reading the UDP sockets for this epoch, has died. A recovery handoff follows. */
-  readonly hasUnreadUdpSockets?: true;
   /** The predecessor's loaded resources, kept until they have been compared with this epoch's. */
   readonly compare: Inventory | undefined;
 }
@@ -297,6 +296,8 @@ export interface State {
   readonly stopDrainsAtMs: number | undefined;
   /** True if the last poll of the draining epochs found no memory for another Envoy. */
   readonly isMemoryShort: boolean;
+  /** The Envoy whose predecessor has died while it read their UDP sockets. A recovery handoff follows if it serves. */
+  readonly unreadUdpAttempt?: number;
   /** Whether the newest Envoy had UDP listeners when it was last asked. Undefined if it has never responded. */
   readonly hasUdpListeners: boolean | undefined;
   /**

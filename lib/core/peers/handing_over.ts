@@ -16,7 +16,7 @@ import {
   VANISHED_LIVE_SUCCESSOR_WAIT_MS,
   VANISHED_SUCCESSOR_WAIT_MS,
 } from "../model/timing.ts";
-import { limitDrainsForStop, trackDrainingEpoch } from "../drain/draining.ts";
+import { drainTimeAtStopMs, limitDrainsForStop, trackDrainingEpoch } from "../drain/draining.ts";
 import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination.ts";
 import { acceptingEpochs, hasOwnDrainingEpoch, hasPeerSuccessor, isToldToDrain } from "../envoys/running.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
@@ -142,7 +142,7 @@ export function enterSuperseded(
 ): void {
   const markerHeld = maySuccessorServe && readyEpoch(b.state) !== undefined;
   b.setPhase({ kind: "superseded", epoch, stop, unexplainedExit, sinceMs: b.nowMs, verified: false, markerHeld });
-  if (stop !== undefined) limitDrainsForStop(b, b.settings.drainTimeMs);
+  if (stop !== undefined) limitDrainsForStop(b, drainTimeAtStopMs(b));
   pollPeersAndScheduleNextPoll(b, epoch);
 }
 
@@ -221,8 +221,9 @@ function onSuccessorMissing(b: StepBuilder, phase: Superseded): void {
   if (b.nowMs - vanishedSinceMs < VANISHED_LIVE_SUCCESSOR_WAIT_MS) {
     return b.setPhase({ ...phase, markerHeld: false, vanishedSinceMs });
   }
-  b.report({ kind: "successor_vanished", epoch: phase.epoch.number + 1, wasLive: true });
+  // The successor may have been stopped together with this supervisor, which does not undo the handover.
   if (phase.stop !== undefined) return resumeShutdown(b, { ...phase.stop, newest: undefined });
+  b.report({ kind: "successor_vanished", epoch: phase.epoch.number + 1, wasLive: true });
   markSlotFileHandled(b);
   if (hasOwnDrainingEpoch(b.state)) return reviveOwnDrainingEpoch(b, phase.epoch, vanishedSinceMs);
   // If this container's own Envoy was the last to serve, restart it here, even if failover between the pod's containers

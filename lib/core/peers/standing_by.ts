@@ -147,8 +147,8 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
 }
 
 /**
- * Handles a poll that found no Envoy. The pod's preferred container starts one immediately, and the other after a
- * delay.
+ * Handles a poll that found no accepting Envoy. The pod's preferred container starts one immediately, and the other
+ * after a delay.
  */
 function startEnvoyFromStandbyWhenDue(
   b: StepBuilder,

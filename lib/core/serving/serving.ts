@@ -183,8 +183,8 @@ function reportMissingResources(
 }
 
 /**
- * Forwards a pending SIGUSR1 so that every epoch reopens its access logs. During a handoff the signal is deferred, so that it
- * reaches a successor that opened its logs before the rotation.
+ * Forwards a pending SIGUSR1 so that every epoch reopens its access logs. During a handoff the signal is deferred,
+ * so that it reaches a successor that opened its logs before the rotation.
  */
 export function forwardPendingLogReopenSignal(b: StepBuilder): void {
   const { phase, reopenWanted, draining } = b.state;

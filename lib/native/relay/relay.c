@@ -338,8 +338,13 @@ static void answer_without_parent(int type) {
 /* Passes the request to the predecessor's relay. If that dies, the request is repeated for its replacement. */
 static void forward_to_parent(int type) {
   size_t size = journal->request_header.msg_len;
-  /* The replacement of a crashed Envoy has a draining parent. Nothing serves meanwhile, so it must not wait for long. */
-  if (upstream >= 0 && now_ms() - upstream_asked_at_ms >= DRAINING_PARENT_TIMEOUT_MS && access("parent/draining", F_OK) == 0) {
+  /*
+   * Neither a LIVE Envoy nor the replacement of a crashed one, whose parent is draining, may wait for long. The request
+   * stays queued, so a parent that continues still gets it.
+   */
+  bool is_overdue = upstream >= 0 && now_ms() - upstream_asked_at_ms >= DRAINING_PARENT_TIMEOUT_MS;
+  if (is_overdue && (journal->is_live || access("parent/draining", F_OK) == 0)) {
+    create_marker("parent/draining");
     is_parent_hung = true;
     close_fd(&upstream);
     answer_without_parent(type);

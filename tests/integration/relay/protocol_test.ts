@@ -163,6 +163,19 @@ Deno.test("an Envoy whose predecessor exits gets a reply to every request", asyn
   await child.expect(REPLIES.emptyStats);
 });
 
+Deno.test("a predecessor that hangs just before DrainListeners does not block its successor", async () => {
+  await using chain = new ScriptedChain();
+  const [old, { endpoints: { child } }] = [await chain.add(), await chain.add()];
+  const unanswered = sendRelayRequest(old.directory, REQUESTS.stats);
+  await old.endpoints.parent.expect(REQUESTS.stats);
+  for (const request of [REQUESTS.drainListeners, REQUESTS.stats]) await child.send(request);
+  await child.expect(REPLIES.emptyStats);
+  assert.equal(hasMarker(old, "draining"), true);
+  await old.endpoints.parent.send(REPLIES.emptyStats);
+  await unanswered;
+  await old.endpoints.parent.expect(REQUESTS.drainListeners);
+});
+
 Deno.test("a slow epochd delays no stats flush for long, and its late reply serves the next one", async () => {
   await using chain = new ScriptedChain();
   const envoy = await chain.add();
