@@ -69,8 +69,10 @@ Deno.test({
       assert.deepEqual([stopped.status, stopped.reason], ["True", "VerdictBad"]);
       assert.equal(nodes.world.exposed.get(digestOf("bad"))?.size, 1);
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
-      const { items } = await api.request("GET", "/api/v1/namespaces/edge/events");
-      const reported = items.find(({ type }: { type: string }) => type === "Warning");
+      const reported = await until("the operator has created a warning event", async () => {
+        const { items } = await api.request("GET", "/api/v1/namespaces/edge/events");
+        return items.find(({ type }: { type: string }) => type === "Warning");
+      });
       assert.deepEqual([reported.reason, reported.involvedObject.name], ["VerdictBad", failures.at(-1).pod]);
       const shown = await fixture.runFleetCommand("status", "edge");
       assert.equal(shown.code, 1);
