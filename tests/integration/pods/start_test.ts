@@ -150,6 +150,7 @@ Deno.test("while epoch.lock is held, heartbeats are skipped and logged but pods 
     const next = node.startPod("next");
     await next.waitForLive(1);
     await old.waitForEvent("superseded");
+    await next.waitForEvent("publish_failed");
   }
   const next = node.pods.at(-1)!;
   await next.waitForEvent("publish_restored");
