@@ -84,6 +84,12 @@ export const scenarios: readonly Scenario[] = [{
     const traffic = context.startTraffic(listenPort, { path: "/" });
     await until("the listener serves requests", () => traffic.snapshot().requests > 50);
     await traffic.stop();
+    // epochd reads the listening sockets at each refresh of the marker, and must have seen this one (docs/limitations.md).
+    const refreshes = new Set<number | undefined>();
+    await until(
+      "the ready marker was refreshed twice",
+      () => refreshes.add(Deno.statSync(fixture.epochd.readyMarker).mtime?.getTime()).size > 2,
+    );
     const since = fixture.getLogPosition();
     xds.serve({ ...snapshot, listenPorts: [] });
     const event = await fixture.waitForEvent("epoch_withdrawn", undefined, since);
