@@ -144,9 +144,9 @@ Deno.test("a verdict is not good if the error counter is hidden, and the logged 
 Deno.test("a handoff that introduces a matcher is logged, and doctor gives the same fix without Envoy", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start();
-  fixture.editBootstrap({ change: setMatcher({ exclusion_list: { patterns: [{ prefix: "server." }] } }) });
+  fixture.editBootstrap({ change: setMatcher({ exclusion_list: { patterns: [{ prefix: "http." }] } }) });
   const { epoch, fix } = await epochd.waitForEvent("stats_hidden");
-  assert.deepEqual([epoch, fix], [1, 'in stats_matcher, remove or narrow [{prefix: "server."}] in exclusion_list']);
+  assert.deepEqual([epoch, fix], [1, 'in stats_matcher, remove or narrow [{prefix: "http."}] in exclusion_list']);
   await stopAndAwaitDrain(epochd);
   const flags = ["--envoy-path", envoyPath(), "--envoy-config", fixture.bootstrapPath];
   const { stdout } = await runEpochd(["doctor", ...flags, "--base-id", String(epochd.baseId)]);
