@@ -66,7 +66,10 @@ for (const version of ENVOY_VERSIONS) {
     }
     const report = await traffic.stop();
     assertNoFailures(report);
-    const total = report.requests + 3;
+    // A sink gets only the gauges that the serving epoch has used itself, which the light traffic does not guarantee.
+    await waitUntilOnlyOneEpochAccepts(fixture, epochd, 3);
+    await fetchOnce(fixture.listener, { path: "/direct", timeoutMs: 60_000 });
+    const total = report.requests + 4;
     await sink.waitFor({ [REQUESTS]: total, [ACTIVE]: 3, "server.total_connections": 3, [GENERATION]: 4 });
 
     // The middle epoch exits first, and the one after it is killed with its stream open.
