@@ -246,7 +246,7 @@ export function forgetPeerEpochsFrom(b: StepBuilder, number: number): void {
 function markUnreadUdpSockets(b: StepBuilder, entry: DrainingEpoch): void {
   const serving = currentServingEpoch(b.state);
   if (serving === undefined || !entry.sharesUdp || b.state.draining[0]?.number !== entry.number) return;
-  // An Envoy that crashes whenever it drains must not cause handoffs for ever.
+  // An Envoy that crashes whenever it drains must not cause endless handoffs.
   if (entry.handoff?.source === "recovery" || drainDeadlineMs(b.state, entry) - b.nowMs <= KILL_AFTER_MS) return;
   b.set({ unreadUdpAttempt: serving.attempt });
 }

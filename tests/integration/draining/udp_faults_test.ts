@@ -12,7 +12,7 @@ import { assertStreamCompletes, findEvents, type Fixture } from "../fixture.ts";
 import { createPods, findPid, handOff, LONG_DEADLINE, openStream, waitForDrainingStatus } from "./helpers.ts";
 import { createQuicFixture, startQuicFlows } from "./udp_fixture.ts";
 
-/** Pauses epoch 1 until every queue from epoch 0 to it is full. Without a relay, both then block for ever. */
+/** Pauses epoch 1 until every queue from epoch 0 to it is full. Without a relay, both then block forever. */
 async function pauseSuccessorUntilPacketsAreDropped(
   quicPort: number,
   ofPredecessor: Epochd,
