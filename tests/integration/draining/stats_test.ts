@@ -53,6 +53,14 @@ function startSink() {
   };
 }
 
+/**
+ * Sends one request to the serving epoch. Envoy flushes only the gauges that it has used itself, whatever it imports, so
+ * until its first request a sink keeps the value that an older epoch has sent.
+ */
+async function useRequestGauges({ listener }: Fixture): Promise<void> {
+  await fetchOnce(listener, { path: "/direct", timeoutMs: 60_000 });
+}
+
 for (const version of ENVOY_VERSIONS) {
   Deno.test(`Envoy ${version}: a sink counts each request once, and gauges include exactly the running epochs`, async () => {
     await using sink = startSink();
@@ -66,9 +74,8 @@ for (const version of ENVOY_VERSIONS) {
     }
     const report = await traffic.stop();
     assertNoFailures(report);
-    // A sink gets only the gauges that the serving epoch has used itself, which the light traffic does not guarantee.
     await waitUntilOnlyOneEpochAccepts(fixture, epochd, 3);
-    await fetchOnce(fixture.listener, { path: "/direct", timeoutMs: 60_000 });
+    await useRequestGauges(fixture);
     const total = report.requests + 4;
     await sink.waitFor({ [REQUESTS]: total, [ACTIVE]: 3, "server.total_connections": 3, [GENERATION]: 4 });
 
@@ -102,8 +109,9 @@ Deno.test("a sink counts the requests of epochs that exit before their successor
   fixture.editBootstrap({ statsFlushIntervalMs: 500 });
   await handOff(fixture, epochd);
   await waitForExit(epochd, 2);
+  await useRequestGauges(fixture);
   await sink.waitForFlush(fixture);
-  await sink.waitFor({ [REQUESTS]: 12, [COMPLETED]: 12, [CLOSED]: 12, [ACTIVE]: 0, [GENERATION]: 4 });
+  await sink.waitFor({ [REQUESTS]: 13, [COMPLETED]: 13, [CLOSED]: 13, [ACTIVE]: 0, [GENERATION]: 4 });
 });
 
 Deno.test("a sink counts each request once across two supervisors", async () => {
@@ -119,7 +127,8 @@ Deno.test("a sink counts each request once across two supervisors", async () => 
   await waitUntilOnlyOneEpochAccepts(fixture, next, 2);
   const report = await traffic.stop();
   assertNoFailures(report);
-  const total = report.requests + 2;
+  await useRequestGauges(fixture);
+  const total = report.requests + 3;
   await sink.waitFor({ [REQUESTS]: total, [ACTIVE]: 2, [GENERATION]: 3 });
   for (const [epoch, held] of streams.entries()) {
     await assertStreamCompletes(held);
