@@ -53,6 +53,8 @@ interface VerifiedDescriptor {
  * to report who else is listening on the admin address.
  */
 const STARTUP_GRACE_MS = 500;
+/** The sockets that Envoy inherits from epochd: three of its relay, and the base id reservation. */
+const INHERITED_SOCKETS = 4;
 
 /** Checks through /proc which process listens on an Envoy's admin address, without connecting to it. */
 export class AdminSocketVerifier {
@@ -212,15 +214,15 @@ function defaultEnvoyUids(): readonly number[] {
 }
 
 /**
- * Returns whether the process has enough sockets open to include an admin listener. One is not enough: Envoy may
- * inherit one from epochd, and it opens its hot restart sockets first. The standard streams are ignored, because they
- * are sockets under systemd.
+ * Returns whether the process has enough sockets open to include an admin listener. An Envoy that has inherited none
+ * opens four hot restart sockets first. The standard streams are ignored, because they are sockets under systemd.
  */
 function mayHaveAdminSocket(dir: string): boolean {
   try {
     let sockets = 0;
     for (const { name } of Deno.readDirSync(dir)) {
-      if (Number(name) > 2 && readDescriptorLink(`${dir}/${name}`).startsWith("socket:") && ++sockets > 1) return true;
+      if (Number(name) > 2 && readDescriptorLink(`${dir}/${name}`).startsWith("socket:")) sockets++;
+      if (sockets > INHERITED_SOCKETS) return true;
     }
     return false;
   } catch {

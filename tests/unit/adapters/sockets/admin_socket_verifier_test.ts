@@ -14,8 +14,8 @@ const makeListenerRow = (inode: number, uid: number, host = "0100007F") =>
 function createFakeProc() {
   const dir = tempDir();
   dir.write("proc/7/fd/.keep", "");
-  // The fake Envoy starts with an inherited socket and a hot restart socket.
-  Deno.symlinkSync("socket:[2]", dir.at("proc/7/fd/4"));
+  // The fake Envoy starts with four inherited sockets and a hot restart socket.
+  for (const fd of [30, 31, 32, 33]) Deno.symlinkSync(`socket:[${fd}]`, dir.at(`proc/7/fd/${fd}`));
   Deno.symlinkSync("socket:[1]", dir.at("proc/7/fd/3"));
   return {
     procDir: dir.at("proc"),
@@ -39,7 +39,7 @@ Deno.test("Envoy owns the admin address while it holds a file descriptor for the
   deepStrictEqual(await holder.checkOwner(admin, 7), { kind: "other", detail: "connection refused" });
 });
 
-Deno.test("an Envoy with only its inherited socket has no admin yet, and another listener's uid is reported if that persists", async () => {
+Deno.test("an Envoy with only its inherited sockets has no admin yet, and another listener's uid is reported if that persists", async () => {
   await using proc = createFakeProc();
   const holder = new AdminSocketVerifier({ procDir: proc.procDir });
   proc.closeFd(3);
