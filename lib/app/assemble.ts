@@ -8,7 +8,7 @@ import { dirname } from "node:path";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
-import { AdminAddressFiles, getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
+import { getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
 import { queryActiveAndDrainingConnections } from "../adapters/envoy/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/envoy/current_preflight.ts";
@@ -49,6 +49,8 @@ import type { ServicePorts } from "../runtime/service/effect_runner.ts";
 import type { Epoch } from "../core/model/epoch.ts";
 import type { WatchedFile } from "../core/model/event.ts";
 import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
+import { type StaticAddress, toListenerUrl } from "../adapters/bootstrap/static_addresses.ts";
+import { AdminSuccessorCheck } from "../adapters/successor/successor_check.ts";
 
 export interface ServiceAdapters {
   readonly ports: ServicePorts;
@@ -134,13 +136,12 @@ export function createServiceAdapters(
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
-  const adminFiles = new AdminAddressFiles(
-    config.stateDir,
-    config.baseId,
-    (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
-  );
   // The last bootstrap for which `bootstrap_unparsed` was logged.
   let unparsedDigest: string | undefined;
+  const isInherited = ({ of, socket }: StaticAddress) =>
+    of === "admin"
+      ? relays.adminListeners.mayBeHeldByPredecessor(socket)
+      : relays.keptSockets.has(toListenerUrl(socket) ?? "");
   const createGeneration = (settings: ServiceConfig, executable?: string): PreflightWithFlags => {
     const flags = (): EpochFlags => ({
       baseId: settings.baseId,
@@ -177,7 +178,7 @@ export function createServiceAdapters(
       checkJoin: () => segment.checkSegmentOwnedByThisUser(),
       checkHandoff: () => segment.checkSegmentNotDeleted(),
       checkBindable: (addresses, executable) =>
-        checkAddressesBindable(addresses, {
+        checkAddressesBindable(addresses.filter((address) => !isInherited(address)), {
           sockets: () => segment.listSockets(),
           executable,
           pids: () => processes.living,
@@ -228,13 +229,13 @@ export function createServiceAdapters(
       ...preloadEnv(preloadLibrary(), lastMessages.removeOldFileAndGetPath(epoch)),
     }),
     lastMessage: (epoch, plan, exit) => lastMessages.consumeExitReason(epoch, plan, exit),
-    adminFiles,
+    onAdminAddressNotWritten: (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
   });
   const admin = new EnvoyAdmin({
     holder,
     // Keep the admin timeout short, so that the watchdog gets several chances within its own.
     timeoutMs: 1_000,
-    restricted: new RestrictedAdminIdentity(adminFiles, segment),
+    restricted: new RestrictedAdminIdentity(segment),
     onPathBlocked: (path) =>
       emit({ kind: "admin_path_blocked", baseId: config.baseId, path, loss: describeBlockedPathLoss(path) }),
     pids: () => processes.living,
@@ -250,7 +251,6 @@ export function createServiceAdapters(
       stateDir: config.stateDir,
       baseId: config.baseId,
       admin,
-      readNewestAdmin: () => adminFiles.readNewest()?.admin,
       listEpochs: (reportedEpoch) => relays.listEpochs(reportedEpoch),
       launches,
       self: () => ({
@@ -277,6 +277,8 @@ export function createServiceAdapters(
       preflight,
       segment,
       draining: relays,
+      handoffs: relays,
+      successorCheck: new AdminSuccessorCheck(admin),
       marker,
       gate,
       refused,
@@ -289,8 +291,7 @@ export function createServiceAdapters(
     binaryStore: slots,
     isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
-    countConnections: ({ plan: { admin }, pid }, draining) =>
-      queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
+    countConnections: ({ admin, pid }, draining) => queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
     stats,
     envoyMetrics,
     closeBinaries: () => binaries.hashPendingBinaries(),

@@ -142,9 +142,9 @@ export class Services implements RunningServices {
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
     const logHiddenStats = createHiddenStatsLogger(name, (fact) => log.supervisor(fact));
-    const checkHiddenStats = async ({ attempt, number, plan, pid }: Epoch, retries: number): Promise<void> => {
+    const checkHiddenStats = async ({ attempt, number, admin, pid }: Epoch, retries: number): Promise<void> => {
       if (service.newest?.attempt !== attempt) return;
-      const visibility = await adapters.stats.queryVisibility({ admin: plan.admin, pid });
+      const visibility = await adapters.stats.queryVisibility({ admin, pid });
       if (visibility !== undefined) return logHiddenStats(number, visibility);
       const epoch = service.newest;
       if (retries === 0 || epoch?.attempt !== attempt) return;
@@ -247,7 +247,7 @@ export class Services implements RunningServices {
     const entry = this.#entries.get(name);
     const newest = entry?.service.newest;
     if (entry === undefined || newest === undefined) return undefined;
-    return (await entry.adapters.stats.queryConnections(newest.plan.admin, newest.pid))?.active;
+    return (await entry.adapters.stats.queryConnections(newest.admin, newest.pid))?.active;
   }
 
   /** Returns the connection counts of the serving and the draining epochs, or undefined if they are unavailable. */

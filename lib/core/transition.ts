@@ -67,6 +67,7 @@ import {
   recheckWatchedFiles,
   recordBackgroundCheckFailure,
 } from "./triggers/triggers.ts";
+import { updateKeptSockets } from "./lifecycle/kept_sockets.ts";
 
 /**
  * The steps that run after every event, in this order. Each brings one part of the state in line with the phase, so
@@ -89,6 +90,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   releaseUnneededFleetLock,
   // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.
   forwardPendingLogReopenSignal,
+  updateKeptSockets,
 
   // The last two steps publish the difference between `before` and the final state. The ready marker is written first,
   // because a peer removes its own marker when it reads that this supervisor is Ready.
@@ -151,6 +153,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     }
     case "udp_listeners":
       return b.set({ hasUdpListeners: event.isPresent });
+    case "sockets_kept":
+      return b.set({ keptSocketsOf: event.epoch });
     case "reopen_logs":
       return b.set({ reopenWanted: true });
     case "handoff_lock":

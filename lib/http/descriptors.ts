@@ -24,11 +24,16 @@ const MIN_CONNECTIONS = 4;
  * @param limits The text of /proc/self/limits.
  */
 export function capConnectionsToOpenFileLimit(requested: number, limits: string = readOwnResourceLimits()): number {
-  const soft = Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
+  const soft = readOpenFileLimit(limits);
   return Math.min(
     requested,
     Math.max(MIN_CONNECTIONS, Math.floor((soft - RESERVED_DESCRIPTORS) / DESCRIPTORS_PER_CONNECTION)),
   );
+}
+
+/** Returns the soft limit on open files from the text of /proc/self/limits, or Infinity if it has none. */
+export function readOpenFileLimit(limits: string = readOwnResourceLimits()): number {
+  return Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
 }
 
 /** Limits on the descriptors that one TCP port may hold in addition to its open connections. */

@@ -357,13 +357,6 @@ export const serviceFields = {
     lifecycle: "dynamic",
     placeholder: "BUDGET",
   }),
-  on_lost_admin: defineField(z.prefault(oneOf("handoff", "keep"), "handoff"), {
-    description:
-      "Action when a failed new epoch has taken over the admin address: hot restart immediately (handoff), or keep serving without an admin interface (keep)",
-    group: "Failure handling",
-    lifecycle: "dynamic",
-    placeholder: "POLICY",
-  }),
   on_hang: defineField(z.prefault(oneOf("report", "kill"), "report"), {
     description:
       "Action when the serving epoch hangs: log it and become not ready (report), or also kill the epoch (kill)",

@@ -12,6 +12,9 @@ import {
   isProtoEnum,
   type JsonObject,
 } from "../../base/proto_json.ts";
+import { formatHostPort } from "../../base/address.ts";
+import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
+import type { AdminListener, SocketOption, StaticListener } from "../../core/model/sockets.ts";
 
 /** An address that Envoy binds at startup. */
 export interface StaticAddress {
@@ -39,16 +42,63 @@ export interface StaticAddress {
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
 export function findStaticAddresses(trees: readonly JsonObject[]): readonly StaticAddress[] {
-  const listeners = trees.flatMap((tree) =>
-    asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
-  );
   const admin = trees.some((tree) => hasSocketOptions(asJsonObject(tree.admin))) ? undefined : findAdminAddress(trees);
   return [
-    ...listeners.flatMap(getListenerAddresses),
+    ...listStaticListeners(trees).flatMap(getListenerAddresses),
     ...(admin === undefined
       ? []
       : parseSocketAddress(admin, { reusePort: false, isAnywhere: false }).map((socket) => ({ of: "admin", socket }))),
   ];
+}
+
+/** Lists the TCP and unix addresses of the static listeners, except those that Envoy chooses or resolves itself. */
+export function findStaticListeners(trees: readonly JsonObject[]): readonly StaticListener[] {
+  return listStaticListeners(trees).filter(bindsToPort).flatMap((listener) => {
+    const isInbound = isProtoEnum(getProtoField(listener, "traffic_direction"), "INBOUND", 1);
+    return asObjectList(
+      [listener, ...asObjectList(getProtoField(listener, "additional_addresses"))].map((one) => one.address),
+    )
+      .flatMap((address) => parseSocketAddress(address, { reusePort: false, isAnywhere: false }))
+      .flatMap((socket) => toListenerUrl(socket) ?? [])
+      .map((url) => ({ url, isInbound }));
+  });
+}
+
+/** Returns the URL with which Envoy's hot restart protocol names a stream socket, or undefined for any other address. */
+export function toListenerUrl(socket: StaticAddress["socket"]): string | undefined {
+  if (socket.kind === "unix") return `unix://${socket.path}`;
+  // Envoy crashes on a URL that it cannot parse.
+  const isNumeric = (parseIpv4(socket.host) ?? parseIpv6(socket.host)) !== undefined;
+  return socket.protocol === "tcp" && isNumeric ? `tcp://${formatHostPort(socket.host, socket.port)}` : undefined;
+}
+
+/** Returns the admin listener of a bootstrap: `none` if it has no address, and `unknown` if epochd cannot bind that. */
+export function findAdminListener(trees: readonly JsonObject[]): AdminListener | "none" | "unknown" {
+  const address = findAdminAddress(trees);
+  if (address === undefined) return "none";
+  const options = trees.flatMap((tree) => asObjectList(getProtoField(asJsonObject(tree.admin), "socket_options")))
+    .flatMap(parseSocketOption);
+  const [pipe, socket] = [asJsonObject(address.pipe), asJsonObject(address.socket_address)];
+  if (typeof pipe?.path === "string") {
+    return { kind: "unix", path: pipe.path, mode: Number(pipe.mode) || undefined, options };
+  }
+  const [host, port] = [socket?.address, Number(socket?.port_value)];
+  if (typeof host !== "string" || !(Number.isInteger(port) && port >= 0 && port <= 65535)) return "unknown";
+  return { kind: "tcp", host, port, acceptsIpv4: getProtoBool(socket, "ipv4_compat") === true, options };
+}
+
+/** Envoy sets only the options for the state before the bind on its admin socket. */
+function parseSocketOption(option: JsonObject): readonly SocketOption[] {
+  if (!isProtoEnum(option.state ?? 0, "STATE_PREBIND", 0)) return [];
+  const bytes = getProtoField(option, "buf_value");
+  const value = typeof bytes === "string" ? bytes : Number(getProtoField(option, "int_value") ?? 0);
+  return [{ level: Number(option.level ?? 0), name: Number(option.name ?? 0), value }];
+}
+
+function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {
+  return trees.flatMap((tree) =>
+    asObjectList(getProtoField(asJsonObject(getProtoField(tree, "static_resources")), "listeners"))
+  );
 }
 
 /** Returns the effective `admin.address` of a bootstrap file and the `--config-yaml` that Envoy merges over it. */

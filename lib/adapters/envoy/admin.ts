@@ -73,7 +73,7 @@ export class EnvoyAdmin implements Admin {
       return { kind: "silent", why: result.why, detail: result.detail, stalled };
     }
     if (result.status === BLOCKED_STATUS && this.options.restricted !== undefined) {
-      const response = await this.options.restricted.query(pid, () => this.request(admin, pid, "GET", "/ready"));
+      const response = await this.options.restricted.query(admin, pid, () => this.request(admin, pid, "GET", "/ready"));
       return response.kind === "silent" ? { ...response, stalled: this.#describeBlockedStdioWrite(pid) } : response;
     }
     const identity = result.status === 200 ? parseServerInfo(result.body) : undefined;
@@ -172,7 +172,8 @@ export class EnvoyAdmin implements Admin {
       return { kind: "reply", status: BLOCKED_STATUS, body: "not in admin.allow_paths" };
     }
     const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
-      const holder = await this.#holder.checkOwner(admin, pid);
+      if (admin.kind === "unix" && admin.epoch !== undefined) return undefined;
+      const holder = await this.#holder.checkOwner(admin);
       if (holder.kind !== "other") return undefined;
       return {
         kind: "none",

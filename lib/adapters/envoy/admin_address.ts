@@ -1,5 +1,5 @@
 /**
- * Learns each epoch's admin address from Envoy itself, and gives an admin to a bootstrap that has none.
+ * Moves each Envoy's admin to a private socket, and gives an admin address to a bootstrap that has none.
  *
  * @module
  */
@@ -8,13 +8,14 @@ import { join } from "node:path";
 import { readTextSync } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
-import { findFlagValue, replaceFlagValue } from "../../config/rules/envoy_args.ts";
+import { findFlagValue, groupArgsIntoFlags } from "../../config/rules/envoy_args.ts";
 import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
-import { parseListenAddress } from "../../settings/address.ts";
+import { formatHostPort } from "../../base/address.ts";
 import { mergeAdminAddressIntoArgs } from "./config_yaml.ts";
 
 /** The longest path of a unix socket. */
 const MAX_SOCKET_PATH_BYTES = 107;
+const ADDRESS_PATH_FLAG = "--admin-address-path";
 
 /**
  * Returns the socket path for the admin that epochd adds. It is in the state directory unless that path is too long.
@@ -37,93 +38,29 @@ function hasIpv6Loopback(): boolean {
   return /^0{31}1 /m.test(readTextOrEmpty("/proc/net/if_inet6"));
 }
 
-/** Parses what Envoy writes to `--admin-address-path`: `HOST:PORT`, `[IPV6]:PORT`, a path, or `@NAME`. */
-function parseReportedAddress(text: string): AdminAddress | undefined {
-  if (text === "") return undefined;
-  const tcp = /^[\d.]+:|^\[/.test(text) ? parseListenAddress(text) : undefined;
-  return tcp === undefined ? { kind: "unix", path: text } : toConnectableAddress(tcp.host, tcp.port);
-}
-
-/** The admin-related arguments of one Envoy, and access to the address that it reports. */
-export interface AdminSetup {
-  /** The user's Envoy arguments, with epochd's `--admin-address-path` and any change to the admin address. */
-  readonly userArgs: readonly string[];
-  /** Returns the address that this Envoy's admin has bound, or undefined if it has not reported one yet. */
-  readonly readAddress: () => AdminAddress | undefined;
+/** Returns the user's Envoy arguments with the admin moved to the private socket at `path`. */
+export function buildPrivateAdminArgs(userArgs: readonly string[], path: string): readonly string[] {
+  const kept = groupArgsIntoFlags(userArgs).flatMap(({ flag, items }) => flag === ADDRESS_PATH_FLAG ? [] : items);
+  return mergeAdminAddressIntoArgs(kept, { pipe: { path, mode: 0o600 } });
 }
 
 /**
- * The files `admin-address-BASEID.EPOCH` in the state directory. Envoy writes one through `--admin-address-path` after
- * it has closed its parent's admin and bound its own, and before it serves a request (1.38 to 1.40).
+ * Writes the admin address to the file that the user has named with `--admin-address-path`, as Envoy would. Resolves to
+ * an error message on failure.
+ *
+ * @param port The bound port, if it is known.
  */
-export class AdminAddressFiles {
-  readonly #prefix: string;
-  #hasSpawned = false;
-
-  /** @param onCopyFailed Called if the file that the user named with `--admin-address-path` cannot be written. */
-  constructor(
-    private readonly stateDir: string,
-    baseId: number,
-    private readonly onCopyFailed: (problem: string) => void = () => {},
-  ) {
-    this.#prefix = `admin-address-${baseId}.`;
-  }
-
-  /**
-   * Prepares the start of an epoch, and removes all files except its predecessor's. Envoy accepts
-   * `--admin-address-path` only once, so the user's file is written by epochd, as a copy.
-   */
-  prepareEpoch(epoch: number, plan: Plan, userArgs: readonly string[]): AdminSetup {
-    const copyPath = findFlagValue(userArgs, "--admin-address-path");
-    // At the first start, any file is left over from an earlier run.
-    const previous = epoch > 0 || this.#hasSpawned ? this.readNewest()?.admin : undefined;
-    this.#hasSpawned = true;
-    for (const other of this.#listEpochs()) if (other !== epoch - 1) removeIfPossible(this.#getPath(other));
-    let args = replaceFlagValue(userArgs, "--admin-address-path", this.#getPath(epoch));
-    if (plan.adminKind === "added" && plan.admin.kind === "unix") {
-      args = mergeAdminAddressIntoArgs(args, { pipe: { path: plan.admin.path, mode: 0o600 } });
-    }
-    // A launcher reads the port from its file only once.
-    if (plan.adminKind === "any_port" && copyPath !== undefined && previous?.kind === "tcp") {
-      args = mergeAdminAddressIntoArgs(args, { socket_address: { port_value: previous.port } });
-    }
-    let address: AdminAddress | undefined;
-    const readAddress = () => {
-      if (address !== undefined) return address;
-      const text = readTextOrEmpty(this.#getPath(epoch));
-      address = parseReportedAddress(text);
-      if (address !== undefined && copyPath) {
-        Deno.writeTextFile(resolveFromStartDirectory(copyPath), text)
-          .catch((error) => this.onCopyFailed(`write ${copyPath}: ${describeError(error)}`));
-      }
-      return address;
-    };
-    return { userArgs: args, readAddress };
-  }
-
-  /**
-   * Returns the last epoch that has bound its admin, under any supervisor of this state directory. No older epoch
-   * accepts admin connections. `admin` is undefined if the file is empty, as on a full disk.
-   */
-  readNewest(): { readonly epoch: number; readonly admin: AdminAddress | undefined } | undefined {
-    const epoch = Math.max(-1, ...this.#listEpochs());
-    return epoch < 0 ? undefined : { epoch, admin: parseReportedAddress(readTextOrEmpty(this.#getPath(epoch))) };
-  }
-
-  #listEpochs(): readonly number[] {
-    try {
-      return [...Deno.readDirSync(this.stateDir)]
-        .filter(({ name }) => name.startsWith(this.#prefix))
-        .map(({ name }) => Number(name.slice(this.#prefix.length)))
-        .filter(Number.isInteger);
-    } catch {
-      return [];
-    }
-  }
-
-  #getPath(epoch: number): string {
-    return join(this.stateDir, `${this.#prefix}${epoch}`);
-  }
+export async function writeAdminAddressFile(
+  userArgs: readonly string[],
+  { sockets }: Plan,
+  port: number | undefined,
+): Promise<string | undefined> {
+  const path = findFlagValue(userArgs, ADDRESS_PATH_FLAG);
+  if (!path || sockets === undefined) return undefined;
+  const { admin } = sockets;
+  const text = admin.kind === "unix" ? admin.path : formatHostPort(admin.host, port ?? admin.port);
+  return await Deno.writeTextFile(resolveFromStartDirectory(path), text)
+    .then(() => undefined, (error) => `write ${path}: ${describeError(error)}`);
 }
 
 function readTextOrEmpty(path: string): string {
@@ -131,13 +68,5 @@ function readTextOrEmpty(path: string): string {
     return readTextSync(path);
   } catch {
     return "";
-  }
-}
-
-function removeIfPossible(path: string): void {
-  try {
-    Deno.removeSync(path);
-  } catch {
-    // Another supervisor has removed it.
   }
 }

@@ -5,10 +5,14 @@
  * @module
  */
 
-import type { AdminAddress } from "../../core/model/epoch.ts";
+import type { StaticListener } from "../../core/model/sockets.ts";
 import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
-import { findAdminAddress, findStaticAddresses, type StaticAddress } from "../bootstrap/static_addresses.ts";
-import { toConnectableAddress } from "./admin_address.ts";
+import {
+  findAdminListener,
+  findStaticAddresses,
+  findStaticListeners,
+  type StaticAddress,
+} from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
@@ -18,7 +22,8 @@ import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_j
 export type Bootstrap =
   | {
     readonly kind: "parsed";
-    readonly admin: BootstrapAdmin;
+    readonly admin: ReturnType<typeof findAdminListener>;
+    readonly listeners: readonly StaticListener[];
     readonly namedFiles: readonly string[];
     /** Whether listeners come from LDS. */
     readonly hasDynamicListeners: boolean;
@@ -27,11 +32,6 @@ export type Bootstrap =
   }
   /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
   | { readonly kind: "unparsed"; readonly problem: string };
-
-/** What a bootstrap says about its admin address. `unknown` is an address that only Envoy can interpret or refuse. */
-export type BootstrapAdmin =
-  | { readonly kind: "fixed"; readonly address: AdminAddress }
-  | { readonly kind: "none" | "any_port" | "unknown" };
 
 /**
  * Parses a bootstrap. Like Envoy (1.38 to 1.40), it picks the format by the extension of `path`: .yaml and .yml are
@@ -51,7 +51,8 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
   return {
     kind: "parsed",
-    admin: classifyAdminAddress(findAdminAddress([file, extra])),
+    admin: findAdminListener([file, extra]),
+    listeners: findStaticListeners([file, extra]),
     addresses: findStaticAddresses([file, extra]),
     namedFiles: [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])],
     hasDynamicListeners: [file, extra].some((tree) =>
@@ -71,16 +72,6 @@ function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string
   const read = parseBootstrapYaml(text);
   if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
   return asJsonObject(read.value) ?? "not a YAML map";
-}
-
-function classifyAdminAddress(address: JsonObject | undefined): BootstrapAdmin {
-  if (address === undefined) return { kind: "none" };
-  const path = asJsonObject(address.pipe)?.path;
-  if (typeof path === "string") return { kind: "fixed", address: { kind: "unix", path } };
-  const socket = asJsonObject(address.socket_address);
-  const [host, port] = [socket?.address, Number(socket?.port_value)];
-  if (typeof host !== "string" || !(Number.isInteger(port) && port >= 0 && port <= 65535)) return { kind: "unknown" };
-  return port === 0 ? { kind: "any_port" } : { kind: "fixed", address: toConnectableAddress(host, port) };
 }
 
 /** Bootstrap fields whose value is the path of a file that Envoy reads. */

@@ -4,17 +4,16 @@ import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { checkResourceFiles, type ResourceCheckResult } from "./resource_check.ts";
-import { type Bootstrap, type BootstrapAdmin, parseBootstrap } from "./bootstrap.ts";
+import { type Bootstrap, parseBootstrap } from "./bootstrap.ts";
 import { fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
-import { mergeAdminAddressIntoArgs } from "./config_yaml.ts";
 import type { EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "./snapshots.ts";
-import { formatAddress } from "../../base/address.ts";
+import { toConnectableAddress } from "./admin_address.ts";
 
 /** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
@@ -57,7 +56,8 @@ export interface EnvoyPreflightOptions {
 
 /** Stands for the content of a bootstrap that epochd cannot parse. */
 const UNKNOWN_CONTENT: Omit<Extract<Bootstrap, { kind: "parsed" }>, "kind"> = {
-  admin: { kind: "unknown" },
+  admin: "unknown",
+  listeners: [],
   namedFiles: [],
   addresses: [],
   hasDynamicListeners: true,
@@ -76,8 +76,6 @@ export class EnvoyPreflight implements Preflight {
 
   /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
-  /** Caches what Envoy said about the admin of the most recent bootstrap that epochd could not parse. */
-  #probed: { readonly of: Bootstrap; readonly admin: BootstrapAdmin } | undefined;
   /** Identifies the error in an xDS file with which the first epoch started, if there was one. */
   #initialResourceError: string | undefined;
 
@@ -137,24 +135,18 @@ export class EnvoyPreflight implements Preflight {
     const proof = parsed.kind === "parsed"
       ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, content.namedFiles)
       : undefined;
-    let plan: Plan = {
+    const plan: Plan = {
       proof,
       key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
       ...checkedDigests,
       bootstrapPath: snapshot.path,
       binaryPath: envoyPath,
-      ...this.#planAdmin(content.admin),
+      ...this.#planSockets(content),
       ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
     if (parsed.kind === "unparsed") {
-      const admin = this.#probed?.of === parsed ? this.#probed.admin : await this.#probeAdmin(plan, files, signal);
-      if ("name" in admin) {
-        return admin.name === "stopping"
-          ? toRefusedOutcome(admin)
-          : refuse(addSyntaxErrorPosition(admin, bootstrapPath, parsed.problem));
-      }
-      this.#probed = { of: parsed, admin };
-      plan = { ...plan, ...this.#planAdmin(admin) };
+      const { refusal: invalid } = await this.options.checks.validate(plan, this.options.flags(), files, signal);
+      if (invalid !== undefined) return refuse(addSyntaxErrorPosition(invalid, bootstrapPath, parsed.problem));
       this.options.onUnparsed?.(bootstrap.digest, parsed.problem);
     }
     if (request.joining || request.hotRestartVersion !== undefined) {
@@ -181,7 +173,7 @@ export class EnvoyPreflight implements Preflight {
     if (outcome.kind === "refused") return outcome;
     const resources = request.force === true ? undefined : await this.#excuseInitialError(await checkResources());
     const obstacle = resources?.kind === "refused" ? resources.refusal : await this.options.checkBindable?.(
-      omitAdminAddressIfHandedOver(content.addresses, plan, request),
+      content.addresses,
       envoyPath,
     );
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
@@ -268,24 +260,14 @@ export class EnvoyPreflight implements Preflight {
     return this.#parsed.bootstrap;
   }
 
-  /** Returns the admin fields of a plan. An address that is not known yet is represented by the added admin's. */
-  #planAdmin(admin: BootstrapAdmin): Pick<Plan, "admin" | "adminKind"> {
-    if (admin.kind === "fixed") return { admin: admin.address };
-    const adminKind = ({ none: "added", any_port: "any_port", unknown: undefined } as const)[admin.kind];
-    return { admin: { kind: "unix", path: this.options.addedAdminPath }, adminKind };
-  }
-
-  /**
-   * Lets Envoy decide whether a bootstrap has an admin address. Merging an empty address changes nothing if it has one,
-   * and makes it invalid otherwise (1.38 to 1.40). Returns a refusal if the bootstrap is invalid anyway.
-   */
-  async #probeAdmin(plan: Plan, filesFingerprint: string, signal: AbortSignal): Promise<BootstrapAdmin | Refusal> {
-    const flags = this.options.flags();
-    const validate = async (userArgs: readonly string[]) =>
-      (await this.options.checks.validate(plan, { ...flags, userArgs }, filesFingerprint, signal)).refusal;
-    const probe = await validate(mergeAdminAddressIntoArgs(flags.userArgs, {}));
-    if (probe === undefined) return { kind: "unknown" };
-    return probe.name === "bootstrap_invalid" ? await validate(flags.userArgs) ?? { kind: "none" } : probe;
+  #planSockets({ admin: configured, listeners }: typeof UNKNOWN_CONTENT): Pick<Plan, "admin" | "sockets"> {
+    const admin = typeof configured === "string"
+      ? { kind: "unix", path: this.options.addedAdminPath, mode: 0o600, options: [] } as const
+      : configured;
+    return {
+      admin: admin.kind === "tcp" ? toConnectableAddress(admin.host, admin.port) : { kind: "unix", path: admin.path },
+      sockets: { admin, listeners },
+    };
   }
 }
 
@@ -305,15 +287,6 @@ function addSyntaxErrorPosition(reason: Refusal, path: string, problem: string):
     ? ""
     : "; Envoy reads a file as JSON unless its name ends in .yaml, .yml, .pb or .pb_text";
   return refusal(reason.name, `read ${path}: ${reason.detail}${own}${hint}`);
-}
-
-/**
- * Drops the admin address from the bind check if the serving epoch holds it. Checking it would read the kernel's socket
- * tables, which is the slowest step of a preflight.
- */
-function omitAdminAddressIfHandedOver(addresses: readonly StaticAddress[], plan: Plan, { admin }: PreflightRequest) {
-  const isHandedOver = admin !== undefined && formatAddress(admin) === formatAddress(plan.admin);
-  return isHandedOver ? addresses.filter(({ of }) => of !== "admin") : addresses;
 }
 
 function toRefusedOutcome(reason: Refusal): PreflightOutcome {

@@ -7,7 +7,7 @@
 import type { IdentityResult } from "../../core/model/event.ts";
 import type { AdminResult } from "../http/admin_request.ts";
 import { runProgramWithTimeout } from "../processes/run_with_timeout.ts";
-import type { AdminAddressFiles } from "./admin_address.ts";
+import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { SharedMemory } from "./shared_memory.ts";
 
 /** The status with which Envoy responds to a path that `admin.allow_paths` does not list (1.38 to 1.40). */
@@ -31,28 +31,27 @@ export function describeBlockedPathLoss(path: string): string {
 }
 
 /**
- * Replaces /server_info. The epoch comes from the admin address files, and the hot restart version from the shared
+ * Replaces /server_info. The epoch comes from the private admin address, and the hot restart version from the shared
  * memory. The state comes from /ready or, if that is blocked too, from the shared memory's INITIALIZING flag, which
  * Envoy clears when it becomes LIVE.
  */
 export class RestrictedAdminIdentity {
-  /** The newest epoch seen, in case the state directory is emptied. */
-  #epoch: number | undefined;
   /** The last process seen LIVE. The flag is set again as soon as its successor starts. */
   #livePid: number | undefined;
   readonly #versionByPid = new Map<number, string>();
 
-  constructor(private readonly files: AdminAddressFiles, private readonly segment: Pick<SharedMemory, "inspect">) {}
+  constructor(private readonly segment: Pick<SharedMemory, "inspect">) {}
 
   /** @param requestReady Sends GET /ready to the Envoy. Any response shows that its main thread is running. */
-  async query(pid: number | undefined, requestReady: () => Promise<AdminResult>): Promise<IdentityResult> {
-    const epoch = this.#readEpoch();
+  async query(
+    admin: AdminAddress,
+    pid: number | undefined,
+    requestReady: () => Promise<AdminResult>,
+  ): Promise<IdentityResult> {
+    const epoch = admin.kind === "unix" ? admin.epoch : undefined;
     const ready = await requestReady();
     if (ready.kind === "none") return { kind: "silent", why: ready.why, detail: ready.detail };
     const segment = await this.segment.inspect();
-    if (epoch !== this.#readEpoch()) {
-      return { kind: "silent", why: "unasked", detail: "another epoch took over the admin during the request" };
-    }
     const { header, initializing } = segment.kind === "present" ? segment : {};
     const wasLive = pid !== undefined && pid === this.#livePid;
     const state = ready.status !== BLOCKED_STATUS
@@ -67,10 +66,6 @@ export class RestrictedAdminIdentity {
     if (state === "LIVE") this.#livePid = pid ?? this.#livePid;
     const hotRestartVersion = header === undefined ? "" : `${header.layout}.${header.sizeBytes}`;
     return { kind: "answered", identity: { epoch, state, version: await this.#readVersion(pid), hotRestartVersion } };
-  }
-
-  #readEpoch(): number | undefined {
-    return this.#epoch = this.files.readNewest()?.epoch ?? this.#epoch;
   }
 
   async #readVersion(pid: number | undefined): Promise<string> {

@@ -167,14 +167,13 @@ export class SharedMemory implements SharedMemorySegment {
       const parent = (await this.listSockets()).find((socket) => socket.epoch === epoch);
       const hasParentSocket = parent !== undefined;
       const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
-      const listens = by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
-      const hasNoListener = listens !== undefined && !listens.admin && !listens.traffic;
+      const isListening = by && by.traffic !== undefined;
       const vitals: ProcessCheckResult = {
         alive: hasParentSocket,
         detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
-          hasNoListener ? ", it has no listening socket" : ""
+          isListening === false ? ", it has no listening socket" : ""
         }`,
-        listens,
+        isListening,
       };
       this.#lastHealthy = undefined;
       if (parent !== undefined && by?.admin !== undefined && by.traffic !== undefined) {

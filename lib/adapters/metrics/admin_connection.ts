@@ -33,6 +33,7 @@ export async function connectToAdmin(
   pid: number | undefined,
 ): Promise<HttpConnection> {
   const checkOwner = async () => {
+    if (admin.kind === "unix" && admin.epoch !== undefined) return;
     const holder = await socketVerifier.checkOwner(admin, pid);
     if (holder.kind === "other") throw new Error(holder.detail);
   };

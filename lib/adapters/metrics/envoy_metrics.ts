@@ -137,7 +137,7 @@ export class EnvoyMetrics {
   }
 
   async #connectWithZeroOffsets(epoch: Epoch): Promise<ScrapedEpoch> {
-    const connection = await connectToAdmin(this.options.holder, epoch.plan.admin, epoch.pid);
+    const connection = await connectToAdmin(this.options.holder, epoch.admin, epoch.pid);
     const scraped = await this.#openFinalScrapeConnection(epoch, new CounterOffsets(), connection);
     await this.#saveOffsets(scraped);
     return scraped;
@@ -145,7 +145,7 @@ export class EnvoyMetrics {
 
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
   async #openFinalScrapeConnection(
-    { number, attempt, plan: { admin }, pid }: Epoch,
+    { number, attempt, admin, pid }: Epoch,
     counterOffsets: CounterOffsets,
     connection: HttpConnection,
   ): Promise<ScrapedEpoch> {
@@ -158,11 +158,11 @@ export class EnvoyMetrics {
     }
   }
 
-  async #reconnect(scraped: ScrapedEpoch, { attempt, plan, pid }: Epoch): Promise<void> {
+  async #reconnect(scraped: ScrapedEpoch, { attempt, admin, pid }: Epoch): Promise<void> {
     if (scraped.attempt !== attempt) {
       throw new Error(`the admin connection to epoch ${scraped.epoch} is closed and cannot be reopened`);
     }
-    scraped.connection = await connectToAdmin(this.options.holder, plan.admin, pid);
+    scraped.connection = await connectToAdmin(this.options.holder, admin, pid);
   }
 
   async #carryCountersOver(
@@ -170,7 +170,7 @@ export class EnvoyMetrics {
     successor: Epoch,
   ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
-    const connection = await connectToAdmin(this.options.holder, successor.plan.admin, successor.pid);
+    const connection = await connectToAdmin(this.options.holder, successor.admin, successor.pid);
     try {
       // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
       // when the request arrives, however late it is read.

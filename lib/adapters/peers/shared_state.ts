@@ -43,8 +43,6 @@ export interface SharedPodStateOptions {
   readonly stateDir: string;
   readonly baseId: number;
   readonly admin: Pick<Admin, "queryIdentity">;
-  /** Returns the admin address of the newest Envoy, which owner.json names only once that Envoy is LIVE. */
-  readonly readNewestAdmin?: () => AdminAddress | undefined;
   /** Lists the running Envoys. `reportedEpoch` helps to number those that epochd did not start. */
   readonly listEpochs: (reportedEpoch?: number) => readonly ObservedEpoch[];
   /**
@@ -112,14 +110,11 @@ export class SharedPodState implements PodState {
     const isOtherBaseRunning = isOtherBase && sameBoot &&
       new EpochDirectories(stateDir, recordedOwner.baseId).listRunning().length > 0;
     const shouldQueryAdmin = admin !== undefined || queryOwnerAdmin === true;
-    // Ignore an admin address recorded before a reboot: another process may be listening there now.
-    const addresses = [
-      sameBoot ? owner?.admin : undefined,
-      shouldQueryAdmin ? this.options.readNewestAdmin?.() : undefined,
-      admin,
-    ].filter((address) => address !== undefined);
-    const hasAdmin = shouldQueryAdmin && listEpochs().length > 0;
-    const identity = hasAdmin ? await this.#queryServerInfo(addresses) : undefined;
+    const [newest] = shouldQueryAdmin ? listEpochs() : [];
+    // Only an Envoy that epochd did not start has no private admin. Ignore an address that was recorded before a
+    // reboot: another process may be listening there now.
+    const addresses = newest?.admin === undefined ? [sameBoot ? owner?.admin : undefined, admin] : [newest.admin];
+    const identity = newest && await this.#queryServerInfo(addresses.filter((address) => address !== undefined));
     const epochs = listEpochs(identity?.epoch ?? (isOtherBase ? undefined : heartbeat?.epoch));
     // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
     // socket seen above already exists.

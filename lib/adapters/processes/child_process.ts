@@ -14,7 +14,8 @@ import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize, NOT_ELF_MESSAGE
 import { raiseOomScore, resetOomScore } from "./oom_score.ts";
 import { OpenBinaries } from "./open_binaries.ts";
 import { buildEpochArgs, buildEpochEnv, type EpochFlags } from "../envoy/argv.ts";
-import type { AdminAddressFiles } from "../envoy/admin_address.ts";
+import { buildPrivateAdminArgs, writeAdminAddressFile } from "../envoy/admin_address.ts";
+import { getPrivateAdmin } from "../relay/epoch_directories.ts";
 import type { Relays } from "../relay/relays.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
@@ -30,8 +31,8 @@ export interface EnvoyProcessesOptions {
   readonly environment?: (epoch: number) => Readonly<Record<string, string>>;
   /** Returns the last message that an exited Envoy wrote to stderr. */
   readonly lastMessage?: (epoch: number, plan: Plan, exit: Exit) => Promise<string | undefined>;
-  /** Makes each Envoy report its admin address. If absent, the address in the plan is used. */
-  readonly adminFiles?: AdminAddressFiles;
+  /** Called if the file that the user has named with `--admin-address-path` cannot be written. */
+  readonly onAdminAddressNotWritten?: (problem: string) => void;
   readonly relays: Pick<Relays, "startEnvoy">;
   /** Starts the process. By default, Envoy is a direct child of epochd. */
   readonly starter?: ProcessStarter;
@@ -54,26 +55,35 @@ export class EnvoyProcesses implements Processes {
     this.options.restoreBootstrap?.(plan.bootstrapPath);
     const { relays, starter = directChildStarter } = this.options;
     const flags = this.options.getFlags(plan);
-    const admin = this.options.adminFiles?.prepareEpoch(epoch, plan, flags.userArgs);
-    const userArgs = admin?.userArgs ?? flags.userArgs;
+    const onCommit = (port: number | undefined) =>
+      void writeAdminAddressFile(flags.userArgs, plan, port).then((problem) => {
+        if (problem !== undefined) this.options.onAdminAddressNotWritten?.(problem);
+      });
     const parentShutdownTimeMs = request.terminatesParentAfterMs ?? flags.parentShutdownTimeMs;
     const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
     try {
-      const started = relays.startEnvoy(request, (socketPath) => {
+      const started = relays.startEnvoy({ ...request, workers: flags.concurrency, onCommit }, (directory) => {
+        const userArgs = buildPrivateAdminArgs(flags.userArgs, getPrivateAdmin(directory).path);
         const args = buildEpochArgs(
           { ...flags, userArgs, parentShutdownTimeMs },
           epoch,
           plan.bootstrapPath,
-          socketPath,
+          directory.socketPath,
         );
         return starter.start(path, args, env, epoch);
       });
       if ("name" in started) return { kind: "failed", refusal: started };
-      raiseOomScore(started.pid);
-      this.#runningPids.add(started.pid);
-      void started.exit.then(() => this.#runningPids.delete(started.pid));
+      const { process, directory, adminPort } = started;
+      raiseOomScore(process.pid);
+      this.#runningPids.add(process.pid);
+      void process.exit.then(() => this.#runningPids.delete(process.pid));
       const explainExit = async (exit: Exit) => await this.options.lastMessage?.(epoch, plan, exit);
-      return { kind: "spawned", process: new ProcessWithExitReason(started, explainExit, admin?.readAddress) };
+      return {
+        kind: "spawned",
+        process: new ProcessWithExitReason(process, explainExit),
+        admin: getPrivateAdmin(directory),
+        publicAdmin: plan.admin.kind === "tcp" ? { ...plan.admin, port: adminPort ?? plan.admin.port } : plan.admin,
+      };
     } catch (error) {
       return { kind: "failed", refusal: execErrorToRefusal(path, error) };
     }
@@ -166,7 +176,6 @@ class ProcessWithExitReason implements ChildProcess {
   constructor(
     private readonly process: ChildProcess,
     explainExit: (exit: Exit) => Promise<string | undefined>,
-    readonly readAdminAddress: ChildProcess["readAdminAddress"],
   ) {
     this.exit = process.exit.then(async (exit) => {
       const why = await explainExit(exit).catch(() => undefined);

@@ -1,6 +1,6 @@
 /**
  * Finds the running Envoys of a base id. Each has a private directory `EPOCH-RANDOM` for its hot restart sockets and
- * those of its relay, which records there that the epoch is draining (docs/adr/0014-relay.md).
+ * those of its relay. A file there records that the epoch is draining (docs/adr/0014-relay.md).
  *
  * @module
  */
@@ -8,6 +8,7 @@
 import { dirname, join } from "node:path";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 import { isDatagramSocketBound, MAX_SOCKET_NAME_BYTES } from "../system/unix_socket_names.ts";
+import type { AdminAddress } from "../../core/model/epoch.ts";
 
 /** Envoy's default `--socket-path`, which an Envoy that epochd did not start is expected to have. */
 export const ABSTRACT_SOCKET_PATH = "@envoy_domain_socket";
@@ -90,7 +91,7 @@ export class EpochDirectories {
   /** Removes the directories of epochs that have drained and exited. Their supervisor may have died. */
   removeDrained(): void {
     for (const one of this.listAll()) {
-      const isDrained = tryStat(join(one.path, "draining")) !== undefined && !this.#isRunning(one);
+      const isDrained = isDraining(one) && !this.#isRunning(one);
       if (isDrained && one.socketPath !== ABSTRACT_SOCKET_PATH) this.remove(one);
     }
   }
@@ -148,6 +149,25 @@ export function hasRelay({ path }: EpochDirectory): boolean {
   return isDatagramSocketBound(join(path, "signal"));
 }
 
+/** Returns the private admin socket of an Envoy that epochd has started. */
+export function getPrivateAdmin({ path, number }: EpochDirectory): AdminAddress & { kind: "unix" } {
+  return { kind: "unix", path: join(path, "admin"), epoch: number };
+}
+
+/** Whether the handoff from this epoch to a successor has been committed. */
+export function isDraining({ path }: EpochDirectory): boolean {
+  return tryStat(join(path, "draining")) !== undefined;
+}
+
+/** Returns the target of a symlink, or undefined if there is none. Small records are symlinks, which need no space. */
+export function readLink(path: string): string | undefined {
+  try {
+    return Deno.readLinkSync(path);
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns the names in a directory, or none if it cannot be read. */
 export function listNames(path: string): readonly string[] {
   try {
@@ -179,6 +199,7 @@ function describeRunningEpoch(directory: EpochDirectory): RunningEpoch {
   return {
     number,
     directory,
+    admin: socketPath === ABSTRACT_SOCKET_PATH ? undefined : getPrivateAdmin(directory),
     drainingForMs: drainingSince && Math.max(0, Date.now() - drainingSince.getTime()),
     sharesUdp: tryStat(join(path, "shares-udp")) !== undefined,
     isForeign: socketPath === ABSTRACT_SOCKET_PATH,

@@ -48,8 +48,9 @@ export function encodeDrainListenersRequest(): Uint8Array {
 }
 
 /** @param url For example `udp://[::]:443`. Envoy crashes if it cannot parse it. */
-export function encodePassListenSocketRequest(url: string): Uint8Array {
-  return encodeMessage(MESSAGE.request, TYPE.passListenSocket, [{ number: 1, value: new TextEncoder().encode(url) }]);
+export function encodePassListenSocketRequest(url: string, worker = 0): Uint8Array<ArrayBuffer> {
+  const fields = [{ number: 1, value: new TextEncoder().encode(url) }, { number: 2, value: BigInt(worker) }];
+  return encodeMessage(MESSAGE.request, TYPE.passListenSocket, fields);
 }
 
 /**
@@ -97,7 +98,7 @@ export function encodeStatsReply({ memoryAllocated, numConnections, counterDelta
   ]);
 }
 
-function encodeMessage(kind: number, type: number, fields: readonly Field[]): Uint8Array {
+function encodeMessage(kind: number, type: number, fields: readonly Field[]): Uint8Array<ArrayBuffer> {
   const body = encodeFields([{ number: kind, value: encodeFields([{ number: type, value: encodeFields(fields) }]) }]);
   const message = new Uint8Array(LENGTH_BYTES + body.length);
   new DataView(message.buffer).setBigUint64(0, BigInt(body.length));

@@ -10,6 +10,8 @@ import { join } from "node:path";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import { openShortName, sendDatagram } from "../system/unix_socket_names.ts";
 import type { EpochDirectory } from "./epoch_directories.ts";
+import { requestDescriptor, requestDescriptorSync } from "../system/descriptor_passing.ts";
+import { encodePassListenSocketRequest, hasListenSocket } from "./protocol.ts";
 
 /** The size of the relay's header, and its limit for a whole response. */
 const HEADER_BYTES = 16;
@@ -51,6 +53,40 @@ export async function sendRelayRequest({ path }: EpochDirectory, request: Uint8A
 /** Signals an Envoy, which may be in another PID namespace. Does nothing if it has no relay. */
 export function signalThroughRelay({ path }: EpochDirectory, signal: ChildSignal): void {
   sendDatagram(join(path, "signal"), Uint8Array.of(constants.signals[signal]));
+}
+
+/** The letters of `enum command` in relay.c. */
+const COMMANDS = { commit: "C", drain: "D", shareAdminListener: "A" };
+
+/** Tells a relay that its Envoy is now the serving one, or a draining one. */
+export function sendRelayCommand({ path }: EpochDirectory, command: "commit" | "drain"): void {
+  sendDatagram(join(path, "signal"), new TextEncoder().encode(COMMANDS[command]));
+}
+
+/** Returns a descriptor for the admin address on which a relay listens, if it does. A relay replies immediately. */
+export function requestAdminListener({ path }: EpochDirectory): number | undefined {
+  try {
+    // A stopped relay continues within a second.
+    return requestDescriptorSync(join(path, "signal"), new TextEncoder().encode(COMMANDS.shareAdminListener), 2).fd;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns a descriptor for the socket on which one worker of an Envoy listens, or undefined if it has no such socket.
+ *
+ * @throws {Error} If Envoy does not reply.
+ */
+export async function requestListenSocket(
+  { path }: EpochDirectory,
+  url: string,
+  worker: number,
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  const { bytes, fd } = await requestDescriptor(join(path, "rpc"), encodePassListenSocketRequest(url, worker), signal);
+  if (fd === undefined && hasListenSocket(bytes.subarray(HEADER_BYTES))) throw new Error("the descriptor was lost");
+  return fd;
 }
 
 /** Handles what one Envoy expects from its parent. */

@@ -24,6 +24,10 @@ export interface RelayOptions {
   readonly directory: EpochDirectory;
   readonly baseId: number;
   readonly program: () => string;
+  /** Returns the socket that listens on the admin address, if there is one. Called at each start, like the next. */
+  readonly getAdminListener?: () => number | undefined;
+  /** Returns the listen sockets that Envoy may inherit. */
+  readonly listKeptSockets?: () => readonly number[];
   /** Called when the relay has died or cannot be started. It is then started again. */
   readonly onFailure: (problem: string) => void;
 }
@@ -39,6 +43,7 @@ export class RelayProcess {
   /** Why the latest start failed. Repeats of it are not reported. */
   #startProblem: string | undefined;
   #isClosed = false;
+  #isReplacing = false;
 
   /**
    * Binds the sockets. Envoy's messages are queued there until `start`.
@@ -95,9 +100,16 @@ export class RelayProcess {
     };
     this.#resumeTimer ??= setInterval(() => this.#signal("SIGCONT"), RESUME_INTERVAL_MS);
     try {
-      this.#child = withInheritableCopies(this.#fds, (fds) =>
+      const admin = this.options.getAdminListener?.();
+      const inherited = [
+        ...admin === undefined ? [] : [admin],
+        ...this.#fds,
+        ...this.options.listKeptSockets?.() ?? [],
+      ];
+      const fixedArgs = [mode, pid, socketPath, getSocketSuffix(baseId, number), ...admin === undefined ? ["-"] : []];
+      this.#child = withInheritableCopies(inherited, (fds) =>
         new Deno.Command(program(), {
-          args: [mode, pid, socketPath, getSocketSuffix(baseId, number), ...fds].map(String),
+          args: [...fixedArgs, ...fds].map(String),
           cwd: path,
           // The relay must outlive this process if Envoy does, and Envoy needs it while it exits.
           detached: true,
@@ -114,19 +126,29 @@ export class RelayProcess {
     void this.#child.status.catch(() => ({ code: 128, signal: "a signal" })).then(({ code, signal }) => {
       this.#child = undefined;
       if (this.#isClosed) return;
-      if (code !== 0) restart(signal === null ? `exit code ${code}` : `killed by ${signal}`);
+      if (this.#isReplacing) {
+        this.#isReplacing = false;
+        this.start(mode, pid, onEnvoyGone);
+      } else if (code !== 0) restart(signal === null ? `exit code ${code}` : `killed by ${signal}`);
       else if (onEnvoyGone === undefined) restart(undefined);
       else onEnvoyGone();
     });
   }
 
-  /** Kills the relay and closes its sockets. */
-  close(): void {
+  /** Replaces the relay, so that it gets the current descriptors. */
+  replace(): void {
+    this.#isReplacing = this.#child !== undefined;
+    this.#signal("SIGKILL");
+  }
+
+  /** Kills the relay and closes its sockets. Resolves when the relay has exited. */
+  async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#restartTimer);
     clearInterval(this.#resumeTimer);
     this.#signal("SIGKILL");
     for (const fd of this.#fds.splice(0)) libc().close(fd);
+    await this.#child?.status.catch(() => {});
   }
 
   #signal(signal: Deno.Signal): void {

@@ -1,17 +1,18 @@
 /**
- * Gives each Envoy of a service its socket directory and its relay, and observes the draining epochs through theirs.
+ * Gives each Envoy of a service its socket directory and its relay, commits or aborts its handoff, and observes the
+ * draining epochs through their relays.
  *
  * @module
  */
 
-import { accessSync, constants } from "node:fs";
+import { accessSync, constants, existsSync } from "node:fs";
 import { join, relative } from "node:path";
 import { describeError } from "../../base/errors.ts";
 import { resolveWithin } from "../../base/resolve_within.ts";
 import type { EpochUsage, ObservedEpoch } from "../../core/model/draining.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { ChildProcess, DrainingEpochs, SpawnRequest } from "../../runtime/service/ports.ts";
+import type { ChildProcess, DrainingEpochs, Handoffs, SpawnRequest } from "../../runtime/service/ports.ts";
 import { readAcceptedSockets } from "../sockets/listening_sockets.ts";
 import { hasMemoryForCopyOf } from "../system/memory.ts";
 import { withInheritableCopies } from "../system/unix_socket_names.ts";
@@ -20,18 +21,24 @@ import { countConnections, countsPendingSockets } from "./connection_usage.ts";
 import {
   type EpochDirectories,
   type EpochDirectory,
+  getPrivateAdmin,
   hasRelay,
+  isDraining,
   listNames,
+  readLink,
   type RunningEpoch,
 } from "./epoch_directories.ts";
 import { EpochStats } from "./epoch_stats.ts";
 import { encodeDrainListenersRequest } from "./protocol.ts";
-import { sendRelayRequest, signalThroughRelay, supplyStats } from "./relay_client.ts";
+import { sendRelayCommand, sendRelayRequest, signalThroughRelay, supplyStats } from "./relay_client.ts";
 import { RelayProcess } from "./relay_process.ts";
 import { probeUdpListeners } from "./udp_listeners.ts";
+import { AdminListeners } from "./admin_listeners.ts";
+import { KeptSockets, type ListenerList } from "./kept_sockets.ts";
 
 /** How long a poll or a probe waits for an Envoy. A hung one must not delay the decisions about the others. */
 const QUERY_TIMEOUT_MS = 2_000;
+const WORKERS_POLL_MS = 3;
 
 export interface RelaysOptions {
   readonly directories: EpochDirectories;
@@ -43,16 +50,36 @@ export interface RelaysOptions {
   readonly awaitsCarryOver?: (epoch: number) => boolean;
 }
 
+/** What to start an Envoy with. */
+export interface EnvoyRequest extends SpawnRequest {
+  readonly workers: number;
+  /** Called at the commit. */
+  readonly onCommit?: (adminPort: number | undefined) => void;
+}
+
+/** An Envoy that has been started. */
+export interface StartedEnvoy {
+  readonly process: ChildProcess;
+  readonly directory: EpochDirectory;
+  /** The port of the admin address, if that is TCP and bound. */
+  readonly adminPort: number | undefined;
+}
+
 /** An Envoy that this supervisor has started and not yet reaped. */
 interface OwnEnvoy {
-  readonly request: SpawnRequest;
+  readonly request: EnvoyRequest;
+  readonly directory: EpochDirectory;
+  readonly parent: EpochDirectory | undefined;
+  readonly relay: RelayProcess;
   readonly process: ChildProcess;
   /** True until it has sent Terminate. Until then it merges the statistics of older epochs at each flush. */
   isMergingStats: boolean;
 }
 
 /** The relays of one service. */
-export class Relays implements DrainingEpochs {
+export class Relays implements DrainingEpochs, Handoffs {
+  readonly adminListeners: AdminListeners;
+  readonly keptSockets: KeptSockets;
   readonly #directories: EpochDirectories;
   readonly #reservation: BaseIdReservation;
   readonly #stats: EpochStats;
@@ -65,23 +92,25 @@ export class Relays implements DrainingEpochs {
     this.#directories = options.directories;
     this.#reservation = new BaseIdReservation(options.directories.baseId);
     this.#stats = new EpochStats(options.directories);
+    this.adminListeners = new AdminListeners(options.directories);
+    this.keptSockets = new KeptSockets(options.directories);
   }
 
   /**
-   * Prepares the sockets of a new Envoy, calls `spawn` with its `--socket-path`, and runs its relay until it exits.
+   * Prepares the sockets of a new Envoy, calls `spawn` with its directory, and runs its relay until it exits.
    *
    * @throws What `spawn` throws.
    */
-  startEnvoy(request: SpawnRequest, spawn: (socketPath: string) => ChildProcess): ChildProcess | Refusal {
+  startEnvoy(request: EnvoyRequest, spawn: (directory: EpochDirectory) => ChildProcess): StartedEnvoy | Refusal {
     const { epoch } = request;
     using cleanup = new DisposableStack();
     cleanup.defer(() => this.#releaseUnusedNames());
     const prepared = this.#prepareSockets(request, cleanup);
     if ("name" in prepared) return prepared;
-    const { directory, relay, inherited } = prepared;
-    const process = withInheritableCopies(inherited, () => spawn(directory.socketPath));
+    const { directory, parent, relay, inherited } = prepared;
+    const process = withInheritableCopies(inherited, () => spawn(directory));
     relay.start("spawned", process.pid);
-    const envoy = { request, process, isMergingStats: epoch > 0 };
+    const envoy = { request, directory, parent, relay, process, isMergingStats: epoch > 0 };
     this.#own.set(directory.path, envoy);
     const exited = new AbortController();
     const onTerminate = () => envoy.isMergingStats = false;
@@ -93,25 +122,56 @@ export class Relays implements DrainingEpochs {
       exited.abort();
       atExit.dispose();
     });
-    return process;
+    return { process, directory, adminPort: this.adminListeners.getPort(directory) };
+  }
+
+  async waitForWorkers(pid: number): Promise<void> {
+    const deadlineMs = performance.now() + QUERY_TIMEOUT_MS;
+    for (let own; (own = this.#findOwn(pid)) !== undefined && performance.now() < deadlineMs;) {
+      if (existsSync(join(own.directory.path, "live"))) return;
+      await new Promise((resolve) => setTimeout(resolve, WORKERS_POLL_MS));
+    }
+  }
+
+  commit(pid: number): void {
+    const own = this.#findOwn(pid);
+    if (own === undefined) return;
+    const { request, directory, parent, relay } = own;
+    // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.
+    this.keptSockets.commit(directory, toListenerList(request));
+    if (parent !== undefined) this.#drain(parent);
+    sendRelayCommand(directory, "commit");
+    const onProblem = (problem: string) => this.options.onFailure(directory.number, problem);
+    void this.adminListeners.commit(directory, () => relay.replace(), onProblem);
+    request.onCommit?.(this.adminListeners.getPort(directory));
+  }
+
+  async closeListeners(pid: number): Promise<void> {
+    const directory = this.#findOwn(pid)?.directory;
+    // Without ShutdownAdmin it still flushes its statistics when it exits, with those that it has merged.
+    if (directory !== undefined) await sendRelayRequest(directory, encodeDrainListenersRequest()).catch(() => {});
+  }
+
+  keepSockets(isWanted: boolean, report: (epoch: number | undefined) => void): void {
+    this.keptSockets.setWanted(isWanted, report);
   }
 
   /**
    * Lists the running Envoys of all supervisors, newest first. See {@link EpochDirectories.listRunning}.
    *
-   * It also replaces the relay of a serving Envoy that has lost both that and its supervisor, because such an Envoy
-   * blocks its main thread, and with it the admin interface, at the next stats flush.
+   * It also replaces the relay of an Envoy that has lost both that and its supervisor, because such an Envoy blocks
+   * its main thread at the next stats flush. The new relay terminates a successor that was never committed.
    */
   listEpochs(reportedEpoch?: number): readonly ObservedEpoch[] {
     const running = this.#directories.listRunning(reportedEpoch);
-    // A newer one may be initializing, and would continue without its predecessor's listen sockets.
-    const serving = running.findLast(({ drainingForMs }) => drainingForMs === undefined)?.directory;
-    if (serving !== undefined) this.#ensureRelayOrReport(serving);
+    for (const { directory, drainingForMs } of running) {
+      if (directory !== undefined && drainingForMs === undefined) this.#ensureRelayOrReport(directory);
+    }
     return running.map((epoch) => this.#toObserved(epoch));
   }
 
   async observe(): ReturnType<DrainingEpochs["observe"]> {
-    await this.#drainSkippedEpochs();
+    for (const { directory } of this.#own.values()) if (isDraining(directory)) this.adminListeners.close(directory);
     const usages = new Map<string | undefined, EpochUsage | undefined>();
     await Promise.all(
       this.#directories.listRunning().map(async ({ directory, drainingForMs }) => {
@@ -159,18 +219,21 @@ export class Relays implements DrainingEpochs {
     return this.#directories.listRunning(epoch).find(({ number }) => number === epoch);
   }
 
-  /**
-   * Drains the epochs that still accept connections although a newer one is draining. DrainListeners is lost if a relay
-   * and its supervisor are both killed while it is on its way.
-   */
-  async #drainSkippedEpochs(): Promise<void> {
-    const running = this.#directories.listRunning();
-    const newestDraining = running.find(({ drainingForMs }) => drainingForMs !== undefined)?.number ?? 0;
-    for (const { number, directory, drainingForMs } of running) {
-      if (directory === undefined || drainingForMs !== undefined || number >= newestDraining) continue;
-      this.#ensureRelayOrReport(directory);
-      await resolveWithin(sendRelayRequest(directory, encodeDrainListenersRequest()).catch(() => {}), QUERY_TIMEOUT_MS);
+  #findOwn(pid: number): OwnEnvoy | undefined {
+    return this.#own.values().find(({ process }) => process.pid === pid);
+  }
+
+  /** Creates the file `draining`. That is the commit point: every relay and supervisor acts on it, even after a crash. */
+  #drain(directory: EpochDirectory): void {
+    try {
+      Deno.openSync(join(directory.path, "draining"), { write: true, create: true, mode: 0o600 }).close();
+    } catch (error) {
+      // A predecessor that has exited has no directory.
+      if (error instanceof Deno.errors.NotFound) return;
+      this.options.onFailure(directory.number, `mark it as draining: ${describeError(error)}`);
     }
+    this.adminListeners.close(directory);
+    sendRelayCommand(directory, "drain");
   }
 
   async #query(directory: EpochDirectory): Promise<EpochUsage | undefined> {
@@ -184,13 +247,14 @@ export class Relays implements DrainingEpochs {
     const own = this.#own.get(directory.path);
     if (usage.connections > 0 || own === undefined || countsPendingSockets(stats)) return usage;
     // Only the kernel can tell whether a client is still waiting in a listener filter.
-    const sockets = await readAcceptedSockets(own.process.pid, own.request.plan.admin);
+    const sockets = await readAcceptedSockets(own.process.pid, getPrivateAdmin(directory));
     return sockets === undefined ? usage : { ...usage, connections: sockets.count, busyConnections: sockets.count };
   }
 
-  #prepareSockets({ epoch, parent }: SpawnRequest, cleanup: DisposableStack) {
+  #prepareSockets(request: EnvoyRequest, cleanup: DisposableStack) {
+    const { epoch, parent, plan: { sockets } } = request;
     try {
-      // Epoch 0 needs its relay only for the next handoff, so it starts without one rather than not at all.
+      // Epoch 0 serves traffic without its relay, so it starts without one rather than not at all.
       if (epoch > 0) assertExecutable(this.options.program());
       else this.#stats.reset();
       this.#directories.removeUnused();
@@ -201,11 +265,27 @@ export class Relays implements DrainingEpochs {
       // A relative link also works in a pod that has mounted the state directory elsewhere.
       const target = parentDirectory && relative(directory.path, parentDirectory.path);
       if (target !== undefined) Deno.symlinkSync(target, join(directory.path, "parent"));
-      const relay = cleanup.adopt(this.#createRelay(directory), (one) => one.close());
-      return { directory, relay, inherited: [...reserved, ...relay.envoyPeerFds] };
+      Deno.symlinkSync(this.#findChainStart(parentDirectory), join(directory.path, "started"));
+      const relay = this.#createRelay(directory);
+      // The dying relay still has the admin socket, so the next Envoy must be able to share it until then.
+      cleanup.defer(() => void relay.close().then(() => this.adminListeners.close(directory)));
+      const obstacle = sockets && this.adminListeners.open(directory, sockets.admin);
+      if (obstacle !== undefined) return obstacle;
+      const accepting = parentDirectory && !isDraining(parentDirectory) ? parentDirectory : undefined;
+      this.keptSockets.lend(directory, toListenerList(request), accepting);
+      return { directory, parent: parentDirectory, relay, inherited: [...reserved, ...relay.envoyPeerFds] };
     } catch (error) {
       return refusal("spawn_failed", `prepare the relay of epoch ${epoch}: ${describeError(error)}`);
     }
+  }
+
+  /** Returns when the first epoch of the chain started, in Unix seconds, for Envoy's `uptime_all_epochs`. */
+  #findChainStart(parent: EpochDirectory | undefined): string {
+    const inherited = parent && readLink(join(parent.path, "started"));
+    // An Envoy that epochd did not start has no such record. Its epoch 0 has created the shared memory.
+    const segment = `/dev/shm/envoy_shared_memory_${this.#directories.baseId * 10}`;
+    const created = parent && !inherited && existsSync(segment) ? Deno.statSync(segment).birthtime : undefined;
+    return inherited ?? String(Math.floor((created?.getTime() || Date.now()) / 1_000));
   }
 
   /** Returns the directory of the parent epoch, which then has a relay, or undefined if that epoch has exited. */
@@ -230,7 +310,7 @@ export class Relays implements DrainingEpochs {
     const relay = this.#createRelay(directory);
     const close = () => {
       this.#adopted.delete(directory.path);
-      relay.close();
+      void relay.close();
       this.#directories.remove(directory);
     };
     this.#adopted.set(directory.path, close);
@@ -248,7 +328,14 @@ export class Relays implements DrainingEpochs {
   #createRelay(directory: EpochDirectory): RelayProcess {
     const { program, onFailure } = this.options;
     const { baseId } = this.#directories;
-    return new RelayProcess({ directory, baseId, program, onFailure: (why) => onFailure(directory.number, why) });
+    return new RelayProcess({
+      directory,
+      baseId,
+      program,
+      getAdminListener: () => this.adminListeners.getDescriptor(directory),
+      listKeptSockets: () => this.keptSockets.listLent(directory),
+      onFailure: (why) => onFailure(directory.number, why),
+    });
   }
 
   /** Releases the abstract names once this supervisor has no Envoy. A foreign Envoy's supervisor needs them back. */
@@ -259,6 +346,10 @@ export class Relays implements DrainingEpochs {
       if (directory !== undefined && isForeign && drainingForMs === undefined) this.#adopted.get(directory.path)?.();
     }
   }
+}
+
+function toListenerList({ workers, plan }: EnvoyRequest): ListenerList {
+  return { workers, listeners: plan.sockets?.listeners ?? [] };
 }
 
 function assertExecutable(path: string): void {

@@ -21,7 +21,7 @@ import {
   toCString,
 } from "./libc.ts";
 
-const AF_UNIX = 1;
+export const AF_UNIX = 1;
 const BACKLOG = 128;
 const O_PATH_CLOEXEC = 0o12000000;
 /** Maximum length of a unix socket name: `sun_path` has 108 bytes, including the terminating NUL. */
@@ -135,7 +135,7 @@ export function withInheritableCopies<T>(fds: readonly number[], start: (copies:
  * Encodes a full-length `struct sockaddr_un`, as Envoy does. The zero padding is part of an abstract name, while a path
  * ends at the first zero.
  */
-function encodeUnixAddress(name: string): Uint8Array<ArrayBuffer> {
+export function encodeUnixAddress(name: string): Uint8Array<ArrayBuffer> {
   const bytes = new TextEncoder().encode(name.replace(/^@/, "\0"));
   if (bytes.length > MAX_SOCKET_NAME_BYTES) throw new Error(`${name} has more than ${MAX_SOCKET_NAME_BYTES} bytes`);
   const address = new Uint8Array(2 + MAX_SOCKET_NAME_BYTES + 1);

@@ -226,7 +226,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           connectionsAtEnd: count.optional().describe(
             "with `cutReason`, the connections that were cut; otherwise those in use at the last poll. Absent if unknown",
           ),
-          cutReason: z.enum(["deadline", "limit", "memory", "request", "stop", "udp"]).optional()
+          cutReason: z.enum(["deadline", "limit", "memory", "request", "stop", "abort", "udp"]).optional()
             .describe("why the predecessor was terminated before it was empty"),
           requests: z.array(z.string()),
           pid: count.optional().describe("pid of the supervisor that wrote the entry"),

@@ -10,7 +10,6 @@ import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
 import { parseListenAddress } from "../../settings/address.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import { AdminAddressFiles } from "../../adapters/envoy/admin_address.ts";
 import { RestrictedAdminIdentity } from "../../adapters/envoy/restricted_admin.ts";
 import { SharedMemory } from "../../adapters/envoy/shared_memory.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
@@ -150,13 +149,13 @@ async function collectServiceCheckInputs(
 
 async function queryServingEpoch(
   { epochs }: ServiceStatus,
-  { stateDir, baseId }: ServiceConfig,
+  { baseId }: ServiceConfig,
 ): Promise<ServingEnvoy | undefined> {
   const newest = epochs.find(({ role }) => role === "newest");
   if (newest?.pid === undefined) return undefined;
   const { pid, epoch } = newest;
   const admin = await parseAdminAddress(newest.admin, pid);
-  const restricted = new RestrictedAdminIdentity(new AdminAddressFiles(stateDir, baseId), new SharedMemory(baseId));
+  const restricted = new RestrictedAdminIdentity(new SharedMemory(baseId));
   const response = await new EnvoyAdmin({ restricted }).queryIdentity(admin, pid);
   return { pid, epoch, admin, identity: response.kind === "answered" ? response.identity : undefined };
 }

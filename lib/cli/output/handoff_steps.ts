@@ -76,7 +76,6 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
   },
   draining: {
     handoff_live: "draining",
-    successor_has_fewer: "draining",
     epoch_judged: "draining",
     predecessor_empty: "exiting",
     drain_cut: "exiting",

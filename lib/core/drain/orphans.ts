@@ -120,7 +120,7 @@ export function advanceOrphanShutdownAndCheckIfDone(
 /** Drains the newest orphan's listeners gracefully. All orphans get SIGTERM when the drain time is over. */
 function drainOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, seen: PeerObservation): void {
   const { owner, sameBoot, launches } = seen;
-  // Kill a starting orphan first, because it has taken the admin endpoint and may still start to accept.
+  // Kill a starting orphan first, because it may still start to accept.
   if (launches?.unfinished !== undefined) return killStartingOrphan(b, launches.unfinished, "stop");
   const [newest] = step.orphans;
   const isDrained = phase.times > 1 || newest === undefined;
@@ -128,7 +128,8 @@ function drainOrphans(b: StepBuilder, phase: Stopping, step: EndingOrphans, seen
   const attempt = b.allocateAttemptId();
   const timeoutMs = Math.max(b.settings.drainTimeMs, owner.drainTimeMs);
   b.setPhase({ ...phase, step: { ...step, attempt, stage: "draining" } });
-  b.addEffects({ kind: "drain", attempt, admin: owner.admin, form: "listeners" });
+  const admin = seen.epochs.find(({ number }) => number === newest.epoch)?.admin ?? owner.admin;
+  b.addEffects({ kind: "drain", attempt, admin, form: "listeners" });
   b.setTimer("drain", timeoutMs);
   b.report({ kind: "drain_began", epoch: newest.epoch, timeoutMs, form: "listeners" });
 }

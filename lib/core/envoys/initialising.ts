@@ -1,49 +1,53 @@
 /**
- * Tracks a child Envoy from its spawn until it is LIVE or times out. Used by handoffs and by starts.
+ * Tracks a child Envoy from its spawn until it is committed or fails. Used by handoffs and by starts.
+ *
+ * A LIVE child accepts connections together with its predecessor until it has been compared with it. Only the commit
+ * makes the predecessor drain.
  *
  * @module
  */
 
-import type { Child, Epoch, Plan } from "../model/epoch.ts";
-import type { Event, IdentityResult } from "../model/event.ts";
+import type { Child, Epoch, Identity, Plan } from "../model/epoch.ts";
+import type { Event, IdentityResult, SuccessorCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { InitialisingChild } from "../model/state.ts";
+import type { AbortingChild, InitialisingChild } from "../model/state.ts";
 import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
+import { beginAbort } from "./abort.ts";
 
-/** The result of applying an event to a starting Envoy: no change, still starting, LIVE or failed. */
+/** The result of applying an event to a starting Envoy: no change, still starting, committed or failed. */
 export type StartupProgress =
   | { readonly kind: "nothing" }
   | { readonly kind: "going"; readonly seen: InitialisingChild }
   | { readonly kind: "live"; readonly epoch: Epoch }
+  | { readonly kind: "aborted"; readonly step: AbortingChild }
   | { readonly kind: "not_spawned"; readonly refusal: Refusal }
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
 /** Applies an event to a starting child. Each state change is reported once, and none extends the LIVE timeout. */
 export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, event: Event): StartupProgress {
-  const { child } = seen;
+  const { child, lastResponse } = seen;
+  if ("attempt" in event && event.attempt !== child.attempt) return { kind: "nothing" };
+  const isBeingChecked = lastResponse?.state === "LIVE";
   switch (event.kind) {
-    case "spawned":
-      if (event.attempt !== child.attempt) return { kind: "nothing" };
-      b.report({ kind: "epoch_spawned", epoch: child.number, attempt: child.attempt, pid: event.pid });
-      return { kind: "going", seen: { ...seen, child: { ...child, pid: event.pid } } };
+    case "spawned": {
+      const { pid, admin, publicAdmin } = event;
+      b.report({ kind: "epoch_spawned", epoch: child.number, attempt: child.attempt, pid });
+      const plan = { ...child.plan, admin: publicAdmin };
+      return { kind: "going", seen: { ...seen, child: { ...child, pid, admin, plan } } };
+    }
     case "spawn_failed":
-      if (event.attempt !== child.attempt) return { kind: "nothing" };
       return { kind: "not_spawned", refusal: event.refusal };
     case "timer":
       if (event.name !== "poll" && event.name !== "deadline") return { kind: "nothing" };
-      queryChildState(b, child);
+      b.addEffects({ kind: "query_identity", attempt: child.attempt, admin: child.admin });
       if (event.name === "poll") return { kind: "nothing" };
       return { kind: "going", seen: { ...seen, deadlineAtMs: b.nowMs } };
-    case "identity": {
-      if (event.attempt !== child.attempt) return { kind: "nothing" };
-      const { admin, sentAtMs, response } = event;
-      if (admin === undefined) return onAdminResponse(b, seen, sentAtMs, response);
-      const located = { ...seen, child: { ...child, plan: { ...child.plan, admin } } };
-      const progress = onAdminResponse(b, located, sentAtMs, response);
-      return progress.kind === "nothing" ? { kind: "going", seen: located } : progress;
-    }
+    case "identity":
+      return isBeingChecked ? { kind: "nothing" } : onAdminResponse(b, seen, event.sentAtMs, event.response);
+    case "successor_checked":
+      return isBeingChecked ? onChecked(b, seen, lastResponse, event.result) : { kind: "nothing" };
     default:
       return { kind: "nothing" };
   }
@@ -55,27 +59,63 @@ function onAdminResponse(
   sentAtMs: number,
   result: IdentityResult,
 ): StartupProgress {
-  const { child, lastResponse, deadlineAtMs } = seen;
-  const lastState = lastResponse?.identity.state;
+  const { child, predecessor, lastResponse, deadlineAtMs } = seen;
   const tookMs = b.nowMs - child.spawnedAtMs;
-  // The parent responds at the admin address until the child takes it over. That is neither progress nor a failure.
-  const childIdentity = result.kind === "answered" && result.identity.epoch === child.number
-    ? result.identity
-    : undefined;
-  if (childIdentity?.state === "LIVE") {
-    const { version, hotRestartVersion } = childIdentity;
-    b.report({ kind: "epoch_live", epoch: child.number, pid: child.pid ?? 0, version, tookMs });
-    return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
+  const identity = result.kind === "answered" ? result.identity : undefined;
+  if (identity?.state === "LIVE") {
+    if (predecessor === undefined) return commit(b, child, identity);
+    const { attempt, admin } = child;
+    b.addEffects({ kind: "check_successor", attempt, admin, predecessor: predecessor.admin });
+    return { kind: "going", seen: { ...seen, lastResponse: identity } };
   }
   if (deadlineAtMs !== undefined) {
-    return sentAtMs < deadlineAtMs ? { kind: "nothing" } : buildLiveTimeoutFailure(b, child, lastState, result);
+    if (sentAtMs < deadlineAtMs) return { kind: "nothing" };
+    return buildLiveTimeoutFailure(b, child, lastResponse?.state, result);
   }
   b.setTimer("poll", livePollIntervalMs(tookMs));
-  if (childIdentity === undefined) return { kind: "nothing" };
-  if (childIdentity.state !== lastState) {
-    b.report({ kind: "epoch_progress", epoch: child.number, state: childIdentity.state, tookMs });
+  if (identity === undefined) return { kind: "nothing" };
+  if (identity.state !== lastResponse?.state) {
+    b.report({ kind: "epoch_progress", epoch: child.number, state: identity.state, tookMs });
   }
-  return { kind: "going", seen: { ...seen, lastResponse: { identity: childIdentity, sentAtMs } } };
+  return { kind: "going", seen: { ...seen, lastResponse: identity } };
+}
+
+function onChecked(
+  b: StepBuilder,
+  seen: InitialisingChild,
+  identity: Identity,
+  result: SuccessorCheckResult,
+): StartupProgress {
+  const { child, predecessor, deadlineAtMs } = seen;
+  const epoch = child.number;
+  switch (result.kind) {
+    case "complete":
+      return commit(b, child, identity);
+    case "unknown":
+      b.report({ kind: "successor_unchecked", epoch, why: result.why });
+      return commit(b, child, identity);
+    case "incomplete": {
+      const { missing } = result;
+      const isAborted = predecessor?.isForced === false;
+      b.report({ kind: "successor_incomplete", epoch, missing, isAborted });
+      return isAborted ? { kind: "aborted", step: beginAbort(b, child, missing) } : commit(b, child, identity);
+    }
+    case "unresponsive":
+      if (deadlineAtMs !== undefined) {
+        const detail = `epoch ${epoch} stopped responding after LIVE: ${result.detail}`;
+        return { kind: "too_late", refusal: refusal("live_timeout", detail) };
+      }
+      // If the child has died, its exit follows.
+      b.setTimer("poll", POLL_SLOW_MS);
+      return { kind: "going", seen: { ...seen, lastResponse: undefined } };
+  }
+}
+
+function commit(b: StepBuilder, child: Child, { version, hotRestartVersion }: Identity): StartupProgress {
+  const { attempt, number: epoch, pid = 0, spawnedAtMs } = child;
+  b.addEffects({ kind: "commit", attempt });
+  b.report({ kind: "epoch_live", epoch, pid, version, tookMs: b.nowMs - spawnedAtMs });
+  return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
 }
 
 function buildLiveTimeoutFailure(
@@ -97,10 +137,6 @@ function buildLiveTimeoutFailure(
   };
 }
 
-function queryChildState(b: StepBuilder, { attempt, plan }: Child): void {
-  b.addEffects({ kind: "query_identity", attempt, admin: plan.admin });
-}
-
 /** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */
 export function livePollIntervalMs(tookMs: number): number {
   return tookMs < POLL_FAST_FOR_MS ? POLL_FAST_MS : POLL_SLOW_MS;
@@ -118,7 +154,7 @@ export function spawnChild(
 ): InitialisingChild {
   const terminatesParentAfterMs = number === 0 ? undefined : chooseTerminateDelayMs(b, plan);
   const sameBinaryAsPid = parent?.process?.plan.binaryDigest === plan.binaryDigest ? parent.process.pid : undefined;
-  const child = { attempt, number, plan, spawnedAtMs: b.nowMs, terminatesParentAfterMs };
+  const child = { attempt, number, plan, admin: plan.admin, spawnedAtMs: b.nowMs, terminatesParentAfterMs };
   b.setTimer("deadline", b.settings.liveTimeoutMs);
   b.setTimer("poll", livePollIntervalMs(0));
   // A hung parent would block the child. If it is draining, only its UDP sockets are worth waiting for.

@@ -13,12 +13,12 @@ import type { Subscription } from "../model/xds.ts";
 import { findInheritedCounts, updateRejections } from "./rejections.ts";
 
 /** Queries an epoch's loaded resources and its control plane connection. */
-export function queryLoadedResources(b: StepBuilder, { attempt, plan: { admin } }: Epoch): void {
+export function queryLoadedResources(b: StepBuilder, { attempt, admin }: Epoch): void {
   b.addEffects({ kind: "query_inventory", attempt, admin });
 }
 
 /** Queries everything that an epoch has loaded, so that its successor can be compared with it. */
-export function queryResourcesBeforeHandoff(b: StepBuilder, { attempt, plan: { admin } }: Epoch): void {
+export function queryResourcesBeforeHandoff(b: StepBuilder, { attempt, admin }: Epoch): void {
   b.addEffects({ kind: "query_inventory", attempt, admin, isThorough: true });
 }
 
@@ -109,7 +109,7 @@ export function subscriptionsAboutToTimeOut(predecessor: Inventory, successor: I
 }
 
 /** Returns the xDS subscriptions for which the predecessor has received a response but the successor has not. */
-export function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
+function missingSubscriptions(predecessor: Inventory, successor: Inventory): readonly string[] {
   const key = ({ type, resource }: Subscription) => `${type} ${resource}`;
   const previous = new Map(predecessor.subscriptions?.map((one) => [key(one), one]));
   return (successor.subscriptions ?? []).filter((one) => {

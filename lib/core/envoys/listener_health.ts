@@ -13,8 +13,8 @@ import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
 /**
- * How many consecutive checks must find no listening socket before the listeners count as closed. One is not enough: a
- * successor that has just become LIVE also closes its parent's listeners.
+ * How many consecutive checks must find no listening socket before the listeners count as closed. One is not enough:
+ * a peer's commit also closes them.
  */
 const MISSES_UNTIL_CLOSED = 2;
 
@@ -50,24 +50,24 @@ function mustAwaitXdsListeners(b: StepBuilder, { plan }: Epoch): boolean {
 }
 
 /** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
-export function queryListeningSockets(b: StepBuilder, { attempt, number, plan: { admin } }: Epoch): void {
+export function queryListeningSockets(b: StepBuilder, { attempt, number, admin }: Epoch): void {
   b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
 }
 
 /** Updates the listener health from the epoch's listening sockets. */
-export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, listens }: ProcessCheckResult): void {
-  if (!alive || listens === undefined) return;
+export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, isListening }: ProcessCheckResult): void {
+  if (!alive || isListening === undefined) return;
   const listenerHealth = currentListenerHealth(b.state, epoch);
-  if (!listens.traffic && !listenerHealth.hasListened) return;
+  if (!isListening && !listenerHealth.hasListened) return;
   const isMeant = b.settings.readyWhen === "live" && lastKnownResources(b.state, epoch)?.last.listeners === 0;
-  const misses = listens.traffic || isMeant ? 0 : listenerHealth.misses + 1;
+  const misses = isListening || isMeant ? 0 : listenerHealth.misses + 1;
   // Envoy's listener count shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) queryLoadedResources(b, epoch);
   setListenerHealth(b, epoch, {
     ...listenerHealth,
     hasListened: true,
     misses,
-    ...(listens.traffic ? { listeners: "there" } : {}),
+    ...(isListening ? { listeners: "there" } : {}),
   });
 }
 

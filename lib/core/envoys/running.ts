@@ -94,7 +94,7 @@ export function acceptingEpochs({ epochs }: PeerObservation): readonly ObservedE
   return epochs.filter(({ drainingForMs }) => drainingForMs === undefined);
 }
 
-/** Whether a successor has become LIVE and told this epoch to drain. */
+/** Whether the handoff to a successor of this epoch has been committed. */
 export function isToldToDrain(epoch: Epoch, { epochs }: PeerObservation): boolean {
   return epochs.some(({ number, drainingForMs }) => number === epoch.number && drainingForMs !== undefined);
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Child, Epoch, Exit } from "../model/epoch.ts";
+import type { Child, Exit } from "../model/epoch.ts";
 import type { Fact, Role } from "../model/fact.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
@@ -51,7 +51,7 @@ export function killChild(b: StepBuilder, child: Child): void {
  * Returns the drain timeout of an epoch: the current setting, or the --drain-time-s it was started with if that is
  * longer.
  */
-export function drainTimeoutMs(b: StepBuilder, { plan }: Epoch): number {
+export function drainTimeoutMs(b: StepBuilder, { plan }: Child): number {
   return Math.max(b.settings.drainTimeMs, plan.drainTimeMs ?? 0);
 }
 

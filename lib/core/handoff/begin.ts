@@ -47,14 +47,12 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
     hotRestartVersion: drained ? undefined : phase.epoch.hotRestartVersion,
     provenKeys: b.state.proven.map((plan) => plan.key),
     ...(force ? { force } : {}),
-    admin: phase.health.kind === "answering" ? phase.epoch.plan.admin : undefined,
   });
 }
 
 /**
- * Starts a handoff without a preflight, to a plan (binary and bootstrap) that has already served: the current plan if a
- * failed successor took the admin endpoint or nothing reads the UDP sockets, or the previous plan if the current one
- * raised the error rate.
+ * Starts a handoff without a preflight, to a plan (binary and bootstrap) that has already served: the current plan if
+ * nothing reads the UDP sockets, or the previous plan if the current one raised the error rate.
  */
 export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
   const back = pendingRollback(b.state);
@@ -75,8 +73,8 @@ export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
 }
 
 /** Creates the record of a handoff that epochd starts by itself. */
-export function createRecoveryHandoff(b: StepBuilder, source: "recovery" | "verdict" = "recovery"): Handoff {
-  return createHandoff(b, { source, requests: [], when: "always", force: true, tries: 0, onTrial: false });
+function createRecoveryHandoff(b: StepBuilder, source: "recovery" | "verdict"): Handoff {
+  return createHandoff(b, { source, requests: [], when: "always", force: false, tries: 0, onTrial: false });
 }
 
 function createHandoff(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
@@ -136,7 +134,7 @@ export function spawnSuccessor(
   phase: Replacing,
   { attempt, plan, before }: Extract<Replacing["step"], { kind: "locking" }>,
 ): void {
-  const { number } = phase.from;
+  const { number, admin } = phase.from;
   const step = spawnChild(b, { attempt, number: number + 1, plan }, { number, process: phase.from });
-  b.setPhase({ ...phase, step: { ...step, before } });
+  b.setPhase({ ...phase, step: { ...step, before, predecessor: { admin, isForced: phase.handoff.force } } });
 }

@@ -1,29 +1,21 @@
 /**
- * The `replacing` phase: a handoff from its preflight until the successor is LIVE. failure.ts handles failures.
+ * The `replacing` phase: a handoff from its preflight until the commit. failure.ts handles failures.
  *
  * @module
  */
 
 import { type Epoch, type Exit } from "../model/epoch.ts";
-import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
+import type { Event, Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
 import { trackDrainingEpoch } from "../drain/draining.ts";
-import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination.ts";
+import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
 import { lastKnownResources, queryResourcesBeforeHandoff, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
 import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
-import {
-  checkParentListenersAfterSuccessorDied,
-  checkServingEpochAdmin,
-  failBeforeSpawn,
-  finishFailedHandoffFromAdminResponse,
-  killSuccessor,
-  onSharedMemoryRepaired,
-  onSuccessorReaped,
-} from "./failure.ts";
+import { failBeforeSpawn, finishFailedHandoff, killSuccessor, onSuccessorReaped } from "./failure.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -31,7 +23,7 @@ import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { beginColdRestartDrain, queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
 import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { healthAfterAdminResponse, healthAfterProcessCheck, watchdogTickMs } from "../envoys/health.ts";
+import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
 import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
@@ -40,21 +32,14 @@ import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 import { rejectionRefusal } from "../envoys/rejections.ts";
+import { continueAbort } from "../envoys/abort.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
 /** Handles an event while a handoff is in progress. */
 export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event: Event): void {
   if (event.kind === "child_exited") return onChildExited(b, phase, event.attempt, event.exit);
-  if (event.kind === "timer" && event.name === "watchdog") return sendWatchdogHealthQueries(b, phase);
-  if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
-    onServingProcessChecked(b, phase, event);
-    const judged = b.state.phase;
-    if (judged.kind === "replacing" && judged.step.kind === "checking_admin") {
-      checkParentListenersAfterSuccessorDied(b, judged, judged.step, event);
-    }
-    return;
-  }
+  if (event.kind === "timer" && event.name === "watchdog") return pollHealth(b, phase.from);
   if (event.kind === "timer" && event.name === "observe_peers") return pollPeersAndScheduleNextPoll(b, phase.from);
   if (event.kind === "peers_observed" && isPreemptedByPeer(phase, event.observation)) {
     return abandonHandoffForPeer(b, phase);
@@ -63,7 +48,7 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
     recordResourcesAndCheckIfXdsRejectionsCleared(b, phase.from, event.inventory);
   }
   const step = phase.step;
-  if (event.kind === "identity" && event.attempt === phase.from.attempt && !isPastPreflightAndControlPlaneWait(step)) {
+  if (event.kind === "identity" && event.attempt === phase.from.attempt) {
     return b.setPhase({
       ...phase,
       health: healthAfterAdminResponse(b, phase.from, phase.health, event.sentAtMs, event.response),
@@ -85,18 +70,15 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
       return handleHandoffLockStep(b, phase, step, event);
     case "initialising":
       return handleEventWhileSuccessorStarts(b, phase, step, event);
+    case "aborting":
+      return b.setPhase({ ...phase, step: continueAbort(b, step, event) });
     case "ending":
-      return handleEventWhileKillingSuccessor(b, phase, step, event);
+      if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
+      return;
     case "repairing":
-      if (event.kind === "segment_repaired" && event.attempt === step.attempt) {
-        onSharedMemoryRepaired(b, phase, step, event.outcome);
-      }
-      return;
-    case "checking_admin":
-      if (event.kind === "identity" && event.attempt === phase.from.attempt) {
-        finishFailedHandoffFromAdminResponse(b, phase, step, event.sentAtMs, event.response);
-      } else if (event.kind === "timer" && event.name === "admin_poll") checkServingEpochAdmin(b, phase, step);
-      return;
+      if (event.kind !== "segment_repaired" || event.attempt !== step.attempt) return;
+      reportSegmentRepair(b, event.outcome);
+      return finishFailedHandoff(b, phase, step.refusal, step.plan);
   }
 }
 
@@ -232,7 +214,7 @@ function handleHandoffLockStep(b: StepBuilder, phase: Replacing, step: StepOf<"l
 
 /** Whether a peer has started a successor of the serving epoch before this supervisor spawned its own. */
 function isPreemptedByPeer({ from, step }: Replacing, seen: PeerObservation): boolean {
-  return (!isPastPreflightAndControlPlaneWait(step) || step.kind === "locking") && hasPeerSuccessor(from, seen);
+  return !("child" in step) && step.kind !== "repairing" && hasPeerSuccessor(from, seen);
 }
 
 /** Abandons this handoff in favour of a peer's. The peer reads the same files, so its successor applies the change. */
@@ -269,10 +251,12 @@ function handleEventWhileSuccessorStarts(
       return b.setPhase({ ...phase, step: { ...outcome.seen, before: step.before } });
     case "live":
       return onSuccessorLive(b, phase, outcome.epoch, step.before);
+    case "aborted":
+      return b.setPhase({ ...phase, step: outcome.step });
     case "not_spawned":
       return failBeforeSpawn(b, phase, outcome.refusal, child.plan);
     case "too_late":
-      return killSuccessor(b, phase, child, outcome.refusal, step.lastResponse !== undefined);
+      return killSuccessor(b, phase, child, outcome.refusal);
   }
 }
 
@@ -283,49 +267,33 @@ function querySlowSuccessor(
   { child, lastResponse, before }: StepOf<"initialising">,
 ): void {
   const ageMs = b.nowMs - child.spawnedAtMs;
-  const isForced = handoff.force && !isRecoveryHandoff(handoff);
-  if (lastResponse === undefined || isForced || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
+  if (lastResponse === undefined || handoff.force || before?.subscriptions === undefined || ageMs < POLL_FAST_FOR_MS) {
     return;
   }
-  b.addEffects({ kind: "query_inventory", attempt: child.attempt, admin: child.plan.admin, ageMs });
+  b.addEffects({ kind: "query_inventory", attempt: child.attempt, admin: child.admin, ageMs });
 }
 
 /**
  * Kills a successor that is about to give up on its control plane. After `initial_fetch_timeout` Envoy would become
- * LIVE without those resources and close the serving epoch's listeners.
+ * LIVE without those resources, and fail the requests that it accepts until its check aborts it.
  */
 function killSuccessorIfXdsFetchIsAboutToTimeOut(
   b: StepBuilder,
   phase: Replacing,
-  { child, before }: StepOf<"initialising">,
+  { child, before, lastResponse }: StepOf<"initialising">,
   seen: Inventory,
 ): void {
-  const missing = before === undefined ? [] : subscriptionsAboutToTimeOut(before, seen);
+  const missing = before === undefined || lastResponse?.state === "LIVE"
+    ? []
+    : subscriptionsAboutToTimeOut(before, seen);
   if (missing.length === 0) return;
   const detail = `epoch ${child.number} got no response from its control plane for ${
     missing.join(", ")
   }, and would soon serve without it`;
-  killSuccessor(b, phase, child, refusal("control_plane_silent", detail), true);
+  killSuccessor(b, phase, child, refusal("control_plane_silent", detail));
 }
 
-function handleEventWhileKillingSuccessor(
-  b: StepBuilder,
-  phase: Replacing,
-  step: StepOf<"ending">,
-  event: Event,
-): void {
-  const { child, refusal, tookAdmin } = step;
-  if (event.kind === "timer" && event.name === "kill") {
-    return killSuccessor(b, phase, child, refusal, tookAdmin);
-  }
-  if (event.kind !== "identity" || event.attempt !== child.attempt || event.response.kind !== "answered") return;
-  if (event.response.identity.epoch === child.number) b.setPhase({ ...phase, step: { ...step, tookAdmin: true } });
-}
-
-/**
- * Makes the LIVE successor the serving epoch and starts draining its predecessor. The predecessor's loaded resources
- * are kept for comparison.
- */
+/** Makes the committed successor the serving epoch, and its predecessor a draining one. */
 function onSuccessorLive(
   b: StepBuilder,
   phase: Replacing,
@@ -351,15 +319,13 @@ function onSuccessorLive(
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
   const { step } = phase;
   if (attempt === phase.from.attempt) {
-    // With UDP listeners, a successor that epochd has not seen LIVE for this long may have sent Terminate.
-    const mayBeTerminated = step.kind === "initialising" &&
-      b.nowMs - step.child.spawnedAtMs >= (step.child.terminatesParentAfterMs ?? Infinity);
-    if (isQuit(b, exit) && !mayBeTerminated) {
+    if (isQuit(b, exit)) {
       b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
       return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
     }
     if (step.kind === "initialising") return continueWithoutParent(b, phase, step, exit);
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
+    if (step.kind === "aborting") killChild(b, step.child);
     reportHandoffFailedAndRevertBinary(
       b,
       phase,
@@ -367,7 +333,7 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     );
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
-  if ((step.kind === "initialising" || step.kind === "ending") && attempt === step.child.attempt) {
+  if ("child" in step && attempt === step.child.attempt) {
     b.report(buildEpochExitedFact(b, step.child, exit, "child"));
     onSuccessorReaped(b, phase, step, exit);
   }
@@ -375,56 +341,8 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
 
 /** Returns what still needs cleaning up of this handoff's successor: its process, or a pending shared memory repair. */
 function pendingSuccessorCleanup(step: Replacing["step"]): PendingCleanup | undefined {
-  if (step.kind === "ending" || step.kind === "initialising") return { attempt: step.child.attempt, child: step.child };
+  if ("child" in step) return { attempt: step.child.attempt, child: step.child };
   const isRepairing = step.kind === "repairing" ||
     ((step.kind === "awaiting_control_plane" || step.kind === "locking") && step.isRepairing);
   return isRepairing ? { attempt: step.attempt, child: undefined } : undefined;
-}
-
-function isPastPreflightAndControlPlaneWait(step: Replacing["step"]): boolean {
-  return !["preflight", "counting", "awaiting_control_plane", "freeing_memory"].includes(step.kind);
-}
-
-/**
- * Runs the watchdog during a handoff. A spawned successor may have taken the admin endpoint, so the serving epoch is
- * then checked only by its process and sockets.
- */
-function sendWatchdogHealthQueries(b: StepBuilder, phase: Replacing): void {
-  b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-  const { from, step } = phase;
-  b.addEffects({ kind: "query_vitals", attempt: from.attempt, epoch: from.number, admin: from.plan.admin });
-  if (!isPastPreflightAndControlPlaneWait(step)) {
-    b.addEffects({ kind: "query_identity", attempt: from.attempt, admin: from.plan.admin });
-  }
-}
-
-function onServingProcessChecked(b: StepBuilder, phase: Replacing, vitals: ProcessCheckResult): void {
-  const { alive, detail } = vitals;
-  // Every successor takes over the admin endpoint while it starts, so that does not count as losing it.
-  const health = isPastPreflightAndControlPlaneWait(phase.step)
-    ? phase.health
-    : healthAfterProcessCheck(b, phase.from, phase.health, vitals);
-  if (health !== phase.health) return b.setPhase({ ...phase, health });
-  if (alive) {
-    // A running process clears only a problem that the process check found, not an unresponsive admin endpoint.
-    const isCured = (health.kind === "silent" && isPastPreflightAndControlPlaneWait(phase.step)) ||
-      (health.kind === "hung" && health.by === "vitals");
-    if (isCured) b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
-    return;
-  }
-  if (health.kind === "hung") return;
-  const lost = health.kind === "admin_lost" ? health : health.kind === "silent" ? health.lost : undefined;
-  const sinceMs = health.kind === "silent" ? health.sinceMs : b.nowMs;
-  if (b.nowMs - sinceMs < b.settings.watchdogMs) {
-    return b.setPhase({ ...phase, health: { kind: "silent", sinceMs, lost } });
-  }
-  // Only report the hang, even with `on_hang: kill`: a starting successor may still get its sockets.
-  b.report({
-    kind: "epoch_hung",
-    epoch: phase.from.number,
-    unresponsiveMs: b.nowMs - sinceMs,
-    policy: "report",
-    detail,
-  });
-  b.setPhase({ ...phase, health: { kind: "hung", sinceMs, by: "vitals", lost } });
 }

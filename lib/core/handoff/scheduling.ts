@@ -31,8 +31,7 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
   // A successor needs the serving epoch's sockets, which a hung epoch does not hand over.
-  const isHung = phase.health.kind === "hung" && phase.health.by === "admin";
-  if (isHung && !pending.drained) return deferTriggers(b, pending, "hung");
+  if (phase.health.kind === "hung" && !pending.drained) return deferTriggers(b, pending, "hung");
   const isRollback = pending.isConfigRollback || pending.sources.includes("rollback");
   const drainMs = pending.drained || isRollback ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);

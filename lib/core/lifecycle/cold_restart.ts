@@ -24,7 +24,7 @@ export function queryConnectionCountBeforeColdRestart(
   plan: Plan,
 ): void {
   b.setPhase({ ...phase, step: { kind: "counting", attempt, plan } });
-  b.addEffects({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.plan.admin });
+  b.addEffects({ kind: "query_connections", attempt: phase.from.attempt, admin: phase.from.admin });
 }
 
 /** Starts draining the serving epoch as in a shutdown. `connections` is undefined if they are unknown. */

@@ -20,7 +20,7 @@ export type RecoveryDecision =
   /** Do what the `on_crash` setting says; see {@link CrashDecision}. */
   | { readonly kind: "crash" };
 
-/** The result of applying `on_crash`, when no Envoy is serving and there are no sockets to inherit. */
+/** The result of applying `on_crash`, when no Envoy is serving or can be revived. */
 export type CrashDecision =
   | { readonly kind: "restart" | "failover"; readonly crashesAtMs: readonly number[] }
   | { readonly kind: "exit" | "budget_used_up" };
@@ -37,7 +37,7 @@ export function decideRecovery(state: State, settings: Settings, nowMs: number, 
 }
 
 /**
- * Chooses between restarting at epoch 0, failing over to the pod's standby container, and exiting, within the crash
+ * Chooses between restarting, failing over to the pod's standby container, and exiting, within the crash
  * budget.
  */
 export function decideActionAfterCrash(state: State, settings: Settings, nowMs: number): CrashDecision {

@@ -25,17 +25,16 @@ import {
   forgetPeerEpochsFrom,
   remainingDrainingEpochs,
   signalDrainingEpoch,
-  trackDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { blockRolledBackPlan } from "../probation/refused_plans.ts";
 import { enterStopping, markServiceEnded } from "./shutdown.ts";
 import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
-import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
-import { beginErrorRateCheck, failErrorRateCheckOfDeadEpoch, timeUntilVerdictField } from "../probation/judgement.ts";
+import { failErrorRateCheckOfDeadEpoch } from "../probation/judgement.ts";
 import { hasOwnDrainingEpoch } from "../envoys/running.ts";
+import { inheritKeptSockets } from "./kept_sockets.ts";
 
 /**
  * A successor that must be cleaned up before a recovery. `child` is undefined once only the shared memory repair is
@@ -79,47 +78,6 @@ export function onServingEpochDied(
   }
 }
 
-/**
- * Recovers from a successor that became LIVE and died before epochd saw it. Its parent is draining, so nothing accepts
- * connections. The evidence is a lost admin together with either a clear INITIALIZING flag or closed listeners.
- */
-export function onSuccessorDiedBeforeSeenLive(
-  b: StepBuilder,
-  phase: Replacing,
-  { plan, exit, sinceMs }: { readonly plan: Plan; readonly exit: Exit; readonly sinceMs: number },
-): void {
-  const { from, handoff } = phase;
-  b.set({ retry: undefined });
-  const number = from.number + 1;
-  const { id, requests, beganAtMs } = handoff;
-  const isSame = plan.key === from.plan.key;
-  beginCrashWatchOfNewBinary(b, handoff, from.plan, plan);
-  if (!isSame) blockCrashedPlanFromRestarting(b, { number, plan }, exit, from.plan);
-  const due = timeUntilVerdictField(b.settings, handoff);
-  b.report({
-    kind: "handoff_live",
-    handoff: id,
-    from: from.number,
-    to: number,
-    requests,
-    tookMs: sinceMs - beganAtMs,
-    ...due,
-  });
-  beginErrorRateCheck(b, handoff, from, { number, plan });
-  failErrorRateCheckOfDeadEpoch(b, { number, plan }, exit);
-  b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: isSame ? "revival" : "rollback" });
-  holdLockAfterFailure(b, refusal("child_died", `epoch ${number} died as soon as it was LIVE: ${formatExit(exit)}`));
-  trackDrainingEpoch(b, { number: from.number, process: from, handoff, sinceMs }, { plan });
-  beginEpochStart(b, {
-    cause: "revival",
-    number,
-    plan: from.plan,
-    gapSinceMs: sinceMs,
-    tries: 0,
-    peerEpoch: undefined,
-  });
-}
-
 function keepFleetLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): void {
   if (b.state.gate?.isOnProbation) {
     holdLockAfterFailure(b, refusal("child_died", `epoch ${epoch} died soon after LIVE: ${formatExit(exit)}`));
@@ -138,7 +96,7 @@ function startAfterCleanup(b: StepBuilder, goal: StartGoal, cleanup: PendingClea
 /** Starts the epoch that `goal` describes, now that the failed successor has been cleaned up. */
 export function startEpochAfterSuccessorCleanup(b: StepBuilder, goal: StartGoal): void {
   if (goal.cause === "revival") beginEpochStart(b, goal);
-  else restartAtEpochZero(b, goal);
+  else restartWithoutParent(b, goal);
 }
 
 /** Starts a successor with the plan of `last`, our last serving epoch, after the one that a peer started has died. */
@@ -164,7 +122,7 @@ export function continueWithoutParent(b: StepBuilder, phase: Replacing, step: In
     answer: "revival",
   });
   const goal: StartGoal = { cause: "revival", number, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
-  b.setPhase({ kind: "starting", goal, step });
+  b.setPhase({ kind: "starting", goal, step: { ...step, predecessor: undefined } });
 }
 
 function blockCrashedPlanFromRestarting(
@@ -189,8 +147,9 @@ export function beginEpochStart(b: StepBuilder, goal: StartGoal): void {
 }
 
 /** Spawns the Envoy that `goal` describes and starts polling it for LIVE. */
-export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): void {
-  const { plan, number, cause, peerEpoch } = goal;
+export function spawnEpoch(b: StepBuilder, requested: StartGoal, attempt: number): void {
+  const goal = inheritKeptSockets(b.state, requested);
+  const { plan, number, cause, peerEpoch, predecessor } = goal;
   if (plan === undefined) return;
   // Epoch 0 recreates the shared memory segment.
   if (number === 0) b.set({ needsSegmentRepair: false });
@@ -202,7 +161,7 @@ export function spawnEpoch(b: StepBuilder, goal: StartGoal, attempt: number): vo
   if (draining !== undefined && peerEpoch === undefined) signalDrainingEpoch(b, draining, "SIGCONT");
   b.report({ kind: "start_began", epoch: number, cause });
   const step = spawnChild(b, { attempt, number, plan }, parent);
-  b.setPhase({ kind: "starting", goal, step });
+  b.setPhase({ kind: "starting", goal, step: { ...step, predecessor } });
 }
 
 /**
@@ -214,6 +173,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   if (goal.cause !== "first" && goal.takeover !== undefined) {
     return failTakeoverAndReturnToStandby(b, goal.takeover, reason);
   }
+  if (reason.name === "successor_incomplete") return markServiceEnded(b, 4, `${reason.name}: ${reason.detail}`);
   const tries = goal.tries + 1;
   const mayRetry = goal.cause === "join" || (goal.cause === "revival" && b.state.draining.length > 0);
   if (mayRetry && tries < REVIVAL_TRIES) {
@@ -235,7 +195,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   );
 }
 
-/** Applies `on_crash` when no Envoy is serving and there are no sockets to inherit. */
+/** Applies `on_crash` when no Envoy is serving or can be revived. */
 function restartFailOverOrExitAfterCrash(
   b: StepBuilder,
   goal: StartGoal,
@@ -260,17 +220,20 @@ function restartFailOverOrExitAfterCrash(
   startAfterCleanup(b, decision.kind === "failover" ? { ...goal, defersToOtherSlot: true } : goal, cleanup);
 }
 
-/** Terminates our draining epochs and then starts epoch 0, which begins a new chain. */
-function restartAtEpochZero(b: StepBuilder, goal: StartGoal): void {
+/**
+ * Terminates our draining epochs and then starts Envoy. Connections queue meanwhile, so only a failed start causes a
+ * backoff. The crash budget ends a loop of epochs that die after LIVE.
+ */
+function restartWithoutParent(b: StepBuilder, goal: StartGoal): void {
   const used = b.state.crashesAtMs.length;
   for (const entry of b.state.draining) if (entry.process !== undefined) cutDrainingEpoch(b, entry, "stop");
-  if (used <= 1 && !hasOwnDrainingEpoch(b.state)) return beginEpochZero(b, goal);
-  const waitMs = backoffMs(Math.max(0, used - 1));
+  if (goal.tries === 0 && !hasOwnDrainingEpoch(b.state)) return beginEpochZero(b, goal);
+  const waitMs = backoffMs(goal.tries);
   b.report({ kind: "restart_paused", waitMs, used, budget: b.settings.crashBudget });
   waitForBackoff(b, goal, waitMs);
 }
 
-/** Starts epoch 0. In cross-pod mode it first checks whether a peer has started an Envoy in the meantime. */
+/** Starts an epoch without a parent. In cross-pod mode it first checks whether a peer has started an Envoy in the meantime. */
 export function beginEpochZero(b: StepBuilder, goal: StartGoal): void {
   if (goal.defersToOtherSlot) {
     b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs + LOCK_YIELD_MS, gapSinceMs: goal.gapSinceMs });

@@ -172,7 +172,7 @@ function beginShutdownDrain(b: StepBuilder, phase: Stopping): void {
     limitDrainsForStop(b, phase.after === undefined ? drainTimeAtStopMs(b) : 0);
     return exitOrRestartOnceEnvoysAreGone(b, phase);
   }
-  const { attempt, number: epoch, plan: { admin } } = newest;
+  const { attempt, number: epoch, admin } = newest;
   if (b.settings.preDrainDelayMs > 0 && phase.step.kind !== "pre_drain") {
     b.setPhase({ ...phase, step: { kind: "pre_drain" } });
     b.addEffects({ kind: "drain", attempt, admin, form: "fail_health" });
@@ -274,7 +274,7 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
   if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
-    return b.addEffects({ kind: "query_connections", attempt: phase.newest.attempt, admin: phase.newest.plan.admin });
+    return b.addEffects({ kind: "query_connections", attempt: phase.newest.attempt, admin: phase.newest.admin });
   }
   if (name !== "kill") return;
   if (step.kind === "ending_child" && phase.child !== undefined) killChild(b, phase.child);

@@ -26,6 +26,8 @@ import { type Refusal, refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
 import { acceptingEpochs, hasOwnDrainingEpoch } from "../envoys/running.ts";
+import { continueAbort } from "../envoys/abort.ts";
+import { fallBackToEpochZero } from "./kept_sockets.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;
@@ -82,16 +84,18 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
         // Exit code 0 is a request to quit only if the process has shown that it is an Envoy.
         const isEnvoy = step.lastResponse !== undefined ||
           b.state.proven.some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
-        if (isEnvoy && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
+        if (isEnvoy && step.predecessor === undefined && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
         const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${formatExit(event.exit)}`);
         return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
       }
       return handleEventWhileEnvoyInitialises(b, phase, step, event);
+    case "aborting":
     case "ending":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, step.refusal, event.exit);
       }
+      if (step.kind === "aborting") return b.setPhase({ ...phase, step: continueAbort(b, step, event) });
       if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
       return;
     case "repairing":
@@ -155,6 +159,8 @@ function handleEventWhileEnvoyInitialises(
         isRequested: goal.cause === "drained" || goal.takeover !== undefined,
         revivals: goal.cause === "revival" ? goal.tries + 1 : goal.cause === "join" ? goal.tries : undefined,
       });
+    case "aborted":
+      return b.setPhase({ ...phase, step: outcome.step });
     case "not_spawned":
       if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
       return onStartFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });
@@ -166,6 +172,8 @@ function handleEventWhileEnvoyInitialises(
 
 function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
+  const fallback = reason.name === "child_died" ? fallBackToEpochZero(goal) : undefined;
+  if (fallback !== undefined) return beginEpochStart(b, fallback);
   if (goal.cause === "first" && reason.name === "child_died") {
     const diagnosis = b.allocateAttemptId();
     b.setPhase({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });

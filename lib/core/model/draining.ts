@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { AdminAddress } from "./epoch.ts";
+
 /** What a draining epoch still has, from its reply to a hot restart Stats request. */
 export interface EpochUsage {
   readonly connections: number;
@@ -25,14 +27,17 @@ export interface EpochUsage {
  * - `memory`: the cgroup has no room for another Envoy.
  * - `request`: an operator asked for it.
  * - `stop`: the service stops, or restarts at epoch 0.
+ * - `abort`: it is an aborted successor, and has had its `drain_time`.
  * - `udp`: its successor has started to read the UDP sockets that they share.
  */
-export type CutReason = "deadline" | "limit" | "memory" | "request" | "stop" | "udp";
+export type CutReason = "deadline" | "limit" | "memory" | "request" | "stop" | "abort" | "udp";
 
 /** A running Envoy on this base id, according to its hot restart sockets. */
 export interface ObservedEpoch {
   readonly number: number;
-  /** Absent until a successor has told the epoch to drain. */
+  /** Its private admin socket. Absent if epochd did not start it. */
+  readonly admin?: AdminAddress;
+  /** Absent until the handoff to its successor has been committed. */
   readonly drainingForMs?: number;
   /** True if its successor has inherited a UDP socket from it. */
   readonly sharesUdp?: boolean;

@@ -36,8 +36,6 @@ export type Effect =
      * match it.
      */
     readonly proven?: string;
-    /** The serving epoch's admin address, which its successor takes over. */
-    readonly admin?: AdminAddress;
     /** The file name of a snapshot to use instead of the configured bootstrap, if it still exists. */
     readonly snapshot?: string;
   }
@@ -59,6 +57,21 @@ export type Effect =
    * pid is never signalled.
    */
   | { readonly kind: "signal"; readonly attempt: number; readonly signal: ChildSignal }
+  /** Compare a LIVE successor with its predecessor, which still accepts connections. */
+  | {
+    readonly kind: "check_successor";
+    readonly attempt: number;
+    readonly admin: AdminAddress;
+    readonly predecessor: AdminAddress;
+  }
+  /** Make a LIVE Envoy the serving one: it gets the admin address, and its predecessor, if any, starts to drain. */
+  | { readonly kind: "commit"; readonly attempt: number }
+  /** Make a LIVE successor close its listeners and its keep-alive connections. Its predecessor is not affected. */
+  | { readonly kind: "abort"; readonly attempt: number; readonly admin: AdminAddress }
+  /** Count an Envoy's connections in the kernel. Its own statistics include those of its predecessor. */
+  | { readonly kind: "count_sockets"; readonly attempt: number; readonly admin: AdminAddress }
+  /** Start or stop holding copies of the serving epoch's static listen sockets, whichever supervisor runs it. */
+  | { readonly kind: "keep_sockets"; readonly isWanted: boolean }
   | { readonly kind: "query_identity"; readonly attempt: number; readonly admin: AdminAddress }
   | {
     readonly kind: "query_inventory";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Epoch, Plan } from "./epoch.ts";
+import type { AdminAddress, Epoch, Plan } from "./epoch.ts";
 import type { TriggerSource } from "./event.ts";
 import type { StartCause } from "./fact.ts";
 import type { Traffic } from "./traffic.ts";
@@ -71,33 +71,16 @@ export interface DrainingEpoch {
   readonly isOfOlderPod?: boolean;
 }
 
-/** The health of the serving epoch. */
+/** The health of the serving epoch, by its admin. It is `hung` once it has been `silent` for the watchdog's timeout. */
 export type Health =
   | { readonly kind: "answering" }
-  | { readonly kind: "silent"; readonly sinceMs: number; readonly lost: AdminLost | undefined }
-  /**
-   * `by` is the check that failed and must pass again. `lost` is set if the admin endpoint had been lost before the
-   * hang.
-   */
-  | {
-    readonly kind: "hung";
-    readonly sinceMs: number;
-    readonly by: "admin" | "vitals";
-    readonly lost: AdminLost | undefined;
-  }
-  | AdminLost;
+  | { readonly kind: "silent" | "hung"; readonly sinceMs: number };
 
-/**
- * A failed successor took the admin endpoint. The epoch still serves traffic and is monitored by its process and
- * sockets.
- */
-export interface AdminLost {
-  readonly kind: "admin_lost";
-  readonly sinceMs: number;
-  /** The number of recovery handoffs that have failed since the admin endpoint was lost. */
-  readonly recoveries: number;
-  /** When the process or socket check started to fail. */
-  readonly unwellSinceMs: number | undefined;
+/** The epoch that a successor is compared with before the commit. */
+export interface CheckedPredecessor {
+  readonly admin: AdminAddress;
+  /** True if the handoff is committed whatever the successor lacks. */
+  readonly isForced: boolean;
 }
 
 /** A restart without a handoff. It lasts from the drain of `from` until epoch 0 of `plan` is LIVE. */
@@ -118,9 +101,13 @@ export interface StartGoal {
   readonly plan: Plan | undefined;
   /** The number of the peer's epoch to succeed. */
   readonly peerEpoch: number | undefined;
+  /** Set if that epoch still accepts connections. */
+  readonly predecessor?: CheckedPredecessor;
   /** When the service stopped accepting connections, if it had been accepting them. */
   readonly gapSinceMs: number | undefined;
   readonly tries: number;
+  /** Set after a start that was to inherit the kept sockets has failed. */
+  readonly mustBeEpochZero?: true;
   readonly drained?: ColdRestart;
   /** Set if this start is a takeover from the pod's other Envoy container. */
   readonly takeover?: Takeover;

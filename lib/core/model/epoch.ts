@@ -4,10 +4,13 @@
  * @module
  */
 
+import type { PlanSockets } from "./sockets.ts";
+
 /** The address at which epochd reaches Envoy's admin endpoint. A path that starts with `@` is an abstract socket. */
 export type AdminAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  | { readonly kind: "unix"; readonly path: string };
+  /** `epoch` is set for a private admin socket, which leads to that epoch and no other. */
+  | { readonly kind: "unix"; readonly path: string; readonly epoch?: number };
 
 /** Everything needed to start an Envoy, fixed at preflight. Starting the same plan again gives the same Envoy. */
 export interface Plan {
@@ -20,10 +23,10 @@ export interface Plan {
    */
   readonly bootstrapPath: string;
   readonly binaryPath: string;
-  /** The admin address that Envoy has reported. Until it has, this is only where preflight expects the admin. */
+  /** Where users reach the admin of the serving epoch. A port 0 is replaced when the plan is spawned. */
   readonly admin: AdminAddress;
-  /** `added` if the bootstrap has no admin address, so that epochd adds `admin`. `any_port` if its admin port is 0. */
-  readonly adminKind?: "added" | "any_port";
+  /** The sockets that epochd binds or keeps for this plan. The core does not read them. */
+  readonly sockets?: PlanSockets;
   /** Set if Envoy gets its listeners by xDS, or if epochd cannot parse the bootstrap and so cannot tell. */
   readonly hasDynamicListeners?: true;
   /**
@@ -73,6 +76,8 @@ export interface Child {
   readonly attempt: number;
   readonly number: number;
   readonly plan: Plan;
+  /** Its private admin socket, once the spawn has completed. */
+  readonly admin: AdminAddress;
   readonly spawnedAtMs: number;
   /** How long after LIVE it sends Terminate: its --parent-shutdown-time-s. Absent for epoch 0. */
   readonly terminatesParentAfterMs?: number;

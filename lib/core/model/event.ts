@@ -44,7 +44,7 @@ export interface Trigger {
    * `always` starts a new epoch even if nothing changed (SIGHUP, API). `changed` starts one only for different content.
    */
   readonly when: "always" | "changed";
-  /** Proceed even if the serving epoch's control plane is unreachable. */
+  /** Proceed even if the control plane is unreachable, or the successor lacks resources. */
   readonly force: boolean;
   /**
    * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
@@ -100,6 +100,17 @@ export interface Inventory {
   readonly subscriptions?: readonly Subscription[];
 }
 
+/** The result of comparing a LIVE successor with its predecessor. */
+export type SuccessorCheckResult =
+  /** The successor has everything that the predecessor has, or the change explains the difference. */
+  | { readonly kind: "complete" }
+  /** `missing` describes each resource, for example `listener ingress`. */
+  | { readonly kind: "incomplete"; readonly missing: readonly string[] }
+  /** Nothing is known to be missing, but not everything could be compared. */
+  | { readonly kind: "unknown"; readonly why: string }
+  /** The successor's admin did not respond. */
+  | { readonly kind: "unresponsive"; readonly detail: string };
+
 /** Downstream connection counts over all listeners except the admin listener. */
 export interface Connections {
   readonly active: number;
@@ -111,7 +122,6 @@ export interface Connections {
 
 /** The names of all timers. There is one timer for each name, so setting it again restarts it. */
 export const TIMER_NAMES = [
-  "admin_poll",
   "backoff",
   "connections",
   "control_plane_deadline",
@@ -131,7 +141,6 @@ export const TIMER_NAMES = [
   "poll",
   "pre_drain",
   "proving",
-  "recovery",
   "retry",
   "traffic",
   "trial",
@@ -206,7 +215,17 @@ export type EventData =
     readonly refusal: Refusal;
     readonly checkedDigests: { readonly bootstrapDigest: string; readonly binaryDigest: string };
   }
-  | { readonly kind: "spawned"; readonly attempt: number; readonly pid: number }
+  /** `admin` is the Envoy's private admin socket, and `publicAdmin` the address that leads to it after the commit. */
+  | {
+    readonly kind: "spawned";
+    readonly attempt: number;
+    readonly pid: number;
+    readonly admin: AdminAddress;
+    readonly publicAdmin: AdminAddress;
+  }
+  | { readonly kind: "successor_checked"; readonly attempt: number; readonly result: SuccessorCheckResult }
+  /** This supervisor now holds copies of the static listeners' sockets of `epoch`, or none. */
+  | { readonly kind: "sockets_kept"; readonly epoch: number | undefined }
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }
   | { readonly kind: "child_exited"; readonly attempt: number; readonly exit: Exit }
   | {
@@ -214,8 +233,6 @@ export type EventData =
     readonly attempt: number;
     readonly sentAtMs: number;
     readonly response: IdentityResult;
-    /** The admin address that this Envoy has reported, if it differs from the one in the query. */
-    readonly admin?: AdminAddress;
   }
   /**
    * The result of querying an Envoy's listeners, clusters and xDS subscriptions. `inventory` is undefined if the admin
@@ -263,11 +280,8 @@ export interface ProcessCheckResult {
   /** True if the process is running and holds its hot restart socket. */
   readonly alive: boolean;
   readonly detail: string;
-  /**
-   * Whether the Envoy holds listening sockets for the admin endpoint and for traffic. Absent if /proc does not show
-   * that.
-   */
-  readonly listens?: { readonly admin: boolean; readonly traffic: boolean };
+  /** Whether the Envoy holds a listening socket other than its admin's. Absent if /proc does not show that. */
+  readonly isListening?: boolean;
 }
 
 /** The result of clearing the INITIALIZING flag in shared memory. `clean` means that the flag was not set. */

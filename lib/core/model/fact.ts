@@ -152,15 +152,14 @@ export type Fact =
     readonly refusal: Refusal;
     readonly tookMs: number;
   }
+  /** A LIVE successor lacks resources that its predecessor has. The handoff is aborted unless it is forced. */
   | {
-    readonly kind: "successor_has_fewer";
+    readonly kind: "successor_incomplete";
     readonly epoch: number;
-    readonly listeners: readonly [number, number];
-    /** Absent if a `stats_matcher` hides either number. */
-    readonly clusters?: readonly [number, number];
-    /** The xDS subscriptions for which the predecessor had resources and this epoch has none. */
-    readonly lacks: readonly string[];
+    readonly missing: readonly string[];
+    readonly isAborted: boolean;
   }
+  | { readonly kind: "successor_unchecked"; readonly epoch: number; readonly why: string }
   /**
    * The result of comparing a new epoch's error rates with its predecessor's. `isRolledBack` is set if a rollback
    * follows.
@@ -178,7 +177,6 @@ export type Fact =
   | { readonly kind: "verdict_withdrawn"; readonly epoch: number; readonly handoff: number; readonly why: string }
   | { readonly kind: "segment_repaired"; readonly cleared: boolean }
   | { readonly kind: "segment_repair_failed"; readonly detail: string }
-  | { readonly kind: "admin_lost"; readonly epoch: number; readonly policy: "handoff" | "keep" }
   /**
    * The serving epoch stopped accepting traffic: its listeners were closed or removed, or its health check was failed.
    */

@@ -71,8 +71,6 @@ export interface HandingOver {
   /** True if the drain of a shutdown or a cold restart had already begun. */
   readonly hasClosedListeners: boolean;
   readonly vanishedSinceMs: number | undefined;
-  /** True if our epoch still responded at the admin address in the last poll. */
-  readonly stillHasAdmin: boolean;
   readonly repairStep: "locking" | "repairing" | undefined;
 }
 

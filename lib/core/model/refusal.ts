@@ -50,6 +50,7 @@ export type RefusalName =
   | "snapshot_failed"
   | "spawn_failed"
   | "stopping"
+  | "successor_incomplete"
   | "superseded_by_crash"
   | "superseded"
   | "unchanged"

@@ -67,8 +67,9 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   spawn_failed: TRANSIENT,
 
   // Either the control plane or the new bootstrap may be at fault, for example by a wrong node id or route name. So the
-  // content may be tried again, but no other node follows. A successor that got no xDS response is not retried
-  // automatically: it took the admin endpoint, so every attempt costs a recovery handoff.
+  // content may be tried again, but no other node follows. An aborted successor is not retried automatically,
+  // because it may fail some requests each time.
+  successor_incomplete: { ...FAILED, blamesContent: false },
   control_plane_silent: { ...FAILED, blamesContent: false },
   resource_rejected: { ...FAILED, blamesContent: false, retry: "on_xds_update" },
   // The earlier refusal has already been recorded, and decides about retries.

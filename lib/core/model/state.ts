@@ -12,7 +12,7 @@ import {
   type StandingBy,
   type Superseded,
 } from "./peer_phases.ts";
-import type { ColdRestart, DrainingEpoch, Handoff, Health, StartGoal } from "./envoys.ts";
+import type { CheckedPredecessor, ColdRestart, DrainingEpoch, Handoff, Health, StartGoal } from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
@@ -43,20 +43,36 @@ export interface QueuedTriggers {
   readonly untilMs?: number;
 }
 
-/** A child between its spawn and LIVE. */
+/** A child between its spawn and the commit. */
 export interface InitialisingChild {
   readonly kind: "initialising";
   readonly child: Child;
-  /**
-   * The child's last /server_info response. The first one shows that it has attached to its parent and taken the admin
-   * endpoint.
-   */
-  readonly lastResponse: { readonly identity: Identity; readonly sentAtMs: number } | undefined;
+  /** Absent if no epoch accepts connections, so that the child is committed as soon as it is LIVE. */
+  readonly predecessor?: CheckedPredecessor;
+  /** The child's last /server_info response. It is LIVE while the child is being checked. */
+  readonly lastResponse: Identity | undefined;
   /**
    * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
    * LIVE.
    */
   readonly deadlineAtMs: number | undefined;
+}
+
+/** A LIVE successor that has failed its check, and finishes the connections that it accepted meanwhile. */
+export interface AbortingChild {
+  readonly kind: "aborting";
+  readonly child: Child;
+  readonly refusal: Refusal;
+  readonly sinceMs: number;
+  /** True if the last poll found no connection. */
+  readonly wasEmpty: boolean;
+}
+
+/** A child that has been sent SIGTERM or SIGKILL. */
+export interface EndingChild {
+  readonly kind: "ending";
+  readonly child: Child;
+  readonly refusal: Refusal;
 }
 
 /** The steps of the `starting` phase. */
@@ -70,7 +86,8 @@ export type StartStep =
   }
   | { readonly kind: "preflight"; readonly attempt: number; readonly beganAtMs: number }
   | InitialisingChild
-  | { readonly kind: "ending"; readonly child: Child; readonly refusal: Refusal }
+  | AbortingChild
+  | EndingChild
   | { readonly kind: "repairing"; readonly attempt: number; readonly refusal: Refusal; readonly exit: Exit }
   /** The serving epoch died while a successor was being killed. Reap the successor, then repair the shared memory. */
   | { readonly kind: "clearing"; readonly attempt: number; readonly child: Child | undefined }
@@ -112,29 +129,9 @@ export type ReplaceStep =
     readonly isRepairing: boolean;
   }
   | InitialisingChild & { readonly before: Inventory | undefined }
-  | { readonly kind: "ending"; readonly child: Child; readonly refusal: Refusal; readonly tookAdmin: boolean }
-  | {
-    readonly kind: "repairing";
-    readonly attempt: number;
-    readonly plan: Plan;
-    readonly refusal: Refusal;
-    /** True if the child responded at the admin address, which proves that the serving epoch has lost it. */
-    readonly tookAdmin: boolean;
-    /** When the child was reaped. */
-    readonly sinceMs: number;
-    readonly exit: Exit;
-  }
-  | {
-    readonly kind: "checking_admin";
-    readonly plan: Plan;
-    readonly refusal: Refusal;
-    readonly sinceMs: number;
-    readonly exit: Exit;
-    /** True if INITIALIZING was not set: the child died either before setting the flag or after clearing it. */
-    readonly isClean: boolean;
-    /** The admin is known to be lost, so only the serving epoch's listeners are checked. */
-    readonly tookAdmin: boolean;
-  };
+  | AbortingChild
+  | EndingChild
+  | { readonly kind: "repairing"; readonly attempt: number; readonly plan: Plan; readonly refusal: Refusal };
 
 /** The steps of the `stopping` phase. */
 export type StopStep =
@@ -178,7 +175,7 @@ export interface Serving {
   readonly kind: "serving";
   readonly epoch: Epoch;
   readonly health: Health;
-  /** The predecessor's loaded resources, kept until they have been compared with this epoch's. */
+  /** The predecessor's loaded resources, kept until the first poll of this epoch's. */
   readonly compare: Inventory | undefined;
 }
 
@@ -292,6 +289,8 @@ export interface State {
   readonly revivals: number;
   /** The draining epochs, newest first. */
   readonly draining: readonly DrainingEpoch[];
+  /** The epoch whose static listen sockets this supervisor holds copies of. They outlive it by a few seconds. */
+  readonly keptSocketsOf?: number;
   /** When a shutdown terminates the draining epochs that it waits for. */
   readonly stopDrainsAtMs: number | undefined;
   /** True if the last poll of the draining epochs found no memory for another Envoy. */

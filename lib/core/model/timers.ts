@@ -40,7 +40,7 @@ function timersAllowedInPhase(phase: Phase): readonly TimerName[] {
     case "pausing":
       return ["backoff"];
     case "serving":
-      return ["watchdog", "observe_peers", "recovery", "inventory", "traffic"];
+      return ["watchdog", "observe_peers", "inventory", "traffic"];
     case "replacing":
       return ["watchdog", "observe_peers", "traffic", ...timersAllowedInHandoffStep(phase.step)];
     case "stopping":
@@ -58,6 +58,8 @@ function timersAllowedInStartStep(step: StartStep): readonly TimerName[] {
   switch (step.kind) {
     case "initialising":
       return timersAllowedForStartingChild(step);
+    case "aborting":
+      return ["connections"];
     case "ending":
       return ["kill"];
     case "clearing":
@@ -76,10 +78,10 @@ function timersAllowedInHandoffStep(step: ReplaceStep): readonly TimerName[] {
       return ["control_plane_poll", "control_plane_deadline"];
     case "initialising":
       return timersAllowedForStartingChild(step);
+    case "aborting":
+      return ["connections"];
     case "ending":
       return ["kill"];
-    case "checking_admin":
-      return ["admin_poll"];
     case "preflight":
     case "counting":
     case "freeing_memory":

@@ -17,10 +17,8 @@ export const POLL_FAST_FOR_MS = 2_000;
 /** Delay between SIGTERM and SIGKILL. Envoy normally exits within a second of SIGTERM. */
 export const KILL_AFTER_MS = 5_000;
 
-/** How long the admin endpoint may refuse connections after a failed handoff before it counts as lost. */
-export const ADMIN_CHECK_MS = 1_000;
-/** Poll interval of the admin endpoint during `ADMIN_CHECK_MS`. */
-export const ADMIN_CHECK_POLL_MS = 100;
+/** Poll interval of an aborted successor's connections. */
+export const ABORT_POLL_MS = 100;
 
 /** Poll interval while a handoff waits for the control plane. */
 export const CONTROL_PLANE_POLL_MS = 500;
@@ -53,8 +51,8 @@ export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
 /** Attempts to restart a dead successor while older epochs are draining. */
 export const REVIVAL_TRIES = 3;
-/** The maximum number of consecutive handoffs to replace an epoch that has lost its admin endpoint. */
-export const RECOVERY_TRIES = 5;
+/** Attempts to roll back an epoch with too many errors. */
+export const ROLLBACK_TRIES = 5;
 
 /** Initial backoff between requests to the fleet's gate. It doubles after each attempt. */
 export const GATE_BACKOFF_FIRST_MS = 500;

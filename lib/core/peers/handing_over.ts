@@ -1,6 +1,6 @@
 /**
  * The `handing_over` and `superseded` phases, in which a peer's Envoy succeeds ours. Our epoch serves until the
- * successor tells it to drain, and is then one of the draining epochs.
+ * peer commits the handoff, and is then one of the draining epochs.
  *
  * @module
  */
@@ -24,7 +24,6 @@ import { onServingEpochDied, reviveOwnDrainingEpoch } from "../lifecycle/recover
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { hasFreshHeartbeat } from "./join_decision.ts";
 import { beginJoining } from "./joining.ts";
-import { scheduleAdminRecovery } from "../handoff/failure.ts";
 import { killOrphanPastLiveTimeout } from "../drain/orphans.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
@@ -50,7 +49,6 @@ export function enterHandingOver(
     stop,
     hasClosedListeners,
     vanishedSinceMs: undefined,
-    stillHasAdmin: false,
     repairStep: undefined,
   });
   b.setTimer("observe_peers", 0);
@@ -77,7 +75,7 @@ export function handleHandingOver(b: StepBuilder, phase: HandingOver, event: Eve
       reportSegmentRepair(b, event.outcome);
       return resumeAfterSuccessorVanished(b, phase);
     case "timer":
-      if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, epoch, "admin");
+      if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, epoch);
       return;
     default:
       return;
@@ -98,7 +96,7 @@ function onPeersObserved(b: StepBuilder, phase: HandingOver, seen: PeerObservati
   }
   if (phase.repairStep !== undefined) return;
   const vanishedSinceMs = phase.vanishedSinceMs ?? b.nowMs;
-  const now = { ...phase, vanishedSinceMs, stillHasAdmin: seen.identity?.epoch === epoch.number };
+  const now = { ...phase, vanishedSinceMs };
   // Give the peer time to restart its successor.
   const waitMs = phase.hasClosedListeners ? VANISHED_LIVE_SUCCESSOR_WAIT_MS : VANISHED_SUCCESSOR_WAIT_MS;
   if (b.nowMs - vanishedSinceMs < waitMs) return b.setPhase(now);
@@ -108,24 +106,18 @@ function onPeersObserved(b: StepBuilder, phase: HandingOver, seen: PeerObservati
   b.addEffects({ kind: "take_handoff_lock", attempt: epoch.attempt, waitMs: 0 });
 }
 
-/** Resumes serving, or the shutdown, after the peer's successor has disappeared without becoming LIVE. */
+/** Resumes serving, or the shutdown, after the peer's successor has disappeared before the commit. */
 function resumeAfterSuccessorVanished(b: StepBuilder, phase: HandingOver): void {
-  const { epoch, stop, stillHasAdmin, hasClosedListeners } = phase;
+  const { epoch, stop, hasClosedListeners } = phase;
   if (stop !== undefined) return resumeShutdown(b, { ...stop, newest: epoch });
   if (hasClosedListeners) {
     // The drain of a cold restart had begun, so the epoch needs a successor of ours.
     trackDrainingEpoch(b, { number: epoch.number, process: epoch });
     return reviveOwnDrainingEpoch(b, epoch, b.nowMs);
   }
-  enterServing(b, {
-    epoch,
-    health: stillHasAdmin
-      ? { kind: "answering" }
-      : { kind: "admin_lost", sinceMs: b.nowMs, recoveries: 0, unwellSinceMs: undefined },
-  });
+  enterServing(b, { epoch });
   // The vanished successor may have been applying an edit that our epoch does not have.
   recheckWatchedFiles(b);
-  scheduleAdminRecovery(b);
 }
 
 /**

@@ -33,7 +33,7 @@ export function decideJoin(seen: PeerObservation): JoinDecision | undefined {
   // A DRAINING Envoy has only failed its health check, and its listeners are open.
   const serves = identity?.epoch === epoch && (identity.state === "LIVE" || identity.state === "DRAINING");
   const by = serves ? "admin" : hasFreshHeartbeat(seen) ? "beat" : "sockets";
-  // A failed successor may have taken the admin endpoint. A fresh heartbeat then shows that the epoch serves.
+  // If its admin does not respond, a fresh heartbeat shows that the epoch has finished starting.
   const isServing = serves || (identity === undefined && by === "beat");
   // With two Envoys, a handoff is in progress, or an Envoy that epochd did not start still has its parent.
   return { epoch, by, mustWait: accepting > 1 || !isServing };

@@ -180,7 +180,7 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
   const [newest] = seen.epochs;
   if (newest === undefined) {
     if (restartGoal === undefined) return startWithoutPeer(b, phase, seen);
-    // The peer's epoch that we had joined has exited too, so start at epoch 0.
+    // The peer's epoch that we had joined has exited too, so start without a parent.
     return beginEpochStart(
       b,
       restartGoal.peerEpoch === undefined
@@ -283,8 +283,8 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   const needsXdsCheck = by === "admin"
     ? published !== undefined || owner?.epoch !== epoch
     : (published?.rejections.length ?? 0) > 0;
+  const admin = seen.epochs[0]?.admin ?? owner?.admin ?? plan.admin;
   if (step.controlPlane === "unasked" && needsXdsCheck) {
-    const admin = owner?.admin ?? plan.admin;
     const nextStep = {
       kind: "awaiting_control_plane",
       plan,
@@ -299,7 +299,10 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   }
   b.report({ kind: "predecessor_found", epoch, by, pod: seen.owner?.pod });
   const { gapSinceMs, takeover } = phase;
-  const goal = { number: epoch + 1, plan, peerEpoch: epoch, gapSinceMs, tries, takeover };
+  // What only a stopping peer has is lost anyway.
+  const isForced = takeover?.handoff.force === true || takeover?.isPeerStopping === true || record?.isStopping === true;
+  const predecessor = acceptingEpochs(seen).length > 0 ? { admin, isForced } : undefined;
+  const goal = { number: epoch + 1, plan, peerEpoch: epoch, predecessor, gapSinceMs, tries, takeover };
   repairSharedMemoryThenStart(b, phase, { ...goal, cause: "join" });
 }
 

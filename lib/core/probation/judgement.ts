@@ -5,7 +5,7 @@
  * @module
  */
 
-import { backoffMs, RECOVERY_TRIES } from "../model/timing.ts";
+import { backoffMs, ROLLBACK_TRIES } from "../model/timing.ts";
 import { type Epoch, type Exit, formatExit, type Plan } from "../model/epoch.ts";
 import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
 import { refusal } from "../model/refusal.ts";
@@ -181,7 +181,7 @@ function markErrorRateCheckFinished(b: StepBuilder, verdict: ErrorRateCheck, res
 export function pendingRollback({ verdict }: State): { readonly plan: Plan; readonly notBeforeMs: number } | undefined {
   if (verdict?.step.kind !== "going_back" || verdict.back === undefined) return undefined;
   const { tries, notBeforeMs } = verdict.step;
-  return tries < RECOVERY_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
+  return tries < ROLLBACK_TRIES ? { plan: verdict.back, notBeforeMs } : undefined;
 }
 
 /** Returns the binary and bootstrap that the unfinished error rate check may still roll back to. */

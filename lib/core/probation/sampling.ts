@@ -34,7 +34,7 @@ export function scheduleTrafficSampleNow(b: StepBuilder): void {
 export function queryTraffic(b: StepBuilder): void {
   const epoch = sampledEpoch(b);
   if (epoch === undefined) return;
-  const { attempt, plan: { admin } } = epoch;
+  const { attempt, admin } = epoch;
   const { slowRequestMs = 0 } = b.settings.verdict ?? {};
   b.addEffects({
     kind: "query_traffic",

@@ -5,7 +5,7 @@
  */
 
 import { type Exit, mayBeCleanExit } from "../model/epoch.ts";
-import type { Event, Inventory, ProcessCheckResult } from "../model/event.ts";
+import type { Event, Inventory } from "../model/event.ts";
 import {
   listenerProblem,
   onListeningSockets,
@@ -13,22 +13,15 @@ import {
   recordHealthCheckFailureFromServerInfo,
   recordResourcesAndCheckIfXdsRejectionsCleared,
 } from "../envoys/listener_health.ts";
-import { missingSubscriptions, queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
+import { queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
 import { remainingDrainingEpochs, signalDrainingEpoch } from "../drain/draining.ts";
-import {
-  healthAfterAdminResponse,
-  healthAfterProcessCheck,
-  reportHangAndKillIfConfigured,
-  watchdogTickMs,
-} from "../envoys/health.ts";
+import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
-import { PEER_POLL_FAST_MS, RECOVERY_TRIES, REVIVAL_TRIES } from "../model/timing.ts";
-import { scheduleAdminRecovery } from "../handoff/failure.ts";
+import { PEER_POLL_FAST_MS, REVIVAL_TRIES } from "../model/timing.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
-import { beginRecoveryHandoff } from "../handoff/begin.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { failTakeoverAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -44,7 +37,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       return onPeersObserved(b, phase, event.sentAtMs, event.observation);
     case "identity":
       if (event.attempt !== phase.epoch.attempt) return;
-      if (event.response.kind === "answered" && event.response.identity.epoch === phase.epoch.number) {
+      if (event.response.kind === "answered") {
         recordHealthCheckFailureFromServerInfo(b, phase.epoch, event.response.identity);
       }
       return b.setPhase({
@@ -52,19 +45,17 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
         health: healthAfterAdminResponse(b, phase.epoch, phase.health, event.sentAtMs, event.response),
       });
     case "vitals":
-      if (event.attempt !== phase.epoch.attempt) return;
-      onListeningSockets(b, phase.epoch, event);
-      return updateHealthFromProcessCheck(b, phase, event);
+      if (event.attempt === phase.epoch.attempt) onListeningSockets(b, phase.epoch, event);
+      return;
     case "inventory":
-      // A response to a request sent before LIVE may describe the predecessor.
+      // A response to a request sent before LIVE describes an unfinished start.
       if (event.attempt !== phase.epoch.attempt || event.sentAtMs < phase.epoch.liveAtMs) return;
       onLoadedResourcesPolled(b, phase, event.inventory);
       return;
     case "timer":
-      if (event.name === "watchdog") sendWatchdogHealthQueries(b, phase);
+      if (event.name === "watchdog") onWatchdogTick(b, phase);
       else if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, phase.epoch);
       else if (event.name === "inventory") queryLoadedResources(b, phase.epoch);
-      else if (event.name === "recovery" && phase.health.kind === "admin_lost") beginRecoveryHandoff(b, phase);
       return;
     default:
       return;
@@ -105,47 +96,10 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
-/** Updates the serving epoch's health from its process and sockets, for when its admin endpoint is unavailable. */
-function updateHealthFromProcessCheck(b: StepBuilder, phase: Serving, seen: ProcessCheckResult): void {
-  const { epoch } = phase;
-  const { detail, listens } = seen;
-  const health = healthAfterProcessCheck(b, epoch, phase.health, seen);
-  if (health !== phase.health) {
-    b.setPhase({ ...phase, health });
-    return scheduleAdminRecovery(b);
-  }
-  // An Envoy without any listening socket was told to drain by a successor that became LIVE.
-  const isDraining = listens !== undefined && !listens.admin && !listens.traffic;
-  const alive = seen.alive && !isDraining;
-  if (health.kind === "admin_lost") {
-    // Recover even with `on_lost_admin: keep`, which only protects an epoch that serves. This one accepts no
-    // connections, but can still hand its sockets to a successor.
-    if (seen.alive && isDraining && health.recoveries < RECOVERY_TRIES) return beginRecoveryHandoff(b, phase);
-    // Wait for the watchdog timeout: a process that has just exited will be reaped in a moment.
-    const sinceMs = alive ? undefined : health.unwellSinceMs ?? b.nowMs;
-    const lost = { ...health, unwellSinceMs: sinceMs };
-    if (sinceMs === undefined || b.nowMs - sinceMs < b.settings.watchdogMs) {
-      return b.setPhase({ ...phase, health: lost });
-    }
-    return b.setPhase({
-      ...phase,
-      health: { ...reportHangAndKillIfConfigured(b, epoch, sinceMs, detail), by: "vitals", lost },
-    });
-  }
-  if (health.kind !== "hung" || health.by !== "vitals" || !alive) return;
-  b.setPhase({ ...phase, health: health.lost ?? { kind: "answering" } });
-  scheduleAdminRecovery(b);
-}
-
-function sendWatchdogHealthQueries(b: StepBuilder, phase: Serving): void {
-  const { epoch, health } = phase;
-  b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
-  // Query the admin endpoint even after it was lost. The request is cheap, and an epoch started outside epochd may have
-  // restored it.
-  const { attempt, number, plan: { admin } } = epoch;
-  const needsVitals = health.kind !== "answering" || listenerProblem(b.state, epoch) !== undefined;
-  if (needsVitals) b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
-  b.addEffects({ kind: "query_identity", attempt, admin });
+function onWatchdogTick(b: StepBuilder, { epoch }: Serving): void {
+  // The ready marker's refresh, which otherwise does this, has stopped.
+  if (listenerProblem(b.state, epoch) !== undefined) queryListeningSockets(b, epoch);
+  pollHealth(b, epoch);
 }
 
 function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {
@@ -153,33 +107,12 @@ function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory
   if (seen !== undefined) {
     const isResolved = recordResourcesAndCheckIfXdsRejectionsCleared(b, epoch, seen);
     if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
-    if (compare !== undefined) reportMissingResources(b, epoch.number, compare, seen);
   } else if (listenerProblem(b.state, epoch) === "listeners_unasked") {
     // `admin.allow_paths` may block this query forever, so let the kernel tell whether there is a listener.
     queryListeningSockets(b, epoch);
   }
   scheduleLoadedResourcesPoll(b, epoch, listenerProblem(b.state, epoch) === "listeners_awaited");
   if (compare !== undefined) b.setPhase({ ...phase, compare: undefined });
-}
-
-function reportMissingResources(
-  b: StepBuilder,
-  epoch: number,
-  predecessorResources: Inventory,
-  currentResources: Inventory,
-): void {
-  const missing = missingSubscriptions(predecessorResources, currentResources);
-  const [before, now] = [predecessorResources.clusters, currentResources.clusters];
-  const clusters = before === undefined || now === undefined ? undefined : [before, now] as const;
-  const hasFewerClusters = clusters !== undefined && clusters[1] < clusters[0];
-  if (currentResources.listeners >= predecessorResources.listeners && !hasFewerClusters && missing.length === 0) return;
-  b.report({
-    kind: "successor_has_fewer",
-    epoch,
-    listeners: [predecessorResources.listeners, currentResources.listeners],
-    clusters,
-    lacks: missing,
-  });
 }
 
 /**

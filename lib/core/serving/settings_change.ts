@@ -9,7 +9,6 @@ import type { WatchedFile } from "../model/event.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { clearQueuedTriggersWaitReason } from "../handoff/scheduling.ts";
-import { scheduleAdminRecovery } from "../handoff/failure.ts";
 
 /**
  * Restarts running timers with the new values in `b.settings`. A running epoch keeps its own drain and parent shutdown
@@ -22,10 +21,6 @@ export function onSettingsChanged(b: StepBuilder): void {
   if (phase.kind === "serving" || phase.kind === "replacing") {
     b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
     scheduleTrafficSampleNow(b);
-  }
-  if (phase.kind === "serving" && phase.health.kind === "admin_lost") {
-    b.stopTimer("recovery");
-    scheduleAdminRecovery(b);
   }
   if (phase.kind === "starting" || phase.kind === "replacing") {
     const { step } = phase;

@@ -20,7 +20,7 @@ function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
   switch (phase.kind) {
     case "serving":
       return phase.health.kind === "hung" || isOlderPodReady(state) ? undefined : phase.epoch;
-    // This epoch's listeners stay open until the successor is LIVE.
+    // This epoch's listeners stay open until the commit.
     case "handing_over":
       return phase.hasClosedListeners || isOlderPodReady(state) ? undefined : phase.epoch;
     case "superseded":

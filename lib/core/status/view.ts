@@ -68,6 +68,9 @@ function currentStep({ phase, draining }: State): string | undefined {
   switch (phase.kind) {
     case "starting":
     case "replacing":
+      return phase.step.kind === "initialising" && phase.step.lastResponse?.state === "LIVE"
+        ? "checking"
+        : phase.step.kind;
     case "stopping":
     case "joining":
       return phase.step.kind;
@@ -173,9 +176,6 @@ function statusNote(state: State): string | undefined {
   if (phase.kind === "stopping" && phase.after !== undefined) return "draining; restarts at epoch 0 afterwards";
   if (phase.kind === "serving" || phase.kind === "replacing") {
     if (phase.health.kind === "hung") return "the serving epoch is unresponsive";
-    if (phase.health.kind === "admin_lost") {
-      return "a failed successor took the admin endpoint; traffic is still served";
-    }
   }
   if (phase.kind === "serving") {
     const problem = listenerProblem(state, phase.epoch);

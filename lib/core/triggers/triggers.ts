@@ -34,7 +34,7 @@ export function runningOrStartingPlan(state: State): Plan | undefined {
       switch (phase.step.kind) {
         case "preflight":
         case "counting":
-        case "checking_admin":
+        case "aborting":
         case "repairing":
           return phase.from.plan;
         case "awaiting_control_plane":

@@ -10,6 +10,7 @@ import { existsSync } from "node:fs";
 import { launcherPath } from "../launch/launcher.ts";
 
 const NAME = "epochd-relay";
+const SOURCES = ["./relay.c", "./admin_forwarder.h", "./kept_sockets.h"];
 
 /**
  * Returns the path of epochd-relay: next to the epochd executable or, when running from source, where
@@ -27,8 +28,8 @@ export function relayExecutablePath(): string {
  * several checkouts may share one tools directory.
  */
 export function relayBuildCachePath(): string {
-  const source = Deno.readFileSync(new URL("./relay.c", import.meta.url));
-  const digest = createHash("sha256").update(source).digest("hex").slice(0, 16);
+  const sources = SOURCES.map((name) => Deno.readTextFileSync(new URL(name, import.meta.url)));
+  const digest = createHash("sha256").update(sources.join("")).digest("hex").slice(0, 16);
   const tools = Deno.env.get("TOOLS_DIR") ?? resolve(import.meta.dirname ?? ".", "../../../.tools");
   return join(tools, "cache/relay", `${NAME}-${digest}`);
 }

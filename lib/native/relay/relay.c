@@ -2,16 +2,19 @@
  * epochd-relay is the only hot restart peer of one Envoy: it has the socket names of that Envoy's parent and child. It
  * never blocks, always gives its Envoy a reply, and exits with it. docs/adr/0014-relay.md has the design.
  *
- *   epochd-relay MODE PID SOCKET_PATH SUFFIX FD...
+ *   epochd-relay MODE PID SOCKET_PATH SUFFIX ADMIN_FD FD... KEPT_FD...
  *
  * MODE         `spawned` if the relay has had these sockets since Envoy started, or else `adopted`.
  * PID          Envoy's pid, or 0 if it is not known.
  * SOCKET_PATH  Envoy's --socket-path. A leading `@` means abstract sockets.
  * SUFFIX       The number at the end of Envoy's own socket names.
+ * ADMIN_FD     The socket that listens on the admin address, or `-`.
  * FD...        The inherited descriptors, in the order of `enum descriptor`. epochd keeps them open, so that a restarted
  *              relay finds every queued message.
+ * KEPT_FD...   Listen sockets for Envoy to inherit.
  *
- * The working directory is the epoch's socket directory. Its symlink `parent` leads to the predecessor's.
+ * The working directory is the epoch's socket directory. Its symlink `parent` leads to the predecessor's. epochd commits
+ * a handoff by creating the file `draining` there.
  */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -41,10 +44,13 @@ enum descriptor {
   RPC_LISTENER,   /* Stream socket `rpc`: each connection passes one request to Envoy and gets the reply. */
   UDP_LISTENER,   /* Seqpacket socket `udp`: the newest connection gets the UDP packets that Envoy forwards. */
   STATS_LISTENER, /* Stream socket `stats`: the newest connection supplies the replies to Envoy's Stats requests. */
-  SIGNALS,        /* Datagram socket `signal`: each byte is a signal for Envoy. */
+  SIGNALS,        /* Datagram socket `signal`: each byte is a signal for Envoy, or an `enum command`. */
   JOURNAL,        /* A memfd for `struct journal`. */
   DESCRIPTOR_COUNT
 };
+
+/* The same letters as in lib/adapters/relay/relay_client.ts. */
+enum command { COMMIT = 'C', DRAIN = 'D', SHARE_ADMIN_LISTENER = 'A' };
 
 /* Field numbers in Envoy's HotRestartMessage (source/server/hot_restart.proto). */
 enum { REQUEST_FIELD = 1, REPLY_FIELD = 2 };
@@ -66,6 +72,7 @@ enum {
 
 static const uint8_t EMPTY_STATS_REPLY[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x12, 2, STATS << 3 | 2, 0};
 static const uint8_t NOT_RECOGNIZED_REPLY[] = {0, 0, 0, 0, 0, 0, 0, 2, 0x18, 1};
+static const uint8_t SOCKET_REPLY[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x12, 2, PASS_LISTEN_SOCKET << 3 | 2, 0};
 static const uint8_t TERMINATE_REQUEST[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x0A, 2, TERMINATE << 3 | 2, 0};
 /* A request without a type. Envoy responds with NOT_RECOGNIZED_REPLY, after its replies to all earlier requests. */
 static const uint8_t BARRIER_REQUEST[] = {0, 0, 0, 0, 0, 0, 0, 2, 0x0A, 0};
@@ -85,6 +92,9 @@ struct outbox {
 struct journal {
   bool has_run;
   bool is_live;        /* Envoy has sent DrainListeners. */
+  bool is_committed;   /* The predecessor is draining or gone. */
+  bool is_draining;
+  size_t drain_requests_sent;
   bool has_udp_socket; /* Envoy has inherited a UDP socket. */
   bool is_detached;    /* Envoy has sent Terminate, and so expects nothing more from a parent. */
   bool reply_has_fd;
@@ -287,6 +297,9 @@ static void release_pages(uint8_t *bytes, size_t length, int advice) {
   if (length >= skipped + page) madvise(bytes + skipped, (length - skipped) / page * page, advice);
 }
 
+#include "admin_forwarder.h"
+#include "kept_sockets.h"
+
 /* ----------------------------------------------- requests from Envoy, as a child */
 
 static int reply_fd = -1;
@@ -316,14 +329,26 @@ static void queue_reply(const uint8_t *bytes, size_t size) {
   fill_outbox(&journal->reply, size);
 }
 
+/* Whether this Envoy has taken over, so that no predecessor accepts connections any more. */
+static bool is_committed(void) {
+  if (!journal->is_committed) journal->is_committed = access("parent/rpc", F_OK) != 0 || access("parent/draining", F_OK) == 0;
+  return journal->is_committed;
+}
+
+/* Returns when the first epoch of the chain started, in Unix seconds. epochd stores that in the symlink `started`. */
+static uint64_t read_start_time(void) {
+  char text[24] = {0};
+  return readlink("started", text, sizeof text - 1) > 0 ? strtoull(text, NULL, 10) : (uint64_t)time(NULL);
+}
+
 /* Replies as if the predecessor had no sockets and no statistics. */
 static void answer_without_parent(int type) {
   close_fd(&reply_fd);
   if (type == SHUTDOWN_ADMIN) {
-    /* original_start_time_unix_seconds is now, as a varint of five bytes, and enable_reuse_port_default is true. */
+    /* original_start_time_unix_seconds is a varint of five bytes, and enable_reuse_port_default is true. */
     uint8_t reply[] = {0, 0, 0, 0, 0, 0, 0, 12, 0x12, 10, SHUTDOWN_ADMIN << 3 | 2, 8, 0x08, 0, 0, 0, 0, 0, 0x10, 1};
-    uint64_t now = (uint64_t)time(NULL);
-    for (int i = 0; i < 5; i++) reply[13 + i] = (uint8_t)(((now >> 7 * i) & 0x7F) | (i < 4 ? 0x80 : 0));
+    uint64_t started = read_start_time();
+    for (int i = 0; i < 5; i++) reply[13 + i] = (uint8_t)(((started >> 7 * i) & 0x7F) | (i < 4 ? 0x80 : 0));
     queue_reply(reply, sizeof reply);
   } else if (has_reply(type)) {
     /* Envoy binds a new socket if PassListenSocket gets any other reply. With a single reply, one too many is harmless. */
@@ -344,7 +369,6 @@ static void forward_to_parent(int type) {
    */
   bool is_overdue = upstream >= 0 && now_ms() - upstream_asked_at_ms >= DRAINING_PARENT_TIMEOUT_MS;
   if (is_overdue && (journal->is_live || access("parent/draining", F_OK) == 0)) {
-    create_marker("parent/draining");
     is_parent_hung = true;
     close_fd(&upstream);
     answer_without_parent(type);
@@ -443,20 +467,24 @@ static void handle_request(bool is_supplied) {
     answer_stats_request(is_supplied);
   } else if (type == DRAIN_LISTENERS) {
     journal->is_live = true;
+    close_kept_sockets();
     /* The marker tells every supervisor that the predecessor must run until this Envoy sends Terminate. */
     if (journal->has_udp_socket) create_marker("parent/shares-udp");
     else unlink("parent/shares-udp");
     connect_udp_link();
-    forward_to_parent(type);
+    create_marker("live");
+    finish_request();
   } else if (type == TERMINATE) {
     if (!journal->is_detached && supplier >= 0) (void)send(supplier, "T", 1, MSG_DONTWAIT);
     journal->is_detached = true;
     /* Envoy now reads the shared UDP sockets, and would take the predecessor's packets. Otherwise epochd decides. */
-    if (journal->is_live && journal->has_udp_socket) forward_to_parent(type);
+    if (journal->is_live && journal->has_udp_socket && is_committed()) forward_to_parent(type);
     else finish_request();
-  } else if (type == TEST_CONNECTION || (journal->is_live && has_reply(type))) {
-    /* A serving Envoy must not wait for its predecessor, which has closed its listeners anyway. */
+  } else if (type == SHUTDOWN_ADMIN || type == TEST_CONNECTION || (journal->is_live && has_reply(type))) {
+    /* The predecessor keeps its admin until the commit, and a LIVE Envoy must not wait for it. */
     answer_without_parent(type);
+  } else if (type == PASS_LISTEN_SOCKET && upstream < 0 && (reply_fd = copy_kept_socket(journal->request, size)) >= 0) {
+    queue_reply(SOCKET_REPLY, sizeof SOCKET_REPLY);
   } else {
     forward_to_parent(type);
   }
@@ -551,7 +579,6 @@ static void read_rpc_request(void) {
 static void send_rpc_request(void) {
   bool may_reply = rpc.type == 0 || has_reply(rpc.type);
   journal->is_envoy_busy = may_reply;
-  if (rpc.type == DRAIN_LISTENERS) create_marker("draining");
   bool is_sent = connect_to_envoy(fds[REPLIES], "parent") && send(fds[REPLIES], rpc.request, rpc.request_size, MSG_DONTWAIT) >= 0;
   if (!is_sent && errno == EAGAIN) return;
   rpc.active_at_ms = now_ms();
@@ -613,15 +640,48 @@ static void forward_packets(void) {
   }
 }
 
-/* Signals Envoy for a supervisor in another PID namespace. Without a pid, only termination is possible. */
-static void deliver_signals(void) {
-  for (uint8_t number; recv(fds[SIGNALS], &number, 1, MSG_DONTWAIT) == 1;) {
-    if (number != SIGTERM && number != SIGKILL && number != SIGUSR1 && number != SIGCONT) continue;
-    if (envoy_pid > 0) {
-      kill(envoy_pid, number);
-    } else if ((number == SIGTERM || number == SIGKILL) && connect_to_envoy(fds[REPLIES], "parent")) {
-      (void)send(fds[REPLIES], TERMINATE_REQUEST, sizeof TERMINATE_REQUEST, MSG_DONTWAIT);
+/* Without a pid, only termination is possible. */
+static void signal_envoy(int number) {
+  if (envoy_pid > 0) {
+    kill(envoy_pid, number);
+  } else if ((number == SIGTERM || number == SIGKILL) && connect_to_envoy(fds[REPLIES], "parent")) {
+    (void)send(fds[REPLIES], TERMINATE_REQUEST, sizeof TERMINATE_REQUEST, MSG_DONTWAIT);
+  }
+}
+
+/* Handles epochd's commands, and the signals of a supervisor in another PID namespace. */
+static void receive_commands(void) {
+  for (;;) {
+    uint8_t byte = 0;
+    struct sockaddr_un sender;
+    struct iovec data = {&byte, 1};
+    struct msghdr message = {.msg_name = &sender, .msg_namelen = sizeof sender, .msg_iov = &data, .msg_iovlen = 1};
+    /* A command is removed only after it has been handled, in case this relay is killed. */
+    if (recvmsg(fds[SIGNALS], &message, MSG_DONTWAIT | MSG_PEEK) < 0) return;
+    if (byte == SHARE_ADMIN_LISTENER) {
+      union fd_control control;
+      attach_fd(&message, &control, admin_listener);
+      (void)sendmsg(fds[SIGNALS], &message, MSG_DONTWAIT);
     }
+    if (byte == COMMIT) journal->is_committed = true;
+    if (byte == DRAIN) journal->is_draining = true;
+    if (byte == SIGTERM || byte == SIGKILL || byte == SIGUSR1 || byte == SIGCONT) signal_envoy(byte);
+    (void)recv(fds[SIGNALS], &byte, 1, MSG_DONTWAIT);
+  }
+}
+
+static bool is_draining(void) {
+  if (!journal->is_draining) journal->is_draining = access("draining", F_OK) == 0;
+  return journal->is_draining;
+}
+
+/* Sends Envoy the two requests that its successor's relay has held back. ShutdownAdmin also stops its stats flushes. */
+static void drain_envoy(void) {
+  static const uint8_t types[] = {SHUTDOWN_ADMIN, DRAIN_LISTENERS};
+  close_fd(&admin_listener);
+  for (; journal->drain_requests_sent < sizeof types; journal->drain_requests_sent++) {
+    uint8_t request[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x0A, 2, (uint8_t)(types[journal->drain_requests_sent] << 3 | 2), 0};
+    if (!connect_to_envoy(fds[REPLIES], "parent") || send(fds[REPLIES], request, sizeof request, MSG_DONTWAIT) < 0) return;
   }
 }
 
@@ -635,10 +695,11 @@ static bool is_envoy_running(void) {
   return connect_to_envoy(fds[REPLIES], "parent") || (envoy_pid > 0 && errno != ECONNREFUSED);
 }
 
+/* Waits for any socket, and serves the admin connections that are ready. */
 static void wait_for_work(void) {
   bool has_request = journal->request_header.msg_len > 0, is_replying = journal->reply.length > 0;
   bool uses_client = rpc.step == READING || rpc.step == WRITING;
-  struct pollfd watched[] = {
+  const struct pollfd protocol[] = {
       {is_replying || !has_request ? fds[REQUESTS] : -1, is_replying ? POLLOUT : POLLIN, 0},
       {upstream, POLLIN, 0},
       {fds[STATS_LISTENER], POLLIN, 0},
@@ -651,7 +712,17 @@ static void wait_for_work(void) {
       {fds[PACKETS], POLLIN, 0},
       {fds[SIGNALS], POLLIN, 0},
   };
-  poll(watched, sizeof watched / sizeof *watched, has_request || rpc.step != IDLE ? TICK_MS : IDLE_TICK_MS);
+  enum { PROTOCOL_COUNT = sizeof protocol / sizeof *protocol };
+  static struct pollfd watched[PROTOCOL_COUNT + 1 + 2 * MAX_ADMIN_LINKS];
+  struct pollfd *admin = watched + PROTOCOL_COUNT;
+  memcpy(watched, protocol, sizeof protocol);
+  size_t count = PROTOCOL_COUNT + watch_admin_sockets(admin, is_committed());
+  bool is_busy = has_request || rpc.step != IDLE || !journal->is_committed;
+  bool retries_admin = admin_listener >= 0 && journal->is_committed && admin[0].fd < 0;
+  poll(watched, count, retries_admin ? ADMIN_RETRY_MS : is_busy ? TICK_MS : IDLE_TICK_MS);
+  serve_admin_links(admin);
+  /* The marker is read last, so that no connection that was opened after the commit reaches this Envoy. */
+  if (admin[0].revents != 0 && !is_draining()) accept_admin_client();
 }
 
 /* Continues where the previous relay stopped. */
@@ -676,6 +747,7 @@ static void recover(bool is_adopted) {
     journal->is_live = true;
     queue_reply(EMPTY_STATS_REPLY, sizeof EMPTY_STATS_REPLY);
   }
+  if (journal->is_live) close_kept_sockets();
   journal->has_run = true;
 }
 
@@ -723,11 +795,14 @@ static int parse_number(const char *text) {
 }
 
 static bool parse_arguments(int argc, char **argv) {
-  if (argc != 5 + DESCRIPTOR_COUNT || (strcmp(argv[1], "spawned") != 0 && strcmp(argv[1], "adopted") != 0)) return false;
+  if (argc < 6 + DESCRIPTOR_COUNT || (strcmp(argv[1], "spawned") != 0 && strcmp(argv[1], "adopted") != 0)) return false;
   for (int i = 0; i < DESCRIPTOR_COUNT; i++) {
-    fds[i] = parse_number(argv[5 + i]);
+    fds[i] = parse_number(argv[6 + i]);
     if (fcntl(fds[i], F_GETFD) < 0) return false;
   }
+  if ((kept_sockets = calloc((size_t)argc, sizeof *kept_sockets)) == NULL) return false;
+  for (int i = 6 + DESCRIPTOR_COUNT; i < argc; i++) add_kept_socket(parse_number(argv[i]));
+  admin_listener = parse_number(argv[5]);
   socket_path = argv[3];
   suffix = argv[4];
   return (envoy_pid = parse_number(argv[2])) >= 0;
@@ -735,7 +810,7 @@ static bool parse_arguments(int argc, char **argv) {
 
 int main(int argc, char **argv) {
   if (!parse_arguments(argc, argv)) {
-    fputs("epochd-relay: internal helper of epochd. Usage: spawned|adopted PID SOCKET_PATH SUFFIX FD...\n", stderr);
+    fputs("epochd-relay: internal helper of epochd. Usage: spawned|adopted PID SOCKET_PATH SUFFIX ADMIN_FD FD...\n", stderr);
     return 2;
   }
   /* `pkill epochd` matches this program too. */
@@ -748,13 +823,16 @@ int main(int argc, char **argv) {
   }
   pid_t supervisor = getppid();
   start_resume_timer();
-  recover(strcmp(argv[1], "adopted") == 0);
+  bool is_adopted = strcmp(argv[1], "adopted") == 0;
+  recover(is_adopted);
   for (int64_t checked_at_ms = 0;; wait_for_work()) {
     if (now_ms() - checked_at_ms >= TICK_MS) {
       checked_at_ms = now_ms();
       bool is_orphan = getppid() != supervisor;
+      /* Nobody is left to check this Envoy and commit the handoff, and its predecessor still serves. */
+      if ((is_orphan || is_adopted) && !is_committed()) signal_envoy(journal->is_live ? SIGTERM : SIGKILL);
       /* Release the abstract names of an Envoy that still serves, because its own supervisor needs them. */
-      if ((is_orphan && has_abstract_sockets() && access("draining", F_OK) != 0) || !is_envoy_running()) {
+      if ((!is_draining() && is_orphan && has_abstract_sockets()) || !is_envoy_running()) {
         if (is_orphan) remove_directory();
         return 0;
       }
@@ -763,6 +841,7 @@ int main(int argc, char **argv) {
     deliver_packets();
     forward_packets();
     serve_rpc_clients();
-    deliver_signals();
+    receive_commands();
+    if (journal->is_draining) drain_envoy();
   }
 }

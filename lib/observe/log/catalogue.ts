@@ -58,6 +58,7 @@ const cutText = {
   memory: "the next epoch needs its memory",
   request: "an operator requested it",
   stop: "the service is stopping or restarting",
+  abort: "its handoff was aborted and drain_time has passed",
   udp: "its successor now reads their UDP sockets",
 } as const;
 
@@ -280,14 +281,18 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { handoff: "number", from: "number", to: "number", requests: "list", refusal: "refusal", tookMs: "ms" },
     message: (fact) => `handoff ${fact.handoff} to epoch ${fact.to} failed: ${fact.refusal.detail}`,
   },
-  successor_has_fewer: {
+  successor_incomplete: {
+    level: ({ isAborted }) => isAborted ? "error" : "warn",
+    fields: { epoch: "number", missing: "list", isAborted: "boolean" },
+    message: ({ epoch, missing, isAborted }) =>
+      `epoch ${epoch} lacks what its predecessor has: ${missing.join(", ")}; ${
+        isAborted ? "aborting the handoff" : "committing the handoff anyway"
+      }`,
+  },
+  successor_unchecked: {
     level: "warn",
-    fields: { epoch: "number", listeners: "pair", clusters: "pair", lacks: "list" },
-    message: (fact) => {
-      const counts = `listeners ${fact.listeners.join(" to ")}, clusters ${fact.clusters?.join(" to ") ?? "unknown"}`;
-      const missing = fact.lacks.length === 0 ? "" : `; no accepted xDS response yet for ${fact.lacks.join(", ")}`;
-      return `epoch ${fact.epoch} has fewer resources than its predecessor, so some requests may fail: ${counts}${missing}`;
-    },
+    fields: { epoch: "number", why: "text" },
+    message: ({ epoch, why }) => `epoch ${epoch} takes over without a full comparison with its predecessor: ${why}`,
   },
   epoch_judged: {
     level: ({ outcome }) => outcome === "bad" ? "error" : outcome === "none" ? "warn" : "info",
@@ -327,14 +332,6 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { detail: "text" },
     message: (fact) =>
       `cannot clear the INITIALIZING flag in Envoy's shared memory, so the next hot restart may fail: ${fact.detail}`,
-  },
-  admin_lost: {
-    level: "warn",
-    fields: { epoch: "number", policy: "text" },
-    message: (fact) =>
-      fact.policy === "keep"
-        ? `epoch ${fact.epoch} lost its admin listener and keeps serving without it (on_lost_admin is keep)`
-        : `epoch ${fact.epoch} lost its admin listener but is still serving; hot restarting it to restore the listener`,
   },
   epoch_withdrawn: {
     level: "error",

@@ -35,7 +35,7 @@ const SOURCES: readonly TriggerSource[] = [
   "verdict",
 ];
 
-const CUT_REASONS: readonly CutReason[] = ["deadline", "limit", "memory", "request", "stop", "udp"];
+const CUT_REASONS: readonly CutReason[] = ["deadline", "limit", "memory", "request", "stop", "abort", "udp"];
 
 export interface MetricsSources extends StatusSources {
   readonly droppedLogLines: () => number;

@@ -1,5 +1,5 @@
 import type { Effect } from "../../core/model/effect.ts";
-import type { EventData } from "../../core/model/event.ts";
+import type { EventData, SuccessorCheckResult } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
 import type {
   Admin,
@@ -8,6 +8,7 @@ import type {
   Clock,
   DrainingEpochs,
   FleetGate,
+  Handoffs,
   PodState,
   Preflight,
   PreflightOutcome,
@@ -16,11 +17,13 @@ import type {
   RefusedBootstraps,
   SharedMemorySegment,
   Stats,
+  SuccessorCheck,
 } from "./ports.ts";
 import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
-import { formatAddress } from "../../base/address.ts";
 import { describeError } from "../../base/errors.ts";
+import { formatAddress } from "../../base/address.ts";
+import type { AdminAddress } from "../../core/model/epoch.ts";
 
 export interface ServicePorts {
   readonly processes: Processes;
@@ -29,6 +32,8 @@ export interface ServicePorts {
   readonly preflight: Preflight;
   readonly segment: SharedMemorySegment;
   readonly draining: DrainingEpochs;
+  readonly handoffs: Handoffs;
+  readonly successorCheck: SuccessorCheck;
   /** Writes the file that signals readiness. Absent if no such file is configured. */
   readonly marker: ReadyMarker | undefined;
   /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
@@ -49,7 +54,7 @@ export interface ServicePorts {
  * Submits each result back as an event.
  */
 export class EffectRunner {
-  readonly #children = new Map<number, ChildProcess>();
+  readonly #children = new Map<number, { readonly process: ChildProcess; readonly admin: AdminAddress }>();
   readonly #preflights = new Map<number, AbortController>();
   /**
    * Queries in flight, keyed by the kind of query and the Envoy process that it is about. The value is the next query
@@ -76,19 +81,36 @@ export class EffectRunner {
       case "spawn":
         return this.#spawnEnvoy(effect);
       case "signal":
-        this.#children.get(effect.attempt)?.signal(effect.signal);
+        this.#children.get(effect.attempt)?.process.signal(effect.signal);
         return;
+      case "check_successor":
+        return this.#checkSuccessor(effect);
+      case "commit":
+      case "abort":
+        return this.#commitOrAbort(effect);
+      case "count_sockets": {
+        const { attempt, admin } = effect;
+        return this.#submitResultAsEvent(
+          effect.kind,
+          this.ports.stats.countSockets({ admin, pid: this.#getEnvoyPid(attempt) }),
+          (active) => ({
+            kind: "connections",
+            attempt,
+            connections: active === undefined ? active : { active, total: 0 },
+          }),
+        );
+      }
+      case "keep_sockets":
+        return this.ports.handoffs.keepSockets(
+          effect.isWanted,
+          (epoch) => this.submit({ kind: "sockets_kept", epoch }),
+        );
       case "query_identity": {
-        const { attempt } = effect;
+        const { attempt, admin } = effect;
         return this.#runQueryOrReplaceQueuedOne(`identity ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
-          const child = this.#children.get(attempt);
-          const readAdmin = () => child?.readAdminAddress?.() ?? effect.admin;
-          const response = await this.ports.admin.queryIdentity(readAdmin(), child?.pid);
-          // Read it again, because Envoy may have reported its address during the request.
-          const admin = readAdmin();
-          const hasMoved = formatAddress(admin) !== formatAddress(effect.admin);
-          this.submit({ kind: "identity", attempt, sentAtMs, response, ...(hasMoved && { admin }) });
+          const response = await this.ports.admin.queryIdentity(admin, this.#getEnvoyPid(attempt));
+          this.submit({ kind: "identity", attempt, sentAtMs, response });
         });
       }
       case "query_inventory": {
@@ -257,7 +279,7 @@ export class EffectRunner {
    * The child processes that are still running, so that the supervisor can kill them as a last resort when it exits.
    */
   get runningChildren(): readonly ChildProcess[] {
-    return [...this.#children.values()];
+    return [...this.#children.values()].map(({ process }) => process);
   }
 
   /**
@@ -265,7 +287,7 @@ export class EffectRunner {
    * this supervisor.
    */
   #getEnvoyPid(attemptId: number): number | undefined {
-    return this.#children.get(attemptId)?.pid;
+    return this.#children.get(attemptId)?.process.pid;
   }
 
   /**
@@ -284,6 +306,33 @@ export class EffectRunner {
 
   #submitResultAsEvent<T>(effectName: string, promise: Promise<T>, toEvent: (value: T) => EventData): void {
     promise.then((value) => this.submit(toEvent(value)), (error) => this.onBug(effectName, error));
+  }
+
+  #checkSuccessor({ attempt, admin, predecessor }: Extract<Effect, { kind: "check_successor" }>): void {
+    const pid = this.#getEnvoyPid(attempt);
+    if (pid === undefined) return;
+    const { handoffs, successorCheck } = this.ports;
+    const checked = Promise.all([
+      successorCheck.compare({ admin: predecessor, pid: this.#findPidOfAdmin(predecessor) }, { admin, pid }),
+      handoffs.waitForWorkers(pid),
+    ]).then(([result]) => result, (error): SuccessorCheckResult => {
+      this.onBug("check_successor", error);
+      return { kind: "unknown", why: "the check threw an exception, see the bug event in the log" };
+    });
+    this.#submitResultAsEvent("check_successor", checked, (result) => ({ kind: "successor_checked", attempt, result }));
+  }
+
+  #findPidOfAdmin(admin: AdminAddress): number | undefined {
+    return this.#children.values().find((child) => formatAddress(child.admin) === formatAddress(admin))?.process.pid;
+  }
+
+  #commitOrAbort(effect: Extract<Effect, { kind: "commit" | "abort" }>): void {
+    const pid = this.#getEnvoyPid(effect.attempt);
+    if (pid === undefined) return;
+    if (effect.kind === "commit") return this.ports.handoffs.commit(pid);
+    // With a failed health check, Envoy closes every HTTP connection after its next response.
+    Promise.all([this.ports.handoffs.closeListeners(pid), this.ports.admin.drain(effect.admin, "fail_health", pid)])
+      .catch((error) => this.onBug(effect.kind, error));
   }
 
   #retainBinaryForRollback({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {
@@ -338,9 +387,9 @@ export class EffectRunner {
   #spawnEnvoy({ kind: _, attempt, ...request }: Extract<Effect, { kind: "spawn" }>): void {
     const spawned = this.ports.processes.spawn(request);
     if (spawned.kind === "failed") return this.submit({ kind: "spawn_failed", attempt, refusal: spawned.refusal });
-    const { process } = spawned;
-    this.#children.set(attempt, process);
-    this.submit({ kind: "spawned", attempt, pid: process.pid });
+    const { process, admin, publicAdmin } = spawned;
+    this.#children.set(attempt, { process, admin });
+    this.submit({ kind: "spawned", attempt, pid: process.pid, admin, publicAdmin });
     process.exit.then((exit) => {
       this.#children.delete(attempt);
       this.submit({ kind: "child_exited", attempt, exit });

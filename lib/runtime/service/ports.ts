@@ -13,6 +13,7 @@ import type {
   Inventory,
   ProcessCheckResult,
   RepairOutcome,
+  SuccessorCheckResult,
   ValidationShortcut,
   WatchMode,
 } from "../../core/model/event.ts";
@@ -44,13 +45,17 @@ export interface SpawnRequest {
 }
 
 export type SpawnResult =
-  | { readonly kind: "spawned"; readonly process: ChildProcess }
+  /** `admin` is the Envoy's private admin socket, and `publicAdmin` the address that leads to it after the commit. */
+  | {
+    readonly kind: "spawned";
+    readonly process: ChildProcess;
+    readonly admin: AdminAddress;
+    readonly publicAdmin: AdminAddress;
+  }
   | { readonly kind: "failed"; readonly refusal: Refusal };
 
 export interface ChildProcess {
   readonly pid: number;
-  /** Returns the address that this Envoy's admin has bound, or undefined if it has not reported one yet. */
-  readonly readAdminAddress?: () => AdminAddress | undefined;
   /** Resolves when the process has been reaped. Never rejects. */
   readonly exit: Promise<Exit>;
   /**
@@ -76,9 +81,8 @@ export interface Processes {
 }
 
 /**
- * Client for Envoy's admin interface. Each request opens a new connection, because a draining parent keeps responding
- * on old ones, and never uses a proxy. A response is trusted only if the socket belongs to `pid` or, without `pid`, to
- * a user that this Envoy may run as.
+ * Client for Envoy's admin interface. Each request opens a new connection, and never uses a proxy. A response from any
+ * address but a private admin socket is trusted only if the socket belongs to a user that this Envoy may run as.
  */
 export interface Admin {
   queryIdentity(admin: AdminAddress, pid?: number): Promise<IdentityResult>;
@@ -101,6 +105,8 @@ export interface InventoryQuery {
 /** Reads counts that depend on Envoy's statistics, which a stats matcher can hide. Undefined means unknown. */
 export interface Stats {
   queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
+  /** Counts an Envoy's own connections in the kernel. */
+  countSockets(envoy: EnvoyEndpoint): Promise<number | undefined>;
   queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
 }
 
@@ -124,8 +130,6 @@ export interface PreflightRequest {
    * configured bootstrap.
    */
   readonly snapshot?: string;
-  /** The serving epoch's admin address, which its successor inherits. */
-  readonly admin?: AdminAddress;
 }
 
 export type PreflightOutcome =
@@ -180,6 +184,23 @@ export interface EnvoyEndpoint {
   /** Absent if another supervisor started the process. */
   readonly pid?: number;
   readonly admin: AdminAddress;
+}
+
+/** Compares a LIVE successor with its predecessor, which still accepts connections. */
+export interface SuccessorCheck {
+  compare(predecessor: EnvoyEndpoint, successor: EnvoyEndpoint): Promise<SuccessorCheckResult>;
+}
+
+/** Decides which Envoy accepts connections. `pid` is that of an Envoy of this supervisor. */
+export interface Handoffs {
+  /** Resolves when the workers of a LIVE successor have started, when it has exited, or after a few seconds. */
+  waitForWorkers(pid: number): Promise<void>;
+  /** Gives an Envoy the admin address, and makes its predecessor drain. */
+  commit(pid: number): void;
+  /** Makes a successor that will not be committed close its listeners. */
+  closeListeners(pid: number): Promise<void>;
+  /** Starts or stops keeping the serving epoch's static listen sockets. `report` gets the epoch that they are from. */
+  keepSockets(isWanted: boolean, report: (epoch: number | undefined) => void): void;
 }
 
 /** Queries and signals the Envoys of a base id through their relays, whichever supervisor started them. */

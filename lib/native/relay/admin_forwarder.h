@@ -1,0 +1,98 @@
+/*
+ * Forwards connections from the admin address of the bootstrap to Envoy's private admin socket, which is `admin` in the
+ * working directory (docs/adr/0027-private-admin.md). Part of relay.c.
+ *
+ * It has no buffers: it peeks at the data, and consumes as much as the other side has taken.
+ */
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/resource.h>
+
+enum { MAX_ADMIN_LINKS = 4096, ADMIN_RETRY_MS = 20 };
+enum side { CLIENT, ENVOY };
+
+struct admin_link {
+  int fds[2];
+  bool is_blocked[2]; /* This side has sent more than the other one takes. */
+  bool has_client_closed;
+};
+
+static int admin_listener = -1; /* Shared with the relays of other epochs. Only that of the serving epoch accepts. */
+static int admin_socket_file = -1; /* An O_PATH descriptor, which still leads to Envoy if the file is removed. */
+static int64_t admin_retry_at_ms;
+static struct admin_link admin_links[MAX_ADMIN_LINKS];
+static size_t admin_link_count;
+
+/* Returns a new connection to Envoy's admin, or -1 if that does not listen yet or has a full backlog. */
+static int connect_to_admin(void) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX, .sun_path = "admin"};
+  if (admin_socket_file >= 0) snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d", admin_socket_file);
+  int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
+  if (fd >= 0 && connect(fd, (struct sockaddr *)&address, sizeof address) != 0) close_fd(&fd);
+  return fd;
+}
+
+/* Most descriptors are left to the hot restart protocol, however many clients connect. */
+static bool has_room_for_admin_link(void) {
+  struct rlimit limit;
+  return admin_link_count < MAX_ADMIN_LINKS && getrlimit(RLIMIT_NOFILE, &limit) == 0 &&
+         admin_link_count < limit.rlim_cur / 4;
+}
+
+/* Connects to Envoy before it accepts, so that a client stays queued as long as Envoy cannot take it. */
+static void accept_admin_client(void) {
+  int envoy = has_room_for_admin_link() ? connect_to_admin() : -1;
+  int client = envoy < 0 ? -1 : accept4(admin_listener, NULL, NULL, SOCK_NONBLOCK);
+  if (client < 0) {
+    close_fd(&envoy);
+    admin_retry_at_ms = now_ms() + ADMIN_RETRY_MS;
+    return;
+  }
+  int on = 1;
+  setsockopt(client, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+  admin_links[admin_link_count++] = (struct admin_link){.fds = {[CLIENT] = client, [ENVOY] = envoy}};
+}
+
+/* Passes on what one side has sent. Returns false when the link is finished. */
+static bool pump_admin_link(struct admin_link *link, enum side from) {
+  static uint8_t bytes[1 << 16];
+  if (from == CLIENT && link->has_client_closed) return true;
+  ssize_t count = recv(link->fds[from], bytes, sizeof bytes, MSG_PEEK);
+  if (count < 0) return errno == EAGAIN;
+  if (count == 0 && from == ENVOY) return false;
+  ssize_t sent = count == 0 ? 0 : send(link->fds[!from], bytes, (size_t)count, 0);
+  link->is_blocked[from] = sent < 0 && errno == EAGAIN;
+  if (sent > 0) return recv(link->fds[from], bytes, (size_t)sent, 0) == sent;
+  if (link->is_blocked[from]) return true;
+  if (from == ENVOY) return false;
+  /* Envoy may still have a response for this client. */
+  shutdown(link->fds[ENVOY], SHUT_WR);
+  return link->has_client_closed = true;
+}
+
+/* Fills in the listener and then two entries for each link, and returns their number. */
+static size_t watch_admin_sockets(struct pollfd *watched, bool is_serving) {
+  watched[0] = (struct pollfd){is_serving && now_ms() >= admin_retry_at_ms ? admin_listener : -1, POLLIN, 0};
+  for (size_t i = 0; i < admin_link_count; i++) {
+    const struct admin_link *link = &admin_links[i];
+    for (int side = CLIENT; side <= ENVOY; side++) {
+      bool reads = !link->is_blocked[side] && !(side == CLIENT && link->has_client_closed);
+      short events = (short)((reads ? POLLIN : 0) | (link->is_blocked[!side] ? POLLOUT : 0));
+      watched[1 + 2 * i + (size_t)side] = (struct pollfd){events == 0 ? -1 : link->fds[side], events, 0};
+    }
+  }
+  return 1 + 2 * admin_link_count;
+}
+
+/* Serves the links for which poll(2) has reported an event in the entries of `watch_admin_sockets`. */
+static void serve_admin_links(const struct pollfd *watched) {
+  if (admin_socket_file < 0 && access("/proc/self/fd", F_OK) == 0) admin_socket_file = open("admin", O_PATH);
+  for (size_t i = admin_link_count; i-- > 0;) {
+    struct admin_link *link = &admin_links[i];
+    if ((watched[1 + 2 * i].revents | watched[2 + 2 * i].revents) == 0) continue;
+    if (pump_admin_link(link, CLIENT) && pump_admin_link(link, ENVOY)) continue;
+    close(link->fds[CLIENT]);
+    close(link->fds[ENVOY]);
+    *link = admin_links[--admin_link_count];
+  }
+}

@@ -1,0 +1,75 @@
+/*
+ * The copies of listen sockets that epochd has kept, for an Envoy that is starting (docs/adr/0028-kept-sockets.md). Part
+ * of relay.c. The copies of one address are in the order of the workers.
+ */
+#include <arpa/inet.h>
+
+enum { MAX_URL_BYTES = 128 };
+
+static struct kept_socket {
+  int fd;
+  char url[MAX_URL_BYTES]; /* As in a PassListenSocket request. */
+} *kept_sockets;
+static size_t kept_socket_count;
+
+static void format_socket_url(int fd, char *url) {
+  union {
+    struct sockaddr any;
+    struct sockaddr_in v4;
+    struct sockaddr_in6 v6;
+    struct sockaddr_un local;
+  } address;
+  socklen_t length = sizeof address;
+  char host[INET6_ADDRSTRLEN];
+  memset(&address, 0, sizeof address);
+  if (getsockname(fd, &address.any, &length) != 0) return;
+  if (address.any.sa_family == AF_INET && inet_ntop(AF_INET, &address.v4.sin_addr, host, sizeof host) != NULL) {
+    snprintf(url, MAX_URL_BYTES, "tcp://%s:%d", host, ntohs(address.v4.sin_port));
+  } else if (address.any.sa_family == AF_INET6 && inet_ntop(AF_INET6, &address.v6.sin6_addr, host, sizeof host) != NULL) {
+    snprintf(url, MAX_URL_BYTES, "tcp://[%s]:%d", host, ntohs(address.v6.sin6_port));
+  } else if (address.any.sa_family == AF_UNIX) {
+    if (address.local.sun_path[0] == 0) address.local.sun_path[0] = '@';
+    snprintf(url, MAX_URL_BYTES, "unix://%.*s", (int)sizeof address.local.sun_path, address.local.sun_path);
+  }
+}
+
+/* Rewrites an IPv6 address as `format_socket_url` prints it. C libraries abbreviate some addresses differently. */
+static void normalize_url(char *url) {
+  char host[INET6_ADDRSTRLEN], port[6];
+  struct in6_addr address;
+  if (sscanf(url, "tcp://[%45[^]]]:%5s", host, port) != 2 || inet_pton(AF_INET6, host, &address) != 1) return;
+  if (inet_ntop(AF_INET6, &address, host, sizeof host) != NULL) snprintf(url, MAX_URL_BYTES, "tcp://[%s]:%s", host, port);
+}
+
+static void add_kept_socket(int fd) {
+  kept_sockets[kept_socket_count].fd = fd;
+  format_socket_url(fd, kept_sockets[kept_socket_count++].url);
+}
+
+/* Returns a new descriptor for the socket that a PassListenSocket request names, or -1 if none is kept. */
+static int copy_kept_socket(const uint8_t *request, size_t size) {
+  const uint8_t *at = request + LENGTH_BYTES, *end = request + size;
+  if (enter_field(&at, end) != REQUEST_FIELD || enter_field(&at, end) != PASS_LISTEN_SOCKET) return -1;
+  if (end - at < 2 || at[0] != 0x0A || at[1] >= MAX_URL_BYTES || end - at < 2 + at[1]) return -1;
+  char url[MAX_URL_BYTES] = {0};
+  memcpy(url, at + 2, at[1]);
+  normalize_url(url);
+  at += 2 + at[1];
+  size_t worker = 0;
+  if (at < end && *at == 0x10) {
+    int shift = 0;
+    for (at++; at < end && shift < 28; shift += 7) {
+      worker |= (size_t)(*at & 0x7F) << shift;
+      if ((*at++ & 0x80) == 0) break;
+    }
+  }
+  /* Any further field, such as a network namespace, makes it another socket. */
+  for (size_t i = 0; at == end && i < kept_socket_count; i++) {
+    if (strcmp(kept_sockets[i].url, url) == 0 && worker-- == 0) return dup(kept_sockets[i].fd);
+  }
+  return -1;
+}
+
+static void close_kept_sockets(void) {
+  while (kept_socket_count > 0) close(kept_sockets[--kept_socket_count].fd);
+}
