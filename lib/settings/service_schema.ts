@@ -346,7 +346,7 @@ export const serviceFields = {
     placeholder: "POLICY",
   }),
   on_crash: defineField(z.prefault(oneOf("exit", "restart"), "exit"), {
-    description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place at epoch 0",
+    description: "Action when the serving epoch crashes: exit with status 1, or restart Envoy in place",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "POLICY",

@@ -56,7 +56,7 @@ Queries for alerts:
 | which epochs will soon cut connections? | \`epochd_draining_epoch_connections > 0 and epochd_draining_epoch_deadline_seconds < 60\` |
 | do all hosts run the same bootstrap and binary? | \`count by (service, bootstrap_digest, executable_digest) (epochd_epoch_info)\` |
 | do drains last until the parent shutdown time? | \`histogram_quantile(0.5, sum by (le) (rate(epochd_drain_seconds_bucket[1d])))\` |
-| were connections refused? | \`increase(epochd_service_gap_seconds_count[1h]) > 0\` |
+| was there a time without a serving Envoy? | \`increase(epochd_service_gap_seconds_count[1h]) > 0\` |
 | is epochd dropping log lines? | \`increase(epochd_log_lines_dropped_total[1h]) > 0\` |
 
 ## epochd

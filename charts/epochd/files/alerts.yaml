@@ -74,7 +74,7 @@ groups:
         expr: sum by (namespace, pod, service) (increase(epochd_service_gap_seconds_count{%SELECTOR%}[15m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.pod }}: connections to {{ $labels.service }} were refused'
+          summary: '{{ $labels.pod }}: no Envoy accepted connections to {{ $labels.service }}'
           description: In the last 15 minutes there was a period in which no Envoy accepted connections in {{ $labels.namespace }}/{{ $labels.pod }}. The serving Envoy died and has been replaced.
           runbook_url: '%RUNBOOK%#epochdservicegap'
       - alert: EpochdEnvoyDied

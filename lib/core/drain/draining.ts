@@ -170,7 +170,7 @@ export function remainingDrainingEpochs({ draining }: State): readonly DrainingE
   return draining.filter(({ cutReason, signalledAtMs }) => cutReason === undefined && signalledAtMs === undefined);
 }
 
-/** Whether a shutdown waits for this epoch. A restart at epoch 0 also waits for those of a peer. */
+/** Whether a shutdown waits for this epoch. A cold restart also waits for those of a peer. */
 export function mustExitBeforeStop({ phase }: State, entry: DrainingEpoch): boolean {
   if (entry.process !== undefined) return true;
   // A relay that does not know its Envoy's pid can only ask it to exit, which a hung one ignores.

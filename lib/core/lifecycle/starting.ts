@@ -150,7 +150,7 @@ function handleEventWhileEnvoyInitialises(
       return b.setPhase({ ...phase, step: outcome.seen });
     case "live":
       if (goal.gapSinceMs !== undefined) {
-        b.report({ kind: "service_gap", epoch: outcome.epoch.number, refusedMs: b.nowMs - goal.gapSinceMs });
+        b.report({ kind: "service_gap", epoch: outcome.epoch.number, durationMs: b.nowMs - goal.gapSinceMs });
       }
       if (goal.drained !== undefined) reportColdRestartLive(b, goal.drained, outcome.epoch.number);
       onPeerSucceeded(b, goal, outcome.epoch);

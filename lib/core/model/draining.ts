@@ -26,7 +26,7 @@ export interface EpochUsage {
  * - `limit`: more than `max_draining_epochs` are draining.
  * - `memory`: the cgroup has no room for another Envoy.
  * - `request`: an operator asked for it.
- * - `stop`: the service stops, or restarts at epoch 0.
+ * - `stop`: the service stops, or restarts without a parent.
  * - `abort`: it is an aborted successor, and has had its `drain_time`.
  * - `udp`: its successor has started to read the UDP sockets that they share.
  */

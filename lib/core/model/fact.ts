@@ -220,7 +220,8 @@ export type Fact =
     readonly exit: Exit;
     readonly answer: "exit" | "restart" | "revival" | "budget_used_up" | "rollback" | "failover";
   }
-  | { readonly kind: "service_gap"; readonly epoch: number; readonly refusedMs: number }
+  /** No Envoy accepted connections for this long. They were queued on kept sockets, and refused on any others. */
+  | { readonly kind: "service_gap"; readonly epoch: number; readonly durationMs: number }
   | { readonly kind: "restart_paused"; readonly waitMs: number; readonly used: number; readonly budget: number }
   | { readonly kind: "retry_planned"; readonly waitMs: number; readonly tries: number; readonly limit: number }
   | { readonly kind: "stop_requested"; readonly source: string; readonly times: number }

@@ -38,7 +38,7 @@ const withdrawnText = {
 const recoveryText = {
   exit: "epochd is exiting",
   restart: "starting a new Envoy",
-  revival: "restarting the same epoch while older ones are still draining",
+  revival: "starting a new Envoy in its place; older epochs keep draining",
   budget_used_up: "crash_budget is exhausted, so epochd is exiting",
   rollback: "rolling back to the last good bootstrap and binary",
   failover: "failing over to the pod's standby container",
@@ -475,16 +475,16 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   service_gap: {
     level: "error",
-    fields: { epoch: "number", refusedMs: "ms" },
+    fields: { epoch: "number", durationMs: "ms" },
     message: (fact) =>
-      `connections were refused for ${formatDuration(fact.refusedMs)} until epoch ${fact.epoch} started serving`,
+      `no Envoy accepted connections for ${formatDuration(fact.durationMs)} until epoch ${fact.epoch} started serving`,
   },
   restart_paused: {
     level: "warn",
     fields: { waitMs: "ms", used: "number", budget: "number" },
     message: (fact) =>
       `waiting ${formatDuration(fact.waitMs)} before restarting Envoy (restart ${fact.used} of ${fact.budget}); ` +
-      "new connections are refused until then",
+      "no Envoy accepts connections until then",
   },
   retry_planned: {
     level: "info",
@@ -589,7 +589,7 @@ export const catalogue: LogDefinitions<Fact> = {
     message: (fact) =>
       `epoch ${fact.epoch} of another supervisor disappeared ` +
       (fact.wasLive
-        ? "after taking over; new connections are refused until an Envoy is started"
+        ? "after taking over; no connections are accepted until an Envoy is started"
         : "before it became LIVE; the takeover did not happen"),
   },
   superseded: {

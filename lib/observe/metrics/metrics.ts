@@ -239,7 +239,7 @@ export class Metrics {
       case "udp_packets_dropped":
         return this.#droppedPackets.inc({ service }, fact.packets);
       case "service_gap":
-        return this.#gap.observe({ service }, fact.refusedMs / 1000);
+        return this.#gap.observe({ service }, fact.durationMs / 1000);
       case "marker_failed":
         return this.#markers.inc({ service });
       case "stale_event":

@@ -70,7 +70,7 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
   await assertStreamCompletes(held);
   await next.waitForReady(since);
   const gap = await next.waitForEvent("service_gap");
-  assert.ok(Number(gap.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
+  assert.ok(Number(gap.durationMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await old.waitForEvent("epoch_exited");
   assert.deepEqual(old.eventsNamed("epoch_exited").map(({ exitCode }) => exitCode), [0]);
   assert.equal(await old.stop(), 0);
@@ -93,7 +93,7 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
   await assertStreamCompletes(held);
   await readiness.stop();
   const gap = await old.waitForEvent("service_gap");
-  assert.ok(Number(gap.refusedMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
+  assert.ok(Number(gap.durationMs) < MAX_RECOVERY_MS, JSON.stringify(gap));
   await until("the old pod is ready again", () => old.eventsNamed("ready_changed").at(-1)?.ready === true);
   // A later pod can still take over.
   assert.equal((await old.waitForEvent("epoch_exited")).exitCode, 0);

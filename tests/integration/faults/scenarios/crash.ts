@@ -66,9 +66,9 @@ async function crashDuringStuckHandoff(
 
 /** Waits for the service_gap event and returns for how many milliseconds epochd says connections were refused. */
 async function waitForOutageDurationMs(fixture: ScenarioFixture, since: number): Promise<number> {
-  const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
-  assert.ok(Number(refusedMs) < MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
-  return Math.round(Number(refusedMs));
+  const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
+  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
+  return Math.round(Number(durationMs));
 }
 
 /** Waits until exactly one epoch is running and ready, and returns it. */

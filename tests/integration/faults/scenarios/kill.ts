@@ -116,8 +116,8 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
           `${failed} requests failed (${kind}) at kill point ${index}, but no service gap was reported`,
         );
         assert.ok(
-          gap === undefined || Number(gap.refusedMs) < MAX_RECOVERY_MS,
-          `connections were refused for ${gap?.refusedMs} ms`,
+          gap === undefined || Number(gap.durationMs) < MAX_RECOVERY_MS,
+          `connections were refused for ${gap?.durationMs} ms`,
         );
         const live = await fixture.sighupAndWait();
         await fixture.waitForEvent("handoff_done", ({ handoff }) => handoff === live.handoff, 0);
@@ -173,7 +173,7 @@ function createKillBeforeFlagClearScenario(pauseAt: "epoch_spawned" | "epoch_pro
       const gap = await fixture.waitForEvent("service_gap", undefined, since);
       await fixture.assertHealthy(1);
       assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-      return `treated as a crash after LIVE; a new epoch served ${gap.refusedMs} ms later`;
+      return `treated as a crash after LIVE; a new epoch served ${gap.durationMs} ms later`;
     },
   };
 }

@@ -148,13 +148,13 @@ export const scenarios: readonly Scenario[] = [{
     const { fixture, held } = await startWithHungDrainingEpoch(context);
     const since = fixture.getLogPosition();
     await killEpoch(fixture, 1, "SIGKILL");
-    const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
-    assert.ok(Number(refusedMs) < 2 * MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
+    const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
+    assert.ok(Number(durationMs) < 2 * MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff({ change: undefined }), 2);
     await assertStreamCompletes(held);
     await killEpoch(fixture, 0, "SIGKILL");
     await fixture.assertHealthy(2);
-    return `epoch 1 restarted; connections refused for ${Math.round(Number(refusedMs))} ms; the stream completed`;
+    return `epoch 1 restarted; connections refused for ${Math.round(Number(durationMs))} ms; the stream completed`;
   },
 }, {
   name: "a serving epoch killed while the only draining epoch is being terminated is restarted as epoch 0",

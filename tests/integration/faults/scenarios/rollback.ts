@@ -61,9 +61,9 @@ async function fetchGenerationHeader(fixture: ScenarioFixture): Promise<string> 
 
 async function waitForRollbackOutageMs(fixture: ScenarioFixture, since: number): Promise<number> {
   assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "rollback");
-  const { refusedMs } = await fixture.waitForEvent("service_gap", undefined, since);
-  assert.ok(Number(refusedMs) < MAX_RECOVERY_MS, `connections were refused for ${refusedMs} ms`);
-  return Math.round(Number(refusedMs));
+  const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
+  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
+  return Math.round(Number(durationMs));
 }
 
 export const scenarios: readonly Scenario[] = [{
