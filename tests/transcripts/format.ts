@@ -54,6 +54,7 @@ function formatFields({ kind, ...rest }: Effect | Fact): string {
 function formatValue(value: unknown): string {
   if (Array.isArray(value)) return value.map(formatValue).join(",");
   if (typeof value !== "object" || value === null) return String(value);
+  if ("path" in value && "epoch" in value) return String(value.epoch);
   if ("key" in value) return String(value.key);
   if ("digest" in value) return String(value.digest);
   if ("detail" in value && "name" in value) return `"${value.name}: ${value.detail}"`;

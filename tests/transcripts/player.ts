@@ -27,7 +27,7 @@ const SERVE = [
 ];
 
 /**
- * The transcript lines that the `handoff` shorthand expands to, from SIGHUP until the new Envoy is LIVE. The
+ * The transcript lines that the `handoff` shorthand expands to, from SIGHUP until the commit. The
  * placeholders `FROM` and `NEXT` are the ids of the old and new Envoy processes, and `EPOCH` is the new restart epoch.
  */
 const HANDOFF = [
@@ -36,6 +36,7 @@ const HANDOFF = [
   "+2 inventory FROM 1 2",
   "spawned NEXT",
   "+200 identity NEXT EPOCH LIVE",
+  "checked NEXT complete",
   "poll busy",
   "+3 inventory NEXT 1 2",
 ];
@@ -46,7 +47,7 @@ const HANDOFF = [
  *
  *     settings NAME=VALUE...     initial settings, or a change to the settings of a running epochd
  *     serve                      shorthand for the first start; prints only the resulting state
- *     handoff FROM NEXT EPOCH    shorthand for a handoff up to LIVE; prints only the resulting state
+ *     handoff FROM NEXT EPOCH    shorthand for a handoff up to the commit; prints only the resulting state
  *     [+MS] fire TIMER           advances the clock to the timer's due time and fires it
  *     poll OBSERVED...           shorthand for `fire drain_poll` and `polled`; prints only the output of the latter
  *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)

@@ -5,8 +5,8 @@
  */
 
 import type { ObservedEpoch } from "../../lib/core/model/draining.ts";
-import type { Exit, Plan } from "../../lib/core/model/epoch.ts";
-import type { Content, EventData, Inventory, ProcessCheckResult, WatchedFile } from "../../lib/core/model/event.ts";
+import type { AdminAddress, Exit, Plan } from "../../lib/core/model/epoch.ts";
+import type { Content, EventData, Inventory, SuccessorCheckResult, WatchedFile } from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
 import type { State } from "../../lib/core/model/state.ts";
@@ -28,6 +28,11 @@ export function launchPlanFromName(name: string): Plan {
   };
 }
 
+/** Returns the private admin socket of an epoch. */
+export function privateAdminOf(epoch: number): AdminAddress {
+  return { kind: "unix", path: `/state/sockets/${epoch}/admin`, epoch };
+}
+
 /**
  * Parses one input line of a transcript into an event. The syntax is:
  *
@@ -35,10 +40,12 @@ export function launchPlanFromName(name: string): Plan {
  *     spawned ATTEMPT                     spawn_failed ATTEMPT
  *     exit ATTEMPT CODE|SIGNAL|unknown            repaired ATTEMPT clean|cleared|failed
  *     identity ATTEMPT EPOCH STATE [asked MS ago]
+ *     checked ATTEMPT complete|unknown|unresponsive | checked ATTEMPT lacks LISTENER...
+ *     kept EPOCH|none                     the epoch whose static listen sockets are kept
  *     silent ATTEMPT refused|timeout [asked MS ago]
  *     inventory ATTEMPT none | inventory ATTEMPT LISTENERS CLUSTERS [away|connected] [lds|rds=ACCEPTED/REJECTED|none[:IN_MS/OF_MS]]
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
- *     vitals ATTEMPT alive|dead [admin|traffic|nowhere]     drained ATTEMPT ok|no
+ *     vitals ATTEMPT alive|dead [listening|nowhere]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
  *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW] [merging]      totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
@@ -127,8 +134,15 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       const why = refusal(args[0] as RefusalName, "for a reason");
       return { kind: "checked_early", refusal: why, checkedDigests: { bootstrapDigest, binaryDigest } };
     }
-    case "spawned":
-      return { kind: "spawned", attempt, pid: 1000 + attempt };
+    case "spawned": {
+      const [child] = runningEnvoys(state).find(([envoy]) => envoy.attempt === attempt) ?? [];
+      const admin = privateAdminOf(child?.number ?? 0);
+      return { kind: "spawned", attempt, pid: 1000 + attempt, admin, publicAdmin: OWNER.admin };
+    }
+    case "checked":
+      return { kind: "successor_checked", attempt, result: parseCheckResult(args.slice(1)) };
+    case "kept":
+      return { kind: "sockets_kept", epoch: args[0] === "none" ? undefined : Number(args[0]) };
     case "spawn_failed":
       return { kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "no memory") };
     case "exit":
@@ -173,7 +187,7 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
         attempt,
         alive: args[1] === "alive",
         detail: `process is ${args[1]}`,
-        ...parseListeningAddresses(args[2]),
+        ...(args[2] === undefined ? {} : { isListening: args[2] === "listening" }),
       };
     case "drained":
       return { kind: "drain_result", attempt, ok: args[1] === "ok", detail: "connection refused" };
@@ -233,9 +247,10 @@ function parseExit(word: string): Exit {
   return /^\d+$/.test(word) ? { code: Number(word) } : { code: word === "SIGKILL" ? 137 : 134, signal: word };
 }
 
-/** Parses which addresses the Envoy listens on. `admin` means both the admin address and the traffic listeners. */
-function parseListeningAddresses(word: string | undefined): Pick<ProcessCheckResult, "listens"> {
-  return word === undefined ? {} : { listens: { admin: word === "admin", traffic: word !== "nowhere" } };
+function parseCheckResult([word, ...names]: readonly string[]): SuccessorCheckResult {
+  if (word === "lacks") return { kind: "incomplete", missing: names.map((name) => `listener ${name}`) };
+  if (word === "unknown") return { kind: "unknown", why: "for a reason" };
+  return word === "unresponsive" ? { kind: "unresponsive", detail: "timeout" } : { kind: "complete" };
 }
 
 function parseQueryTimeMs(args: readonly string[], nowMs: number): number {
@@ -289,6 +304,7 @@ function parseObservedEpoch(word: string, nowMs: number, state: State): Observed
   const [connections, busyConnections = connections] = value("cx")?.split("/").map(Number) ?? [];
   return {
     number,
+    admin: flags.includes("foreign") ? undefined : privateAdminOf(number),
     drainingForMs: flags.includes("draining") && !flags.includes("accepting") ? nowMs - sinceMs : undefined,
     sharesUdp: flags.includes("udp"),
     isOwn: runningEnvoys(state).some(([envoy]) => envoy.number === number),

@@ -3,7 +3,7 @@ import { freePort } from "../ports.ts";
 
 /**
  * Returns options for a bootstrap that passes preflight but fails at startup, because its second listener cannot bind.
- * The new Envoy exits after it has taken over its parent's admin address.
+ * The new Envoy exits after it has attached to the shared memory.
  *
  * epochd's address check skips listeners that have socket options, because it cannot know their effect.
  */

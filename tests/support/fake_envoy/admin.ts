@@ -44,7 +44,7 @@ export class FakeAdmin {
    */
   static start(setup: AdminSetup): FakeAdmin | undefined {
     const admin = new FakeAdmin(setup);
-    const address = adminAddress(setup.bootstrap);
+    const address = adminAddress(setup.flags.configYaml ?? "") ?? adminAddress(setup.bootstrap);
     if (address === undefined || setup.behaviour().admin === "refuse") return admin;
     try {
       admin.#listener = "path" in address ? listenUnix(address.path) : Deno.listen(address);
@@ -123,6 +123,10 @@ export class FakeAdmin {
         return { status: 200, body: this.setup.behaviour().serverInfo ?? this.#serverInfo(), type: "application/json" };
       case "/ready":
         return { status: this.#reportedState() === "LIVE" ? 200 : 503, body: `${this.#reportedState()}\n` };
+      case "/listeners":
+      case "/clusters":
+      case "/config_dump":
+        return { status: 200, body: "{}", type: "application/json" };
       case "/stats":
         return { status: 200, body: this.#stats(url.searchParams) };
       case "/healthcheck/fail":

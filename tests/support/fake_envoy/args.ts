@@ -6,6 +6,7 @@
 
 export interface FakeFlags {
   readonly configPath: string | undefined;
+  readonly configYaml: string | undefined;
   readonly baseId: number;
   readonly epoch: number;
   readonly concurrency: number;
@@ -63,6 +64,7 @@ export function parseArguments(argv: readonly string[]): ParsedArguments {
     kind: "ok",
     flags: {
       configPath,
+      configYaml: given.get("--config-yaml"),
       baseId: number("--base-id", 0),
       epoch: number("--restart-epoch", 0),
       concurrency: number("--concurrency", navigator.hardwareConcurrency),

@@ -21,13 +21,13 @@ export interface FakeBehaviour {
   readonly versionAfterMs?: number | "never";
   /** Behaviour of `--mode validate`. Default: exit immediately with code 0. */
   readonly validate?: { readonly code?: number; readonly stderr?: string; readonly afterMs?: number | "never" };
-  /** Delay between taking over the admin address and becoming LIVE. Default: 20 ms. "never" stays INITIALIZING. */
+  /** Delay between binding the admin address and becoming LIVE. Default: 20 ms. "never" stays INITIALIZING. */
   readonly liveAfterMs?: number | "never";
   /**
    * Makes the fake die `afterMs` after one of these points in its startup:
    * - `before_init`: INITIALIZING is set and the parent is untouched, as with a bad bootstrap or a port in use.
-   * - `after_admin`: the parent's admin interface is closed and the fake's own is listening.
-   * - `after_live`: the fake is LIVE and the parent is draining.
+   * - `after_admin`: the fake has sent ShutdownAdmin, and its own admin is listening.
+   * - `after_live`: the fake is LIVE and has sent DrainListeners.
    */
   readonly dieAt?: ExitSpec & {
     readonly moment: "before_init" | "after_admin" | "after_live";

@@ -115,7 +115,7 @@ async function runFakeEnvoyServer(): Promise<void> {
   });
   if (admin === undefined) exit({ code: 1 }, "cannot bind the admin address: Address already in use");
   appendToRecordFile({ kind: "admin_up" });
-  // epochd concludes from a missing listener that a successor has told the epoch to drain.
+  // epochd takes an Envoy without a listening socket to be not ready.
   let listener: Deno.Listener | undefined = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   void sockets.serveChildren(() => readBehaviour().connections ?? 0, async (what) => {
     appendToRecordFile({ kind: "asked_by_child", what });

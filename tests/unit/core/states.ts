@@ -8,14 +8,15 @@ import type { Child, Epoch, Plan } from "../../../lib/core/model/epoch.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { DrainingEpoch, Handoff } from "../../../lib/core/model/envoys.ts";
 import { initialState, type Phase, type Serving, type State } from "../../../lib/core/model/state.ts";
-import { launchPlanFromName } from "../../transcripts/script.ts";
+import { launchPlanFromName, privateAdminOf } from "../../transcripts/script.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 
 export const settings: Settings = DEFAULTS;
 export { launchPlanFromName as plan };
 
 export function makeChild(spawnId: number, epochNumber: number, launchPlan: Plan = launchPlanFromName("b0")): Child {
-  return { attempt: spawnId, number: epochNumber, plan: launchPlan, spawnedAtMs: 1_000, pid: 1_000 + spawnId };
+  const admin = privateAdminOf(epochNumber);
+  return { attempt: spawnId, number: epochNumber, plan: launchPlan, admin, spawnedAtMs: 1_000, pid: 1_000 + spawnId };
 }
 
 export function makeEpoch(spawnId: number, epochNumber: number, launchPlan: Plan = launchPlanFromName("b0")): Epoch {
