@@ -28,9 +28,6 @@ for (
       { serverInfo: '{"state": "LIVE", "ver' },
       /GET \/server_info returned status 200 and .* is not a valid Envoy response/,
     ],
-    ["reports another epoch number", {
-      serverInfo: JSON.stringify({ state: "LIVE", version: "0/1.40.0/", command_line_options: { restart_epoch: 5 } }),
-    }, /its admin endpoint never responded/],
   ] as const
 ) {
   Deno.test(`epochd exits with 4 at live_timeout if the first epoch ${description}`, async () => {
@@ -48,7 +45,7 @@ for (
 Deno.test("a successor that is not LIVE by live_timeout is killed, and the next handoff succeeds", async () => {
   await using fixture = createFakeEnvoyFixture({ epochs: { 1: { liveAfterMs: "never" } } });
   const epochd = fixture.start({
-    extraArguments: ["--live-timeout", "3s", "--on-lost-admin", "keep", "--retry-limit", "0"],
+    extraArguments: ["--live-timeout", "3s", "--retry-limit", "0"],
   });
   await epochd.waitForEvent("epoch_live");
   epochd.signal("SIGHUP");
@@ -70,9 +67,6 @@ for (
   const [description, behaviours] of [
     ["returns invalid JSON", { serverInfo: "<html>not Envoy</html>" }],
     ["hangs", { admin: "hang" }],
-    ["reports another epoch number", {
-      serverInfo: JSON.stringify({ state: "LIVE", version: "0/1.40.0/", command_line_options: { restart_epoch: 5 } }),
-    }],
   ] as const
 ) {
   Deno.test(`a serving epoch whose admin ${description} is not ready until it recovers, and is not signalled`, async () => {

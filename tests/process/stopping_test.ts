@@ -49,7 +49,6 @@ Deno.test("SIGTERM kills a stuck successor before it drains the serving epoch", 
   assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
   const exits = findEvents(epochd, "epoch_exited").map(({ epoch, exitSignal }) => ({ epoch, exitSignal }));
   assert.deepEqual(exits, [{ epoch: 1, exitSignal: "SIGKILL" }, { epoch: 0, exitSignal: undefined }]);
-  // The successor must not get SIGTERM, because it would then terminate its parent immediately.
   const signals = fixture.envoy.recordsOf("signal").map(({ epoch, signal }) => `${signal} to ${epoch}`);
   assert.deepEqual(signals, ["SIGTERM to 0"]);
   assert.deepEqual(findEvents(epochd, "drain_began").map(({ epoch }) => epoch), [0]);

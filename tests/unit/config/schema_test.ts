@@ -39,7 +39,6 @@ Deno.test("the schema has the documented defaults", () => {
     onCrash: "exit",
     crashBudget: 5,
     crashWindowMs: 600_000,
-    onLostAdmin: "handoff",
     onHang: "report",
     readyWhen: "listeners",
     preDrainDelayMs: 0,
@@ -130,7 +129,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     on_quit: "stop",
     on_crash: "restart",
     crash_budget: "2 in 1m",
-    on_lost_admin: "keep",
     on_hang: "kill",
     ready_when: "live",
     rollback: "on-crash-within 30s",
@@ -181,7 +179,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     onQuit: "stop",
     onCrash: "restart",
     crashBudget: { restarts: 2, windowMs: 60_000 },
-    onLostAdmin: "keep",
     onHang: "kill",
     readyWhen: "live",
     rollback: { kind: "on_crash", withinMs: 30_000 },
@@ -221,7 +218,7 @@ Deno.test("the schema defines the basic flags of epochd run", () => {
   const designed = [
     ...["envoy-path", "envoy-config", "envoy-arg", "base-id", "concurrency", "drain-time", "parent-shutdown-time"],
     ...["watch-config", "watch-binary", "debounce", "ready-marker", "state-dir", "max-draining-epochs"],
-    ...["live-timeout", "on-crash", "on-lost-admin", "pre-drain-delay", "api-socket", "log-format", "log-level"],
+    ...["live-timeout", "on-crash", "pre-drain-delay", "api-socket", "log-format", "log-level"],
   ];
   const flags = new Set(runFlags.map(({ field }) => field.flag));
   for (const flag of designed) assert.ok(flags.has(flag), flag);

@@ -25,10 +25,7 @@ const initialising = makeState({
   step: {
     kind: "initialising",
     child: makeChild(3, 1, long),
-    lastResponse: {
-      identity: { epoch: 1, state: "INITIALIZING", version: "x", hotRestartVersion: "11.104" },
-      sentAtMs: 1_000,
-    },
+    lastResponse: undefined,
     deadlineAtMs: undefined,
     before: undefined,
   },
@@ -39,10 +36,4 @@ Deno.test("a predecessor gets its deadline from its successor's plan", () => {
   const response = { kind: "answered", identity } as const;
   const live = applyEvent(initialising, { kind: "identity", attempt: 3, sentAtMs: 2_900, response });
   assert.deepEqual(live.draining.map(({ deadlineMs }) => deadlineMs), [48_000]);
-});
-
-Deno.test("the parent of a successor that went LIVE unobserved gets the deadline from that successor's plan", () => {
-  const reaped = applyEvent(initialising, { kind: "child_exited", attempt: 3, exit: { code: 1 } });
-  const died = applyEvent(reaped, { kind: "segment_repaired", attempt: 3, outcome: { kind: "clean" } });
-  assert.deepEqual(died.draining.map(({ deadlineMs }) => deadlineMs), [48_000]);
 });

@@ -21,7 +21,8 @@ function assertQuits(output: string): void {
 
 const SPAWNED = ["serve", "hup", "+4 passed 3 b0 cached", "+2 inventory 2 1 2", "spawned 3"];
 const ATTACHED = [...SPAWNED, "+60 identity 3 1 INITIALIZING"];
-const DRAINING = [...SPAWNED, "+200 identity 3 1 LIVE"];
+const CHECKING = [...SPAWNED, "+200 identity 3 1 LIVE"];
+const DRAINING = [...CHECKING, "checked 3 complete"];
 
 const QUITS: Readonly<Record<string, readonly string[]>> = {
   "while one epoch serves": ["serve", "---", "exit 2 0"],
@@ -29,10 +30,8 @@ const QUITS: Readonly<Record<string, readonly string[]>> = {
   "before the successor has attached": [...SPAWNED, "---", "exit 2 0", "exit 3 SIGKILL"],
   "during a handoff, successor first": [...ATTACHED, "---", "exit 3 0", "exit 2 0"],
   "during a handoff, parent first": [...ATTACHED, "---", "exit 2 0", "exit 3 0"],
-  "between two polls of the successor": [
-    ...SPAWNED,
-    ...["---", "+60 exit 3 0", "+3 repaired 3 clean", "+2 silent 2 refused", "exit 2 0"],
-  ],
+  "during the check": [...CHECKING, "---", "exit 2 0", "exit 3 SIGKILL"],
+  "during an abort": [...CHECKING, "checked 3 lacks ingress", "---", "exit 2 0", "exit 3 SIGKILL"],
   "during a drain, successor first": [...DRAINING, "---", "exit 3 0", "exit 2 0"],
   "during a drain, predecessor first": [...DRAINING, "---", "exit 2 0", "exit 3 0"],
   "during the drain of a cold restart": [
@@ -52,16 +51,7 @@ for (const [when, lines] of Object.entries(QUITS)) {
 
 const OTHER_EXITS: Readonly<Record<string, readonly string[]>> = {
   "a predecessor": [...DRAINING, "+45000 exit 2 0"],
-  "a parent with UDP listeners whose successor was never seen LIVE": [
-    "serve",
-    "udp_listeners yes",
-    ...SPAWNED.slice(1),
-    "+50000 exit 2 0",
-  ],
-  "a successor that never took the admin endpoint": [
-    ...SPAWNED,
-    ...["+60 exit 3 0", "+3 repaired 3 clean", "+2 identity 2 0 LIVE"],
-  ],
+  "a successor before the commit": [...CHECKING, "+60 exit 3 0", "+3 repaired 3 clean"],
   "an epoch that epochd terminates for a cold restart": [
     ...["serve", "request r1 drained", "+150 passed 3 b0+x1", "+1 connections 2 3 100"],
     ...["fire drain", "+80 exit 2 0"],

@@ -6,10 +6,8 @@ import { handoff, makeEpoch, makeServingState, makeState } from "./states.ts";
 
 const healths: readonly (readonly [Health, boolean])[] = [
   [{ kind: "answering" }, true],
-  [{ kind: "silent", sinceMs: 1, lost: undefined }, true],
-  [{ kind: "admin_lost", sinceMs: 1, recoveries: 3, unwellSinceMs: 2 }, true],
-  [{ kind: "hung", sinceMs: 1, by: "admin", lost: undefined }, false],
-  [{ kind: "hung", sinceMs: 1, by: "vitals", lost: undefined }, false],
+  [{ kind: "silent", sinceMs: 1 }, true],
+  [{ kind: "hung", sinceMs: 1 }, false],
 ];
 
 for (const [health, expected] of healths) {

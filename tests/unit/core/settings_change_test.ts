@@ -22,6 +22,7 @@ const epoch: Epoch = {
     binaryPath: "/envoy",
     admin: { kind: "tcp", host: "127.0.0.1", port: 1 },
   },
+  admin: { kind: "unix", path: "/s/admin", epoch: 0 },
   spawnedAtMs: 0,
   liveAtMs: 0,
   version: "v",

@@ -50,18 +50,9 @@ Deno.test("the status shows each draining epoch's age, usage and deadline, which
 });
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
-  const state = makeServingState({ health: { kind: "hung", sinceMs: 1_000, by: "admin", lost: undefined } });
+  const state = makeServingState({ health: { kind: "hung", sinceMs: 1_000 } });
   const { ready, note } = deriveStatusWithJsonRoundTrip(state, 2_000);
   assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
-});
-
-Deno.test("the status of an epoch that lost its admin interface is ready, with a note", () => {
-  const state = makeServingState({
-    health: { kind: "admin_lost", sinceMs: 1_000, recoveries: 0, unwellSinceMs: undefined },
-  });
-  const { ready, note } = deriveStatusWithJsonRoundTrip(state, 2_000);
-  assert.equal(ready, true);
-  assert.match(note ?? "", /took the admin/);
 });
 
 Deno.test("the status is not ready if the ready marker cannot be written", () => {

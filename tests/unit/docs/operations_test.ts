@@ -63,6 +63,7 @@ const coreRefusals: Readonly<Record<RefusalName, true>> = {
   snapshot_failed: true,
   spawn_failed: true,
   stopping: true,
+  successor_incomplete: true,
   superseded_by_crash: true,
   superseded: true,
   unchanged: true,
