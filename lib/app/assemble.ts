@@ -4,7 +4,6 @@
  * @module
  */
 
-import { dirname } from "node:path";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
@@ -28,15 +27,12 @@ import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
-import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { RefusedBootstrapsFile } from "../adapters/files/refused_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
-import { LastMessages } from "../adapters/reasons/last_messages.ts";
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
-import { preloadEnv, writeLibrary } from "../native/preload/preload.ts";
 import { launcherPath } from "../native/launch/launcher.ts";
 import { relayExecutablePath } from "../native/relay/location.ts";
 import { EpochDirectories } from "../adapters/relay/epoch_directories.ts";
@@ -187,19 +183,6 @@ export function createServiceAdapters(
     });
     return { preflight, flags };
   };
-  /**
-   * Writes epochd's LD_PRELOAD library to disk and returns its path. Envoy runs this code, so the directories'
-   * permissions are checked again at each spawn.
-   */
-  const preloadLibrary = () => {
-    const paths = [...(config.readyMarker === undefined ? [] : [config.readyMarker]), Deno.execPath()];
-    const directories = [config.stateDir, ...paths.map(dirname)];
-    return writeLibrary(
-      directories.values().filter((directory) =>
-        findUntrustedComponent(directory, currentTrustContext()) === undefined
-      ),
-    );
-  };
   const preflight = new CurrentPreflight(createGeneration(config));
   const marker = config.readyMarker === undefined
     ? undefined
@@ -207,7 +190,6 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const lastMessages = new LastMessages(bootstrapDir, (plan) => preflight.getValidatedEnvoyFlags(plan));
   const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     holder,
@@ -224,11 +206,7 @@ export function createServiceAdapters(
     restoreBootstrap: (path) => snapshots.rewriteIfMissingOrModified(path),
     relays,
     starter,
-    environment: (epoch) => ({
-      ...(launches === undefined ? orphans.getSupervisorTagEnv() : {}),
-      ...preloadEnv(preloadLibrary(), lastMessages.removeOldFileAndGetPath(epoch)),
-    }),
-    lastMessage: (epoch, plan, exit) => lastMessages.consumeExitReason(epoch, plan, exit),
+    environment: launches === undefined ? orphans.getSupervisorTagEnv() : {},
     onAdminAddressNotWritten: (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
   });
   const admin = new EnvoyAdmin({

@@ -12,7 +12,7 @@ import { envoyPath } from "../support/envoy/envoys.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
 import { type TempDir, tempDir } from "../support/tempdir.ts";
-import { assertNoFailures, createFixture, waitForHandoff } from "../integration/fixture.ts";
+import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 
 Deno.test("root refuses a state directory that is, or is inside, another user's directory", {
   ignore: Deno.uid() !== 0,
@@ -31,22 +31,6 @@ Deno.test("root refuses a state directory that is, or is inside, another user's 
     assert.match(stderr, new RegExp(`use state directory ${stateDir}: .*belongs to uid ${OTHER_UID}`));
   }
   assert.deepEqual([...Deno.readDirSync(theirs)], []);
-});
-
-Deno.test("a tampered preload library is restored before the next Envoy starts", async () => {
-  await using fixture = createFixture();
-  const epochd = await fixture.start({ extraArguments: ["--cross-pod"] });
-  const traffic = fixture.startTraffic();
-  const library = `${epochd.stateDir}/libepochd-preload.so`;
-  const genuine = Deno.readFileSync(library);
-  Deno.writeTextFileSync(`${library}.new`, "not that library");
-  Deno.renameSync(`${library}.new`, library);
-  epochd.signal("SIGHUP");
-  await waitForHandoff(epochd, 1);
-  assert.deepEqual(Deno.readFileSync(library), genuine);
-  const { pid } = await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
-  assert.match(Deno.readTextFileSync(`/proc/${pid}/maps`), /libepochd-preload\.so\n/);
-  assertNoFailures(await traffic.stop());
 });
 
 /** Creates another user's symlink in a world-writable sticky directory, pointing to a private directory of root. */
@@ -107,7 +91,7 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
     ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "refused.json"],
-    ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json", "last-message-0"],
+    ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
   const approved = fixture.directory.write("approved", "*");

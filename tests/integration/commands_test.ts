@@ -4,8 +4,11 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { runEpochd } from "../support/epochd.ts";
+import { envoyPath } from "../support/envoy/envoys.ts";
+import { runEpochd, startEpochd } from "../support/epochd.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
+import { freePort } from "../support/ports.ts";
+import { environmentOf } from "../support/system/procfs.ts";
 import { holdStream } from "../support/traffic/held_stream.ts";
 import { until } from "../support/until.ts";
 import { assertStreamCompletes, createFixture, findEnvoyLogLines, findEvents, waitForHandoff } from "./fixture.ts";
@@ -125,7 +128,7 @@ Deno.test("restart --wait exits with 1 and the reason when preflight fails, and 
   assert.equal((await epochd.command("restart", "--wait=live")).code, 0);
 });
 
-Deno.test("the last error of an Envoy that exits before LIVE appears in restart --wait, status, history and the log", async () => {
+Deno.test("restart --wait, status and history point to the log of an Envoy that exits before LIVE", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--no-watch-config"] });
   const change = unbindableListenerOptions();
@@ -133,16 +136,34 @@ Deno.test("the last error of an Envoy that exits before LIVE appears in restart 
   const { code, stderr } = await epochd.command("restart", "--wait=live");
   assert.equal(code, 1);
   const envoyError = `cannot bind '192.0.2.1:${change.extraListenPorts![0]}': Cannot assign requested address`;
-  const location = "(see line N, static_resources.listeners[1].address.socket_address.address)";
-  assert.equal(
-    stderr.replace(/line \d+/, "line N"),
-    `refused (child_died): epoch 1 exited before LIVE: exit code 1: ${envoyError} ${location}\n`,
-  );
-  await until("the error also appears in Envoy's log", () => epochd.log.envoyLines.includes(envoyError));
+  const reason = "epoch 1 exited before LIVE: exit code 1: see Envoy's log";
+  assert.equal(stderr, `refused (child_died): ${reason}\n`);
+  await until("the error appears in Envoy's log", () => epochd.log.envoyLines.includes(envoyError));
   for (const command of ["status", "history"]) {
     const { stdout } = await epochd.command(command);
-    assert.ok(stdout.includes(envoyError), `${command}: ${stdout}`);
+    assert.ok(stdout.includes(reason), `${command}: ${stdout}`);
   }
+});
+
+Deno.test("a first start that fails on a listener's address names the process that holds it", async () => {
+  await using fixture = createFixture();
+  using holder = Deno.listen({ hostname: "127.0.0.1", port: freePort() });
+  fixture.editBootstrap({ extraListenPorts: [holder.addr.port] });
+  const { bootstrapPath, directory } = fixture;
+  await using epochd = startEpochd({ envoyPath: envoyPath(), bootstrapPath, directory });
+  assert.equal((await epochd.exit).code, 3);
+  assert.match(
+    String(findEvents(epochd, "ended")[0]?.reason),
+    new RegExp(`^address_in_use: bind tcp 127.0.0.1:${holder.addr.port} for .*: in use by process ${Deno.pid}\\b`),
+  );
+});
+
+Deno.test("epochd loads no code into Envoy", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start();
+  const { pid } = await epochd.waitForEvent("epoch_live");
+  assert.deepEqual(Object.keys(environmentOf(Number(pid))).filter((name) => /^LD_(PRELOAD|AUDIT)$/.test(name)), []);
+  assert.doesNotMatch(Deno.readTextFileSync(`/proc/${pid}/maps`), /libepochd/);
 });
 
 Deno.test("the API socket, the state directory and the snapshots are accessible only to their owner", async () => {

@@ -27,10 +27,8 @@ export interface EnvoyProcessesOptions {
   readonly hasDigest: (path: string, digest: string) => boolean;
   /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
   readonly restoreBootstrap?: (bootstrapPath: string) => void;
-  /** Returns extra environment variables for Envoy. Called at each spawn. */
-  readonly environment?: (epoch: number) => Readonly<Record<string, string>>;
-  /** Returns the last message that an exited Envoy wrote to stderr. */
-  readonly lastMessage?: (epoch: number, plan: Plan, exit: Exit) => Promise<string | undefined>;
+  /** Extra environment variables for Envoy. */
+  readonly environment?: Readonly<Record<string, string>>;
   /** Called if the file that the user has named with `--admin-address-path` cannot be written. */
   readonly onAdminAddressNotWritten?: (problem: string) => void;
   readonly relays: Pick<Relays, "startEnvoy">;
@@ -60,7 +58,7 @@ export class EnvoyProcesses implements Processes {
         if (problem !== undefined) this.options.onAdminAddressNotWritten?.(problem);
       });
     const parentShutdownTimeMs = request.terminatesParentAfterMs ?? flags.parentShutdownTimeMs;
-    const env = { ...buildEpochEnv(epoch), ...this.options.environment?.(epoch) };
+    const env = { ...buildEpochEnv(epoch), ...this.options.environment };
     try {
       const started = relays.startEnvoy({ ...request, workers: flags.concurrency, onCommit }, (directory) => {
         const userArgs = buildPrivateAdminArgs(flags.userArgs, getPrivateAdmin(directory).path);
@@ -77,10 +75,9 @@ export class EnvoyProcesses implements Processes {
       raiseOomScore(process.pid);
       this.#runningPids.add(process.pid);
       void process.exit.then(() => this.#runningPids.delete(process.pid));
-      const explainExit = async (exit: Exit) => await this.options.lastMessage?.(epoch, plan, exit);
       return {
         kind: "spawned",
-        process: new ProcessWithExitReason(process, explainExit),
+        process: { pid: process.pid, exit: process.exit.then(addLogHint), signal: (signal) => process.signal(signal) },
         admin: getPrivateAdmin(directory),
         publicAdmin: plan.admin.kind === "tcp" ? { ...plan.admin, port: adminPort ?? plan.admin.port } : plan.admin,
       };
@@ -169,27 +166,9 @@ class EnvoyProcess implements ChildProcess {
   }
 }
 
-/** Wraps a child process and adds the cause of a failure, if it is known, to its exit status. */
-class ProcessWithExitReason implements ChildProcess {
-  readonly exit: Promise<Exit>;
-
-  constructor(
-    private readonly process: ChildProcess,
-    explainExit: (exit: Exit) => Promise<string | undefined>,
-  ) {
-    this.exit = process.exit.then(async (exit) => {
-      const why = await explainExit(exit).catch(() => undefined);
-      return why === undefined || exit.code === 0 ? exit : { ...exit, why };
-    });
-  }
-
-  get pid(): number {
-    return this.process.pid;
-  }
-
-  signal(signal: ChildSignal): boolean {
-    return this.process.signal(signal);
-  }
+/** Envoy exits with 1 after it has logged an error (1.38 to 1.40). epochd does not read that log. */
+function addLogHint(exit: Exit): Exit {
+  return exit.code === 1 ? { why: "see Envoy's log", ...exit } : exit;
 }
 
 /** Returns a refusal if the file is missing, is not an executable for this machine, or is truncated. */

@@ -106,14 +106,14 @@ Deno.test("killing epochd repeatedly during its startup fails no request", async
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-Deno.test("the error of an Envoy started by epochd-launch is reported if it exits before LIVE", async () => {
+Deno.test("an Envoy started by epochd-launch that exits before LIVE is reported with a pointer to its log", async () => {
   await using host = await createHostFixture();
   const epochd = await host.start({
     bootstrapPath: host.node.writeBootstrap("unbindable", unbindableListenerOptions()),
   });
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [ended] = epochd.eventsNamed("ended");
-  assert.match(String(ended?.reason), /^epoch 0 exited before LIVE: .*: cannot bind '192\.0\.2\.1:\d+': Cannot assign/);
+  assert.match(String(ended?.reason), /^epoch 0 exited before LIVE: .*: see Envoy's log$/);
 });
 
 Deno.test("--on-supervisor-death serve is refused with exit code 2 when epochd is PID 1", async () => {

@@ -21,7 +21,6 @@ import {
 } from "../../../lib/adapters/sockets/socket_tables.ts";
 import { parsePendingSwitch } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
-import { isNoExec } from "../../../lib/native/preload/preload.ts";
 import { property } from "../check.ts";
 
 const natural = (max = 4_294_967_295) => fc.integer({ min: 0, max });
@@ -267,7 +266,6 @@ property(
     for (const read of [parseAffinity(text), parseCpuMax(text)]) assert.ok(read === undefined || !Number.isNaN(read));
     parseCgroupPaths(text);
     parseCgroupMounts(text);
-    assert.equal(typeof isNoExec("/run/epochd/state", text), "boolean");
   },
 );
 
