@@ -25,6 +25,7 @@ const initialising = makeState({
   step: {
     kind: "initialising",
     child: makeChild(3, 1, long),
+    predecessor: { admin: makeEpoch(2, 0).admin, isForced: false },
     lastResponse: undefined,
     deadlineAtMs: undefined,
     before: undefined,
@@ -34,6 +35,7 @@ const initialising = makeState({
 Deno.test("a predecessor gets its deadline from its successor's plan", () => {
   const identity = { epoch: 1, state: "LIVE", version: "v/1.40.0", hotRestartVersion: "11.104" } as const;
   const response = { kind: "answered", identity } as const;
-  const live = applyEvent(initialising, { kind: "identity", attempt: 3, sentAtMs: 2_900, response });
+  const checking = applyEvent(initialising, { kind: "identity", attempt: 3, sentAtMs: 2_900, response });
+  const live = applyEvent(checking, { kind: "successor_checked", attempt: 3, result: { kind: "complete" } });
   assert.deepEqual(live.draining.map(({ deadlineMs }) => deadlineMs), [48_000]);
 });

@@ -130,7 +130,7 @@ export const scenarios: readonly Scenario[] = [
       const fixture = await startServingWithoutReadingLog(context, { directory, program, extraArguments });
       await fixture.patchSettings({ live_timeout: "2s" });
       await stderr.block();
-      // Both Envoys block on stderr: the new one logs before it serves, and the old one logs when a successor attaches.
+      // The new Envoy blocks on stderr, because it logs before it serves.
       const { code, stdout } = await fixture.epochd.command("restart", "--wait=live", "--json");
       assert.deepEqual([code, JSON.parse(stdout).refusal], [1, "live_timeout"]);
       await fixture.waitForMoreRequests();

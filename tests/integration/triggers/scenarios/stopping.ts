@@ -15,7 +15,7 @@ import { isAlive, processesWithArgument } from "../../../support/system/procfs.t
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
-import { NO_EPOCH_SERVES, type Scenario } from "../../faults/support/scenario.ts";
+import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
 import { createHangingValidator } from "../../faults/support/envoy_wrappers.ts";
@@ -169,17 +169,18 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "SIGTERM during the crash backoff exits with 0",
-    mayFail: NO_EPOCH_SERVES,
     async run(context) {
-      const fixture = await context.startServing({ extraArguments: ["--on-crash", "restart"] });
-      // The backoff doubles with each crash. After the fourth it is long enough to send the signal in time.
-      for (let crash = 1; crash <= 4; crash++) {
-        const since = fixture.getLogPosition();
-        Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-        if (crash > 1) await fixture.waitForEvent("restart_paused", undefined, since);
-        if (crash < 4) await fixture.waitForEvent("epoch_live", undefined, since);
-      }
+      const directory = context.use(tempDir());
+      const broken = directory.at("broken");
+      const envoy = directory.write("envoy", `#!/bin/sh\n[ -e '${broken}' ] && exit 1\nexec '${envoyPath()}' "$@"\n`);
+      Deno.chmodSync(envoy, 0o755);
+      const extraArguments = ["--on-crash", "restart", "--crash-budget", "20 in 10m"];
+      const fixture = await context.startServing({ envoyPath: envoy, extraArguments });
       await fixture.traffic.stop();
+      Deno.writeTextFileSync(broken, "");
+      Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+      // The backoff doubles with each failed start, until it is long enough to send the signal in time.
+      await fixture.waitForEvent("restart_paused", ({ waitMs }) => Number(waitMs) > 1_000, 0);
       await sendSigtermAndAssertCleanExit(fixture);
       return "exit 0";
     },
