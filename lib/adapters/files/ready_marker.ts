@@ -4,7 +4,7 @@
  * @module
  */
 
-import { readText } from "../../base/content.ts";
+import { readText, readTextSync } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
 import { type ProcState, readProcessAgeMs, readProcStat } from "../processes/proc_stat.ts";
 import { describeError } from "../../base/errors.ts";
@@ -35,6 +35,8 @@ export class FileReadyMarker implements ReadyMarker {
   readonly #wallMs: () => number;
   readonly #isPodLocal: boolean;
   #written = "";
+  /** The epoch of the last write, until the marker is removed. */
+  #epoch: number | undefined;
   readonly #queue = new TaskQueue();
 
   constructor(readonly path: string, options: FileReadyMarkerOptions = {}) {
@@ -47,6 +49,7 @@ export class FileReadyMarker implements ReadyMarker {
   write(epoch: number): Promise<string | undefined> {
     return this.#runQueuedAndReturnError(async () => {
       this.#assertFileOrMissing();
+      if (epoch === this.#epoch && this.#isHeldBySuccessorOf(epoch)) return;
       // Create the temporary file exclusively, so that a planted symlink is not followed. The marker need not survive a
       // reboot, so it is not synced.
       const text = `${this.#wallMs()} ${epoch} ${this.#pid}\n`;
@@ -60,6 +63,7 @@ export class FileReadyMarker implements ReadyMarker {
       // create the file on the main thread, and then wake two more threads (2.6.10).
       await Deno.rename(this.#temporary, this.path);
       this.#written = text;
+      this.#epoch = epoch;
     }, "write");
   }
 
@@ -69,6 +73,7 @@ export class FileReadyMarker implements ReadyMarker {
    */
   remove(): Promise<string | undefined> {
     return this.#runQueuedAndReturnError(async () => {
+      this.#epoch = undefined;
       this.#assertFileOrMissing();
       if (await readText(this.path) === this.#written) await Deno.remove(this.path);
     }, "remove");
@@ -106,6 +111,19 @@ export class FileReadyMarker implements ReadyMarker {
         return `cannot ${verbForError} ready marker ${this.path}: ${describeError(error)}`;
       }
     });
+  }
+
+  /**
+   * Whether a supervisor that shares the file (the other slot, or the new one in an upgrade) has written a later epoch.
+   * If a refresh replaced that, the removal that follows would leave no marker until that supervisor's next refresh.
+   */
+  #isHeldBySuccessorOf(epoch: number): boolean {
+    try {
+      const marker = parseMarker(readTextSync(this.path));
+      return marker !== undefined && marker.epoch > epoch && Math.abs(this.#wallMs() - marker.unixMs) < FRESH_MS / 2;
+    } catch {
+      return false;
+    }
   }
 
   async #removeTemporaryFile(): Promise<void> {

@@ -10,6 +10,7 @@ import { OwnerFile } from "./owner_file.ts";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 import { EpochDirectories } from "../relay/epoch_directories.ts";
 import { describeError } from "../../base/errors.ts";
+import { resolveWithin } from "../../base/resolve_within.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
@@ -32,6 +33,8 @@ const TAKEOVER_PROBE_TIMEOUT_MS = 1_000;
  * lock.
  */
 const PUBLISH_TIMEOUT_MS = 10_000;
+/** How long a heartbeat waits for the ready marker to be written. The marker may be on another disk, which may hang. */
+const MARKER_TIMEOUT_MS = 500;
 
 /**
  * Maximum number of replaced pods that owner.json remembers, so that a restarted old pod does not take over again. This
@@ -137,14 +140,15 @@ export class SharedPodState implements PodState {
     };
   }
 
-  writeHeartbeatAndOwner(state: Published): Promise<string | undefined> {
+  writeHeartbeatAndOwner(state: Published, isMarkerWritten = Promise.resolve(true)): Promise<string | undefined> {
     return this.#publishQueue.run(async () => {
+      const ready = state.ready && await resolveWithin(isMarkerWritten, MARKER_TIMEOUT_MS) === true;
       let owner: string | undefined;
       const heartbeat = { epoch: state.epoch, unixMs: Math.round(this.#wallMs()) };
       const problem = await this.#heartbeat.write(heartbeat, async () => {
         const self = this.options.self();
         this.#succeeds ??= await this.#readPredecessorPods(self.pod);
-        owner = await this.#owner.write({ ...self, ...state, succeeds: this.#succeeds });
+        owner = await this.#owner.write({ ...self, ...state, ready, succeeds: this.#succeeds });
       });
       return problem ?? owner;
     });

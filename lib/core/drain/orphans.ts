@@ -1,6 +1,7 @@
 /**
  * Handles orphans, which are Envoys that outlived their supervisor: waits for one that is still starting, and
- * terminates the rest at shutdown. While a supervisor serves, it adopts the draining orphans instead.
+ * terminates the rest at shutdown. While a supervisor serves, it adopts the draining orphans instead. A successor that
+ * was never committed is terminated by its own relay.
  *
  * @module
  */
@@ -55,12 +56,6 @@ export function waitForOrKillPeersStartingEnvoy(
 
 function isLive({ identity }: PeerObservation, epoch: number): boolean {
   return identity?.epoch === epoch && identity.state === "LIVE";
-}
-
-/** Kills a successor that is not LIVE after `live_timeout` and has no supervisor left to kill it. */
-export function killOrphanPastLiveTimeout(b: StepBuilder, seen: PeerObservation): void {
-  const unfinished = seen.launches?.unfinished;
-  if (unfinished?.isOrphan === true && unfinished.ageMs >= b.settings.liveTimeoutMs) killStartingOrphan(b, unfinished);
 }
 
 function killStartingOrphan(

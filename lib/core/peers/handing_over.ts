@@ -24,7 +24,6 @@ import { onServingEpochDied, reviveOwnDrainingEpoch } from "../lifecycle/recover
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { hasFreshHeartbeat } from "./join_decision.ts";
 import { beginJoining } from "./joining.ts";
-import { killOrphanPastLiveTimeout } from "../drain/orphans.ts";
 import { readyEpoch } from "../status/readiness.ts";
 import { refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, resumeShutdown, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
@@ -89,7 +88,6 @@ function onPeersObserved(b: StepBuilder, phase: HandingOver, seen: PeerObservati
     trackDrainingEpoch(b, { number: epoch.number, process: epoch, sinceMs: b.nowMs - drainingForMs });
     return enterSuperseded(b, { epoch, stop });
   }
-  if (seen.handoffUnderWay !== true) killOrphanPastLiveTimeout(b, seen);
   b.setTimer("observe_peers", PEER_POLL_FAST_MS);
   if (hasPeerSuccessor(epoch, seen) || seen.handoffUnderWay === true) {
     return b.setPhase({ ...phase, vanishedSinceMs: undefined });
@@ -143,8 +141,8 @@ export function exitSupersededOnceDrained(b: StepBuilder): void {
   const { phase } = b.state;
   if (phase.kind !== "superseded" || hasOwnDrainingEpoch(b.state)) return;
   if (phase.stop !== undefined) return markServiceEnded(b, 0, phase.stop.reason);
-  // Outside Kubernetes this supervisor can exit, since the peer now runs the service.
-  if (phase.verified && phase.vanishedSinceMs === undefined && supersededPolicy(b) === "exit") {
+  // Outside Kubernetes this supervisor can exit once the peer is Ready. The exit removes its ready marker.
+  if (phase.verified && !phase.markerHeld && phase.vanishedSinceMs === undefined && supersededPolicy(b) === "exit") {
     markServiceEnded(b, 0, `succeeded by epoch ${phase.epoch.number + 1} of another supervisor`);
   }
 }

@@ -67,6 +67,7 @@ enum {
   REPLY_TIMEOUT_MS = 1000,  /* For epochd's statistics, and for a request that may have no reply. */
   CLIENT_TIMEOUT_MS = 5000, /* For an `rpc` client that neither writes nor reads. */
   DRAINING_PARENT_TIMEOUT_MS = 3000,
+  ABANDONED_DRAIN_MS = 2000, /* How long a LIVE Envoy that will never be committed may finish its requests. */
   PACKETS_PER_ROUND = 64,
 };
 
@@ -695,6 +696,24 @@ static bool is_envoy_running(void) {
   return connect_to_envoy(fds[REPLIES], "parent") || (envoy_pid > 0 && errno != ECONNREFUSED);
 }
 
+/* Returns epochd's pid. It may have died before this program could call getppid(2), so ask who created a socket. */
+static pid_t find_supervisor(void) {
+  struct ucred creator = {0};
+  getsockopt(fds[RPC_LISTENER], SOL_SOCKET, SO_PEERCRED, &creator, &(socklen_t){sizeof creator});
+  return creator.pid > 0 ? creator.pid : getppid();
+}
+
+static int64_t abandoned_at_ms; /* 0 unless Envoy's supervisor died before the commit. */
+
+/* Terminates a successor that nobody is left to check and commit. Its predecessor still serves. */
+static void terminate_abandoned_envoy(void) {
+  if (abandoned_at_ms == 0) abandoned_at_ms = now_ms();
+  int64_t elapsed_ms = now_ms() - abandoned_at_ms;
+  if (!journal->is_live || elapsed_ms >= 2 * ABANDONED_DRAIN_MS) signal_envoy(SIGKILL);
+  else if (elapsed_ms >= ABANDONED_DRAIN_MS) signal_envoy(SIGTERM);
+  else drain_envoy();
+}
+
 /* Waits for any socket, and serves the admin connections that are ready. */
 static void wait_for_work(void) {
   bool has_request = journal->request_header.msg_len > 0, is_replying = journal->reply.length > 0;
@@ -821,16 +840,18 @@ int main(int argc, char **argv) {
     perror("epochd-relay");
     return 1;
   }
-  pid_t supervisor = getppid();
+  pid_t supervisor = find_supervisor();
   start_resume_timer();
+  prctl(PR_SET_PDEATHSIG, SIGCONT); /* This interrupts poll(2). */
   bool is_adopted = strcmp(argv[1], "adopted") == 0;
   recover(is_adopted);
   for (int64_t checked_at_ms = 0;; wait_for_work()) {
-    if (now_ms() - checked_at_ms >= TICK_MS) {
+    bool is_tick = now_ms() - checked_at_ms >= TICK_MS;
+    bool is_orphan = (is_tick || !journal->is_committed) && getppid() != supervisor;
+    /* Check before each request, so that an abandoned Envoy gets no further towards accepting connections. */
+    if (abandoned_at_ms != 0 || ((is_orphan || is_adopted) && !is_committed())) terminate_abandoned_envoy();
+    if (is_tick) {
       checked_at_ms = now_ms();
-      bool is_orphan = getppid() != supervisor;
-      /* Nobody is left to check this Envoy and commit the handoff, and its predecessor still serves. */
-      if ((is_orphan || is_adopted) && !is_committed()) signal_envoy(journal->is_live ? SIGTERM : SIGKILL);
       /* Release the abstract names of an Envoy that still serves, because its own supervisor needs them. */
       if ((!is_draining() && is_orphan && has_abstract_sockets()) || !is_envoy_running()) {
         if (is_orphan) remove_directory();

@@ -61,6 +61,7 @@ export class EffectRunner {
    * to run, if one arrived in the meantime.
    */
   readonly #queriesInFlight = new Map<string, (() => Promise<void>) | undefined>();
+  #isMarkerWritten: Promise<boolean> | undefined;
 
   constructor(
     readonly ports: ServicePorts,
@@ -185,13 +186,12 @@ export class EffectRunner {
       case "publish":
       case "signal_orphan":
         return this.#startCrossSupervisorEffect(effect);
-      case "write_marker":
-        if (this.ports.marker === undefined) return;
-        return this.#submitResultAsEvent(
-          effect.kind,
-          this.ports.marker.write(effect.epoch),
-          (problem) => ({ kind: "marker", problem }),
-        );
+      case "write_marker": {
+        const written = this.ports.marker?.write(effect.epoch);
+        if (written === undefined) return;
+        this.#isMarkerWritten = written.then((problem) => problem === undefined, () => false);
+        return this.#submitResultAsEvent(effect.kind, written, (problem) => ({ kind: "marker", problem }));
+      }
       case "remove_marker":
         if (this.ports.marker === undefined) return;
         return this.#submitResultAsEvent(
@@ -259,7 +259,7 @@ export class EffectRunner {
         const { kind, ...state } = effect;
         return this.#submitResultAsEvent(
           kind,
-          pods.writeHeartbeatAndOwner(state),
+          pods.writeHeartbeatAndOwner(state, this.#isMarkerWritten),
           (problem) => ({ kind: "published", problem }),
         );
       }

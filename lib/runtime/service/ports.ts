@@ -251,8 +251,13 @@ export interface WatchedContent {
 /** Coordinates supervisors that share a base id, through files in their common state directory. */
 export interface PodState {
   observePeers(query: PeerQuery): Promise<PeerObservation>;
-  /** Writes the heartbeat file and owner.json. Resolves to an error message on failure. */
-  writeHeartbeatAndOwner(state: Published): Promise<string | undefined>;
+  /**
+   * Writes the heartbeat file and owner.json. Resolves to an error message on failure.
+   *
+   * @param isMarkerWritten The outcome of the latest write of the ready marker. A peer removes its own marker when
+   *   owner.json says `ready`, so that is published only after this has resolved to true.
+   */
+  writeHeartbeatAndOwner(state: Published, isMarkerWritten?: Promise<boolean>): Promise<string | undefined>;
   /**
    * Acquires handoff.lock. It is held from before a spawn until the Envoy is LIVE, or until it has been reaped and
    * shared memory repaired.

@@ -160,3 +160,17 @@ Deno.test("only a complete ready marker is parsed", () => {
     strictEqual(parseMarker(text), undefined, JSON.stringify(text));
   }
 });
+
+Deno.test("a refresh and a removal leave the marker of a successor that shares the file", async () => {
+  await using dir = tempDir();
+  const path = dir.at("ready");
+  const wallMs = () => 1_000;
+  const [old, next] = [new FileReadyMarker(path, { pid: 42, wallMs }), new FileReadyMarker(path, { pid: 43, wallMs })];
+  await old.write(0);
+  await next.write(1);
+  await Promise.all([old.write(0), old.remove()]);
+  strictEqual(Deno.readTextFileSync(path), "1000 1 43\n");
+  // The successor has died, and epoch 0 has been started again.
+  await old.write(0);
+  strictEqual(Deno.readTextFileSync(path), "1000 0 42\n");
+});
