@@ -7,6 +7,8 @@ import { readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts"
 import { getAddedAdminPath } from "../adapters/envoy/admin_address.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
+import { AdminListeners } from "../adapters/relay/admin_listeners.ts";
+import { EpochDirectories } from "../adapters/relay/epoch_directories.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { shortDigest } from "../observe/format.ts";
 import type { RefusalName } from "../core/model/refusal.ts";
@@ -16,7 +18,7 @@ import { type CheckedService, type CheckResult, fail, type Finding, ok, unknown 
 export async function checkPreflight({ config, serving, root }: CheckedService): Promise<readonly Finding[]> {
   const directory = await Deno.makeTempDir({ dir: getPipedBootstrapDir(config.envoyConfig), prefix: "epochd-doctor-" });
   const binaryStore = createBinaryStore(config);
-  let unparsed: string | undefined;
+  const admins = new AdminListeners(new EpochDirectories(config.stateDir, config.baseId));
   try {
     const preflight = new EnvoyPreflight({
       envoyPath: config.envoyPath,
@@ -30,15 +32,17 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
         userArgs: config.envoyArgs,
       }),
       addedAdminPath: getAddedAdminPath(config.stateDir, config.baseId),
-      onUnparsed: (_, problem) => unparsed = problem,
       binaries: new BinaryDigests(),
       snapshots: new Snapshots(directory),
       checks: new EnvoyChecks(),
       checkBindable: (addresses, executable) =>
-        checkAddressesBindable(addresses, {
-          sockets: () => readHotRestartSockets(config.baseId, { stateDir: config.stateDir }),
-          executable,
-        }),
+        checkAddressesBindable(
+          addresses.filter(({ of, socket }) => of !== "admin" || !admins.mayBeHeldByPredecessor(socket)),
+          {
+            sockets: () => readHotRestartSockets(config.baseId, { stateDir: config.stateDir }),
+            executable,
+          },
+        ),
     });
     const servingVersion = serving?.identity?.hotRestartVersion;
     const outcome = await preflight.run({
@@ -53,10 +57,6 @@ export async function checkPreflight({ config, serving, root }: CheckedService):
       return [
         ...buildPassedFindings(plan.bootstrapDigest, plan.binaryPath, servingVersion),
         ...resources.map((result) => ({ check: "resources", ...result })),
-        ...(unparsed === undefined ? [] : [{
-          check: "addresses",
-          ...unknown(`Envoy accepts the bootstrap, but epochd cannot parse it (${unparsed}) and skips its own checks`),
-        }]),
       ];
     }
     const { name, detail } = outcome.refusal;

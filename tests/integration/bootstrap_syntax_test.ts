@@ -40,7 +40,7 @@ for (const [name, [withoutAdmin, withAdmin]] of Object.entries(UNPARSED)) {
     assert.match(JSON.stringify(await epochd.status()), /"admin":"127\.0\.0\.1:[1-9]/);
     const { findings } = JSON.parse((await epochd.command("doctor", "--json")).stdout).services[0];
     // doctor's other checks can read JSON with a trailing comma, as YAML.
-    for (const check of ["addresses", "named_files", ...(name === "comma.conf" ? [] : ["udp", "control_plane"])]) {
+    for (const check of ["named_files", ...(name === "comma.conf" ? [] : ["udp", "control_plane"])]) {
       const { verdict } = findings.find((one: { check: string }) => one.check === check);
       assert.equal(verdict, "unknown", check);
     }

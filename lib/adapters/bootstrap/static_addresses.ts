@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Buffer } from "node:buffer";
 import {
   asJsonObject,
   asObjectList,
@@ -15,6 +16,9 @@ import {
 import { formatHostPort } from "../../base/address.ts";
 import { parseIpv4, parseIpv6 } from "../../base/ip_bytes.ts";
 import type { AdminListener, SocketOption, StaticListener } from "../../core/model/sockets.ts";
+
+/** The longest path of a unix socket that Envoy accepts. */
+export const MAX_SOCKET_PATH_BYTES = 107;
 
 /** An address that Envoy binds at startup. */
 export interface StaticAddress {
@@ -42,7 +46,7 @@ export interface StaticAddress {
  * @param trees The parsed bootstrap file and the `--config-yaml` that Envoy merges over it.
  */
 export function findStaticAddresses(trees: readonly JsonObject[]): readonly StaticAddress[] {
-  const admin = trees.some((tree) => hasSocketOptions(asJsonObject(tree.admin))) ? undefined : findAdminAddress(trees);
+  const admin = hasAdminSocketOptions(trees) ? undefined : findAdminAddress(trees);
   return [
     ...listStaticListeners(trees).flatMap(getListenerAddresses),
     ...(admin === undefined
@@ -68,23 +72,49 @@ export function findStaticListeners(trees: readonly JsonObject[]): readonly Stat
 export function toListenerUrl(socket: StaticAddress["socket"]): string | undefined {
   if (socket.kind === "unix") return `unix://${socket.path}`;
   // Envoy crashes on a URL that it cannot parse.
-  const isNumeric = (parseIpv4(socket.host) ?? parseIpv6(socket.host)) !== undefined;
-  return socket.protocol === "tcp" && isNumeric ? `tcp://${formatHostPort(socket.host, socket.port)}` : undefined;
+  return socket.protocol === "tcp" && isNumericHost(socket.host)
+    ? `tcp://${formatHostPort(socket.host, socket.port)}`
+    : undefined;
 }
 
-/** Returns the admin listener of a bootstrap: `none` if it has no address, and `unknown` if epochd cannot bind that. */
+/**
+ * Returns the admin listener of a bootstrap: `none` if it has no address, and `unknown` if epochd cannot bind that. A
+ * running Envoy never sees this address, so one that Envoy would reject must be `unknown` too.
+ */
 export function findAdminListener(trees: readonly JsonObject[]): AdminListener | "none" | "unknown" {
+  const messages = trees.flatMap(({ admin }) => [admin, asJsonObject(admin)?.address]);
+  if (messages.some((message) => asJsonObject(message ?? {}) === undefined)) return "unknown";
   const address = findAdminAddress(trees);
   if (address === undefined) return "none";
   const options = trees.flatMap((tree) => asObjectList(getProtoField(asJsonObject(tree.admin), "socket_options")))
     .flatMap(parseSocketOption);
   const [pipe, socket] = [asJsonObject(address.pipe), asJsonObject(address.socket_address)];
   if (typeof pipe?.path === "string") {
-    return { kind: "unix", path: pipe.path, mode: Number(pipe.mode) || undefined, options };
+    const [path, mode] = [pipe.path, Number(pipe.mode ?? 0)];
+    const isValid = Buffer.byteLength(path) <= MAX_SOCKET_PATH_BYTES &&
+      (path.startsWith("@") || !path.includes("\0")) &&
+      isIntegerUpTo(mode, path.startsWith("@") ? 0 : 0o777);
+    return isValid ? { kind: "unix", path, mode: mode || undefined, options } : "unknown";
   }
   const [host, port] = [socket?.address, Number(socket?.port_value)];
-  if (typeof host !== "string" || !(Number.isInteger(port) && port >= 0 && port <= 65535)) return "unknown";
+  const isResolvedAsIp = (socket?.resolver_name ?? "envoy.ip") === "envoy.ip";
+  if (typeof host !== "string" || !isNumericHost(host) || !isResolvedAsIp || !isIntegerUpTo(port, 65535)) {
+    return "unknown";
+  }
   return { kind: "tcp", host, port, acceptsIpv4: getProtoBool(socket, "ipv4_compat") === true, options };
+}
+
+/** Whether a bootstrap has `admin.socket_options`. */
+export function hasAdminSocketOptions(trees: readonly JsonObject[]): boolean {
+  return trees.some((tree) => hasSocketOptions(asJsonObject(tree.admin)));
+}
+
+function isNumericHost(host: string): boolean {
+  return (parseIpv4(host) ?? parseIpv6(host)) !== undefined;
+}
+
+function isIntegerUpTo(value: number, max: number): boolean {
+  return Number.isInteger(value) && value >= 0 && value <= max;
 }
 
 /** Envoy sets only the options for the state before the bind on its admin socket. */
@@ -102,7 +132,7 @@ function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[
 }
 
 /** Returns the effective `admin.address` of a bootstrap file and the `--config-yaml` that Envoy merges over it. */
-export function findAdminAddress(trees: readonly JsonObject[]): JsonObject | undefined {
+function findAdminAddress(trees: readonly JsonObject[]): JsonObject | undefined {
   return mergeAddresses(trees.map((tree) => asJsonObject(tree.admin)?.address));
 }
 

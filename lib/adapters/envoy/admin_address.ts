@@ -11,10 +11,9 @@ import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { findFlagValue, groupArgsIntoFlags } from "../../config/rules/envoy_args.ts";
 import type { AdminAddress, Plan } from "../../core/model/epoch.ts";
 import { formatHostPort } from "../../base/address.ts";
+import { MAX_SOCKET_PATH_BYTES } from "../bootstrap/static_addresses.ts";
 import { mergeAdminAddressIntoArgs } from "./config_yaml.ts";
 
-/** The longest path of a unix socket. */
-const MAX_SOCKET_PATH_BYTES = 107;
 const ADDRESS_PATH_FLAG = "--admin-address-path";
 
 /**
@@ -38,9 +37,10 @@ function hasIpv6Loopback(): boolean {
   return /^0{31}1 /m.test(readTextOrEmpty("/proc/net/if_inet6"));
 }
 
-/** Returns the user's Envoy arguments with the admin moved to the private socket at `path`. */
-export function buildPrivateAdminArgs(userArgs: readonly string[], path: string): readonly string[] {
-  const kept = groupArgsIntoFlags(userArgs).flatMap(({ flag, items }) => flag === ADDRESS_PATH_FLAG ? [] : items);
+/** Returns the user's Envoy arguments for a plan, with the admin moved to the private socket at `path`. */
+export function buildPrivateAdminArgs(userArgs: readonly string[], plan: Plan, path: string): readonly string[] {
+  const dropped = plan.derivedBootstrapPath === undefined ? [ADDRESS_PATH_FLAG] : [ADDRESS_PATH_FLAG, "--config-yaml"];
+  const kept = groupArgsIntoFlags(userArgs).flatMap(({ flag, items }) => dropped.includes(flag) ? [] : items);
   return mergeAdminAddressIntoArgs(kept, { pipe: { path, mode: 0o600 } });
 }
 

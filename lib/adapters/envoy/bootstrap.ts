@@ -11,6 +11,7 @@ import {
   findAdminListener,
   findStaticAddresses,
   findStaticListeners,
+  hasAdminSocketOptions,
   type StaticAddress,
 } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
@@ -18,18 +19,20 @@ import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
 import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
+/** What epochd needs to know about the sockets of a bootstrap. */
+export interface BootstrapSockets {
+  readonly admin: ReturnType<typeof findAdminListener>;
+  readonly hasAdminSocketOptions: boolean;
+  readonly listeners: readonly StaticListener[];
+  /** Whether listeners come from LDS. */
+  readonly hasDynamicListeners: boolean;
+  /** The addresses that Envoy binds at startup. */
+  readonly addresses: readonly StaticAddress[];
+}
+
 /** The result of parsing a bootstrap. */
 export type Bootstrap =
-  | {
-    readonly kind: "parsed";
-    readonly admin: ReturnType<typeof findAdminListener>;
-    readonly listeners: readonly StaticListener[];
-    readonly namedFiles: readonly string[];
-    /** Whether listeners come from LDS. */
-    readonly hasDynamicListeners: boolean;
-    /** The addresses that Envoy binds at startup. */
-    readonly addresses: readonly StaticAddress[];
-  }
+  | ({ readonly kind: "parsed"; readonly namedFiles: readonly string[] } & BootstrapSockets)
   /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
   | { readonly kind: "unparsed"; readonly problem: string };
 
@@ -49,16 +52,27 @@ export function parseBootstrap(text: string, path: string, configYaml?: string):
   if (typeof file === "string") return { kind: "unparsed", problem: file };
   const extra = configYaml ? parseYamlOrJsonObject(configYaml, true) : {};
   if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
+  const namedFiles = [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])];
+  return { kind: "parsed", namedFiles, ...findBootstrapSockets([file, extra]) };
+}
+
+/** Finds the sockets of a bootstrap file and of the `--config-yaml` that Envoy merges over it. */
+export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSockets {
   return {
-    kind: "parsed",
-    admin: findAdminListener([file, extra]),
-    listeners: findStaticListeners([file, extra]),
-    addresses: findStaticAddresses([file, extra]),
-    namedFiles: [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])],
-    hasDynamicListeners: [file, extra].some((tree) =>
-      getProtoField(asJsonObject(getProtoField(tree, "dynamic_resources")), "lds_config") !== undefined
-    ),
+    admin: findAdminListener(trees),
+    hasAdminSocketOptions: hasAdminSocketOptions(trees),
+    listeners: findStaticListeners(trees),
+    addresses: findStaticAddresses(trees),
+    hasDynamicListeners: trees.some((tree) => {
+      const dynamic = asJsonObject(getProtoField(tree, "dynamic_resources"));
+      return Boolean(getProtoField(dynamic, "lds_config") ?? getProtoField(dynamic, "lds_resources_locator"));
+    }),
   };
+}
+
+/** Whether epochd can parse a value of `--config-yaml`, and so can replace the admin address in it. */
+export function canParseConfigYaml(configYaml: string | undefined): boolean {
+  return !configYaml || typeof parseYamlOrJsonObject(configYaml, true) !== "string";
 }
 
 function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string {

@@ -4,12 +4,14 @@
  * @module
  */
 
+import { Buffer } from "node:buffer";
 import type { Plan } from "../../core/model/epoch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import { type RunOptions, runProgramWithTimeout, type RunResult } from "../processes/run_with_timeout.ts";
 import { buildValidateArgs, type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { collapseWhitespace, explainBootstrapError } from "../reasons/envoy_error.ts";
+import { addInvalidElement, extractMergedBootstrap } from "./merged_bootstrap.ts";
 import { execErrorToRefusal } from "../processes/child_process.ts";
 
 const SIGKILL_EXIT_CODE = 137;
@@ -20,6 +22,12 @@ const CRASH_PREFIX = "Envoy crashed";
  * start a thousand Envoys of 40 MB each.
  */
 const MAX_CONCURRENT_CHECKS = 16;
+
+/** The size limit for a bootstrap as Envoy prints it, which is about three times that of its YAML. */
+const MAX_PRINTED_BYTES = 64 * 1024 * 1024;
+
+/** The binary and the bootstrap snapshot on which a check runs. */
+export type CheckedFiles = Pick<Plan, "binaryPath" | "binaryDigest" | "bootstrapPath" | "bootstrapDigest">;
 
 /** The output of `envoy --hot-restart-version`, or the refusal if the command failed. */
 export type HotRestartVersionResult =
@@ -70,7 +78,7 @@ export class EnvoyChecks {
    * @param explain Turns Envoy's stderr into the refusal's detail, if the bootstrap was generated from other files.
    */
   async validate(
-    plan: Plan,
+    plan: CheckedFiles,
     flags: EpochFlags,
     filesFingerprint: string,
     signal: AbortSignal,
@@ -83,6 +91,23 @@ export class EnvoyChecks {
       (abortSignal) => this.#runValidateCommand(plan, flags, abortSignal, explain),
     );
     return { refusal: value, cached };
+  }
+
+  /**
+   * Returns the bootstrap, merged with `--config-yaml`, as Envoy prints it, or undefined if Envoy does not. The text
+   * contains secrets and may be large, so it is not cached here.
+   */
+  async printBootstrap(
+    plan: CheckedFiles,
+    flags: EpochFlags,
+    signal: AbortSignal,
+  ): Promise<string | Refusal | undefined> {
+    const args = buildValidateArgs({ ...flags, userArgs: addInvalidElement(flags.userArgs) }, plan.bootstrapPath);
+    const run = await this.#runInValidateMode(plan.binaryPath, args, signal, MAX_PRINTED_BYTES / 2);
+    if ("name" in run) return run;
+    // The middle of a longer output has been dropped.
+    if (Buffer.byteLength(run.stderr) < MAX_PRINTED_BYTES) return extractMergedBootstrap(run.stderr);
+    return refusal("bootstrap_invalid", `Envoy prints more than ${MAX_PRINTED_BYTES} bytes for it, epochd's limit`);
   }
 
   async #runVersionCommand(path: string, signal: AbortSignal): Promise<CacheableResult<HotRestartVersionResult>> {
@@ -122,48 +147,44 @@ export class EnvoyChecks {
   }
 
   async #runValidateCommand(
-    plan: Plan,
+    plan: CheckedFiles,
     flags: EpochFlags,
     signal: AbortSignal,
     explain: ((stderr: string) => string) | undefined,
   ): Promise<CacheableResult<Refusal | undefined>> {
+    const run = await this.#runInValidateMode(plan.binaryPath, buildValidateArgs(flags, plan.bootstrapPath), signal);
+    if ("name" in run) return { value: run, final: false };
+    if (run.code === 0) return { value: undefined, final: true };
+    const output = explain?.(run.stderr) ?? await explainBootstrapError(run.stderr, plan, flags);
+    // A crash may not be reproducible, so this result is not cached.
+    if (run.code > 128) {
+      const detail = `${CRASH_PREFIX} with exit code ${run.code} during validation: ${output}`;
+      return { value: refusal("bootstrap_invalid", detail), final: false };
+    }
+    const detail = output || `Envoy rejected the bootstrap with exit code ${run.code}`;
+    return { value: refusal("bootstrap_invalid", detail), final: true };
+  }
+
+  /** Returns a refusal if the run failed for a reason that says nothing about the bootstrap. */
+  async #runInValidateMode(
+    path: string,
+    args: readonly string[],
+    signal: AbortSignal,
+    keptBytes?: number,
+  ): Promise<Extract<RunResult, { kind: "ended" }> | Refusal> {
     const timeoutMs = this.options.validateTimeoutMs ?? 30_000;
-    const args = buildValidateArgs(flags, plan.bootstrapPath);
-    const result = await this.#runs.run(() => runProgramWithTimeout(plan.binaryPath, args, { timeoutMs, signal }));
+    const result = await this.#runs.run(() => runProgramWithTimeout(path, args, { timeoutMs, signal, keptBytes }));
     switch (result.kind) {
       case "failed":
-        return { value: execErrorToRefusal(plan.binaryPath, result.error), final: false };
+        return execErrorToRefusal(path, result.error);
       case "timeout":
-        return {
-          value: refusal("binary_hangs", `run ${plan.binaryPath} --mode validate: did not exit within ${timeoutMs} ms`),
-          final: false,
-        };
+        return refusal("binary_hangs", `run ${path} --mode validate: did not exit within ${timeoutMs} ms`);
       case "aborted":
-        return { value: refusal("stopping", "validation was cancelled"), final: false };
+        return refusal("stopping", "validation was cancelled");
       case "ended": {
-        if (result.code === 0) return { value: undefined, final: true };
-        if (result.code === SIGKILL_EXIT_CODE) {
-          const how = "killed by SIGKILL, possibly because memory ran out (see `epochd doctor`)";
-          return { value: refusal("spawn_failed", `run ${plan.binaryPath} --mode validate: ${how}`), final: false };
-        }
-        const output = explain?.(result.stderr) ?? await explainBootstrapError(result.stderr, plan, flags);
-        // A crash may not be reproducible, so this result is not cached.
-        if (result.code > 128) {
-          return {
-            value: refusal(
-              "bootstrap_invalid",
-              `${CRASH_PREFIX} with exit code ${result.code} during validation: ${output}`,
-            ),
-            final: false,
-          };
-        }
-        return {
-          value: refusal(
-            "bootstrap_invalid",
-            output || `Envoy rejected the bootstrap with exit code ${result.code}`,
-          ),
-          final: true,
-        };
+        if (result.code !== SIGKILL_EXIT_CODE) return result;
+        const how = "killed by SIGKILL, possibly because memory ran out (see `epochd doctor`)";
+        return refusal("spawn_failed", `run ${path} --mode validate: ${how}`);
       }
     }
   }

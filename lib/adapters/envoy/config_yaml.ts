@@ -1,5 +1,5 @@
 /**
- * Changes the admin address through `--config-yaml`, which Envoy merges over a bootstrap file of any format.
+ * Edits the value of `--config-yaml`, which Envoy merges over a bootstrap file of any format.
  *
  * @module
  */
@@ -12,26 +12,37 @@ import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 /** Matches the comments, directives, `---` and indentation before the first key or brace of a YAML document. */
 const YAML_PREAMBLE = /^(?:\s+|[#%].*|---(?=\s))*/;
 
-/**
- * Returns Envoy's arguments with `address` merged into `admin.address`. Envoy accepts `--config-yaml` only once, so a
- * value from the user is extended, and everything else in it keeps its meaning.
- */
+/** Returns Envoy's arguments with `address` merged into `admin.address`. */
 export function mergeAdminAddressIntoArgs(args: readonly string[], address: JsonObject): readonly string[] {
-  return replaceFlagValue(args, "--config-yaml", mergeIntoYaml(findFlagValue(args, "--config-yaml") || "{}", address));
+  return editConfigYamlField(args, "admin", (value) => {
+    const admin = asJsonObject(value);
+    return { ...admin, address: mergeAddresses([admin?.address, address]) };
+  });
 }
 
-function mergeIntoYaml(text: string, address: JsonObject): string {
+/**
+ * Returns Envoy's arguments with one top-level field of `--config-yaml` changed. Envoy accepts the flag only once, so a
+ * value from the user is extended, and everything else in it keeps its meaning.
+ */
+export function editConfigYamlField(
+  args: readonly string[],
+  field: string,
+  edit: (value: unknown) => unknown,
+): readonly string[] {
+  return replaceFlagValue(args, "--config-yaml", editYaml(findFlagValue(args, "--config-yaml") || "{}", field, edit));
+}
+
+function editYaml(text: string, field: string, edit: (value: unknown) => unknown): string {
   const read = parseBootstrapYaml(text);
   if (read.kind === "read") {
     const tree = asJsonObject(read.value);
     // Envoy refuses anything but a map, and should report that itself.
     if (tree === undefined) return text;
-    const admin = asJsonObject(tree.admin);
     // Envoy converts YAML into this same JSON, which is also valid YAML.
-    return JSON.stringify({ ...tree, admin: { ...admin, address: mergeAddresses([admin?.address, address]) } });
+    return JSON.stringify({ ...tree, [field]: edit(tree[field]) });
   }
-  // Insert a first key into text that only Envoy can parse. If the text has an `admin` of its own, that one wins.
-  const entry = `admin: ${JSON.stringify({ address })}`;
+  // Insert a first key into text that only Envoy can parse. If the text has the same key, that one wins.
+  const entry = `${field}: ${JSON.stringify(edit(undefined))}`;
   const preamble = YAML_PREAMBLE.exec(text)![0];
   const rest = text.slice(preamble.length);
   if (rest.startsWith("{")) return `${preamble}{${entry}, ${rest.slice(1)}`;

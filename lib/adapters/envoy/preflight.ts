@@ -4,12 +4,20 @@ import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { Executable } from "../../runtime/binaries/binary_store.ts";
 import { checkResourceFiles, type ResourceCheckResult } from "./resource_check.ts";
-import { type Bootstrap, parseBootstrap } from "./bootstrap.ts";
+import {
+  type Bootstrap,
+  type BootstrapSockets,
+  canParseConfigYaml,
+  findBootstrapSockets,
+  parseBootstrap,
+} from "./bootstrap.ts";
+import { removeAdminSocketOptions } from "./merged_bootstrap.ts";
+import { parsePrintedMessage } from "../bootstrap/text_proto.ts";
 import { fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
 import type { BinaryDigests } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
-import type { EnvoyChecks } from "./checks.ts";
+import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
 import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "./snapshots.ts";
@@ -54,14 +62,22 @@ export interface EnvoyPreflightOptions {
   readonly checkBindable?: (addresses: readonly StaticAddress[], executable: string) => Promise<Refusal | undefined>;
 }
 
-/** Stands for the content of a bootstrap that epochd cannot parse. */
-const UNKNOWN_CONTENT: Omit<Extract<Bootstrap, { kind: "parsed" }>, "kind"> = {
-  admin: "unknown",
-  listeners: [],
-  namedFiles: [],
-  addresses: [],
-  hasDynamicListeners: true,
-};
+/** The sockets of a bootstrap whose admin address epochd can bind. */
+interface KnownSockets extends BootstrapSockets {
+  readonly admin: Exclude<BootstrapSockets["admin"], "unknown">;
+  /** The content of `Plan.derivedBootstrapPath`. */
+  readonly derivedText?: string;
+}
+
+const NOT_PRINTED = refusal(
+  "bootstrap_invalid",
+  "Envoy accepts the bootstrap, but epochd cannot get its admin address from Envoy; write it and any --config-yaml " +
+    "in standard YAML or JSON, without admin.socket_options",
+);
+const UNSUPPORTED_ADMIN = refusal(
+  "bootstrap_invalid",
+  "epochd cannot listen on admin.address: use a pipe, or a numeric IP address without a zone or a custom resolver",
+);
 
 /**
  * Checks that a new Envoy would start before it is spawned, and produces its plan: the exact binary, bootstrap snapshot
@@ -76,6 +92,8 @@ export class EnvoyPreflight implements Preflight {
 
   /** Caches the most recently parsed bootstrap. */
   #parsed: { readonly of: string; readonly bootstrap: Bootstrap } | undefined;
+  /** Caches the bootstrap that Envoy has most recently printed. */
+  #printed: { readonly of: string; readonly sockets: KnownSockets } | undefined;
   /** Identifies the error in an xDS file with which the first epoch started, if there was one. */
   #initialResourceError: string | undefined;
 
@@ -113,7 +131,6 @@ export class EnvoyPreflight implements Preflight {
     const problem = checkBinaryHeader(envoyPath);
     if (problem !== undefined) return refuse(problem);
     const parsed = this.#parseBootstrap(bootstrap, bootstrapPath);
-    const content = parsed.kind === "parsed" ? parsed : UNKNOWN_CONTENT;
     // Check this before writing anything: the state directory may belong to another supervisor that uses the base id.
     if (request.depth === "first") {
       const layout = async () => {
@@ -131,24 +148,31 @@ export class EnvoyPreflight implements Preflight {
     // mark it as bad.
     if (snapshot.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", snapshot.problem));
     // An unparsed bootstrap may refer to any file, so no earlier validation applies to it.
-    const files = parsed.kind === "parsed" ? await fingerprintFileStats(content.namedFiles) : crypto.randomUUID();
+    const files = parsed.kind === "parsed" ? await fingerprintFileStats(parsed.namedFiles) : crypto.randomUUID();
     const proof = parsed.kind === "parsed"
-      ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, content.namedFiles)
+      ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, parsed.namedFiles)
       : undefined;
+    const key = sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n"));
+    const checked = { ...checkedDigests, bootstrapPath: snapshot.path, binaryPath: envoyPath };
+    const content = await this.#findSockets(parsed, checked, key, files, signal);
+    if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
+    if ("name" in content) {
+      return refuse(
+        parsed.kind === "parsed" ? content : addSyntaxErrorPosition(content, bootstrapPath, parsed.problem),
+      );
+    }
+    if (parsed.kind === "unparsed") this.options.onUnparsed?.(bootstrap.digest, parsed.problem);
+    const { derivedText } = content;
+    const derived = derivedText === undefined ? undefined : await snapshots.saveDerived(bootstrap.digest, derivedText);
+    if (derived?.kind === "failed") return toRefusedOutcome(refusal("snapshot_failed", derived.problem));
     const plan: Plan = {
       proof,
-      key: sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n")),
-      ...checkedDigests,
-      bootstrapPath: snapshot.path,
-      binaryPath: envoyPath,
+      key,
+      ...checked,
+      ...(derived && { derivedBootstrapPath: derived.path }),
       ...this.#planSockets(content),
       ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
     };
-    if (parsed.kind === "unparsed") {
-      const { refusal: invalid } = await this.options.checks.validate(plan, this.options.flags(), files, signal);
-      if (invalid !== undefined) return refuse(addSyntaxErrorPosition(invalid, bootstrapPath, parsed.problem));
-      this.options.onUnparsed?.(bootstrap.digest, parsed.problem);
-    }
     if (request.joining || request.hotRestartVersion !== undefined) {
       const missing = await this.options.checkHandoff?.();
       if (missing !== undefined) return toRefusedOutcome(missing);
@@ -260,8 +284,43 @@ export class EnvoyPreflight implements Preflight {
     return this.#parsed.bootstrap;
   }
 
-  #planSockets({ admin: configured, listeners }: typeof UNKNOWN_CONTENT): Pick<Plan, "admin" | "sockets"> {
-    const admin = typeof configured === "string"
+  /** Returns the sockets of a bootstrap. Envoy runs only if epochd's own parser is not enough. */
+  async #findSockets(
+    parsed: Bootstrap,
+    checked: CheckedFiles,
+    planKey: string,
+    filesFingerprint: string,
+    signal: AbortSignal,
+  ): Promise<KnownSockets | Refusal> {
+    const { checks } = this.options;
+    const flags = this.options.flags();
+    const validate = async () => (await checks.validate(checked, flags, filesFingerprint, signal)).refusal;
+    if (parsed.kind === "unparsed" || parsed.admin === "unknown") {
+      const invalid = await validate();
+      if (invalid !== undefined) return invalid;
+    } else if (!parsed.hasAdminSocketOptions) return { ...parsed, admin: parsed.admin };
+    if (this.#printed?.of === planKey) return this.#printed.sockets;
+    const text = await checks.printBootstrap(checked, flags, signal);
+    if (typeof text === "object") return text;
+    const tree = text === undefined ? undefined : parsePrintedMessage(text);
+    if (text === undefined || tree === undefined) return await validate() ?? NOT_PRINTED;
+    const found = findBootstrapSockets([tree]);
+    if (found.admin === "unknown") return await validate() ?? UNSUPPORTED_ADMIN;
+    // Envoy would set the options on its private socket too, and exit if they do not apply to a unix socket. A merge
+    // cannot remove them.
+    const isDerived = found.hasAdminSocketOptions ||
+      !canParseConfigYaml(findFlagValue(flags.userArgs, "--config-yaml"));
+    const sockets = {
+      ...found,
+      admin: found.admin,
+      derivedText: isDerived ? removeAdminSocketOptions(text) : undefined,
+    };
+    this.#printed = { of: planKey, sockets };
+    return sockets;
+  }
+
+  #planSockets({ admin: configured, listeners }: KnownSockets): Pick<Plan, "admin" | "sockets"> {
+    const admin = configured === "none"
       ? { kind: "unix", path: this.options.addedAdminPath, mode: 0o600, options: [] } as const
       : configured;
     return {

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { basename, dirname, extname, join } from "node:path";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
-import { type FileContent, readAndHashFile } from "../../base/content.ts";
+import { type FileContent, readAndHashFile, sha256 } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -27,8 +27,8 @@ export class Snapshots {
   readonly #queue = new TaskQueue();
   /** The digests of the two latest snapshots. They are never pruned, since an epoch may be about to start from one. */
   #recentDigests: readonly string[] = [];
-  /** The content of each snapshot by digest, so that it can be restored if another supervisor prunes the file. */
-  readonly #contentByDigest = new Map<string, Uint8Array<ArrayBuffer>>();
+  /** The content of each snapshot by stem, so that it can be restored if another supervisor prunes the file. */
+  readonly #contentByStem = new Map<string, Uint8Array<ArrayBuffer>>();
 
   /**
    * @param options.isShared Whether another supervisor uses the same state directory. Its recent snapshots are then not
@@ -46,8 +46,15 @@ export class Snapshots {
    */
   save(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
     this.#recentDigests = [digest, ...this.#recentDigests.filter((other) => other !== digest)].slice(0, 2);
-    this.#contentByDigest.set(digest, bytes);
-    return this.#queue.run(() => this.#writeSnapshot(digest, originalPath, bytes));
+    this.#contentByStem.set(digest, bytes);
+    return this.#queue.run(() => this.#writeSnapshot(digest + extname(originalPath), bytes));
+  }
+
+  /** Writes a text protobuf that was derived from the snapshot with this digest, and is pruned together with it. */
+  saveDerived(digest: string, text: string): Promise<SnapshotResult> {
+    const [stem, bytes] = [`${digest}-${sha256(text).slice(0, 16)}`, new TextEncoder().encode(text)];
+    this.#contentByStem.set(stem, bytes);
+    return this.#queue.run(() => this.#writeSnapshot(stem + ".pb_text", bytes));
   }
 
   /** Reads the bootstrap at `path` and takes a snapshot of it. */
@@ -71,7 +78,7 @@ export class Snapshots {
   /** Removes all snapshots except the given digests and the two latest. Errors are ignored. */
   prune(keepDigests: readonly string[]): Promise<void> {
     const keep = new Set([...keepDigests, ...this.#recentDigests]);
-    for (const digest of this.#contentByDigest.keys()) if (!keep.has(digest)) this.#contentByDigest.delete(digest);
+    for (const stem of this.#contentByStem.keys()) if (!keep.has(stem.slice(0, 64))) this.#contentByStem.delete(stem);
     return this.#queue.run(() => this.#removeUnused(keep));
   }
 
@@ -80,7 +87,7 @@ export class Snapshots {
    * immediately before Envoy is spawned.
    */
   rewriteIfMissingOrModified(path: string): void {
-    const bytes = this.#contentByDigest.get(basename(path, extname(path)));
+    const bytes = this.#contentByStem.get(basename(path, extname(path)));
     if (bytes === undefined) return;
     this.#touch(path);
     if (fileContentEqualsSync(path, bytes)) return;
@@ -103,8 +110,8 @@ export class Snapshots {
     }
   }
 
-  async #writeSnapshot(digest: string, originalPath: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
-    const path = join(this.#directory, digest + extname(originalPath));
+  async #writeSnapshot(name: string, bytes: Uint8Array<ArrayBuffer>): Promise<SnapshotResult> {
+    const path = join(this.#directory, name);
     const temporary = getTemporaryPath(path);
     this.#touch(path);
     try {

@@ -50,7 +50,9 @@ export class EnvoyProcesses implements Processes {
     const path = this.#resolveExecutable(request);
     const headerRefusal = checkBinaryHeader(path);
     if (headerRefusal !== undefined) return { kind: "failed", refusal: headerRefusal };
+    const bootstrapPath = plan.derivedBootstrapPath ?? plan.bootstrapPath;
     this.options.restoreBootstrap?.(plan.bootstrapPath);
+    if (bootstrapPath !== plan.bootstrapPath) this.options.restoreBootstrap?.(bootstrapPath);
     const { relays, starter = directChildStarter } = this.options;
     const flags = this.options.getFlags(plan);
     const onCommit = (port: number | undefined) =>
@@ -61,11 +63,11 @@ export class EnvoyProcesses implements Processes {
     const env = { ...buildEpochEnv(epoch), ...this.options.environment };
     try {
       const started = relays.startEnvoy({ ...request, workers: flags.concurrency, onCommit }, (directory) => {
-        const userArgs = buildPrivateAdminArgs(flags.userArgs, getPrivateAdmin(directory).path);
+        const userArgs = buildPrivateAdminArgs(flags.userArgs, plan, getPrivateAdmin(directory).path);
         const args = buildEpochArgs(
           { ...flags, userArgs, parentShutdownTimeMs },
           epoch,
-          plan.bootstrapPath,
+          bootstrapPath,
           directory.socketPath,
         );
         return starter.start(path, args, env, epoch);

@@ -1,3 +1,4 @@
+import { Buffer } from "node:buffer";
 import { getChildWorkingDirectory } from "../../base/start_directory.ts";
 import { raiseOomScore } from "./oom_score.ts";
 import { readRunQueueWaitMs } from "./proc_stat.ts";
@@ -6,6 +7,8 @@ export interface RunOptions {
   /** Time limit for the program. Time that it spends waiting for a CPU does not count. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
+  /** Only this many bytes at each end of stdout and of stderr are kept. Default: 64 KiB. */
+  readonly keptBytes?: number;
 }
 
 export type RunResult =
@@ -14,9 +17,6 @@ export type RunResult =
   | { readonly kind: "aborted" }
   | { readonly kind: "failed"; readonly error: unknown };
 
-/** Only this many bytes at each end of stdout and of stderr are kept. */
-const KEPT_BYTES = 65_536;
-
 /**
  * Runs a short-lived program and captures the start and the end of its output. On timeout or abort, the program is killed with
  * SIGKILL. It is always reaped before the promise resolves.
@@ -24,7 +24,7 @@ const KEPT_BYTES = 65_536;
 export async function runProgramWithTimeout(
   path: string,
   args: readonly string[],
-  { timeoutMs, signal }: RunOptions,
+  { timeoutMs, signal, keptBytes = 65_536 }: RunOptions,
 ): Promise<RunResult> {
   if (signal.aborted) return { kind: "aborted" };
   let child: Deno.ChildProcess;
@@ -60,7 +60,7 @@ export async function runProgramWithTimeout(
     timer = setTimeout(checkTimeout, Math.ceil(leftMs));
   };
   let timer = setTimeout(checkTimeout, timeoutMs);
-  const [stdout, stderr] = [new OutputEnds(child.stdout), new OutputEnds(child.stderr)];
+  const [stdout, stderr] = [new OutputEnds(child.stdout, keptBytes), new OutputEnds(child.stderr, keptBytes)];
   try {
     const { code, signal: endedBy } = await child.status;
     // The program exited by itself before the kill. epochd only noticed late, so this is not a timeout.
@@ -78,12 +78,13 @@ export async function runProgramWithTimeout(
 
 /** Keeps both ends of a stream: Envoy prints some errors before a dump of the whole bootstrap, and some after it. */
 class OutputEnds {
-  #kept = new Uint8Array(0);
+  #chunks: Uint8Array[] = [];
+  #sizeBytes = 0;
   readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
   readonly #done: Promise<void>;
   #isComplete = false;
 
-  constructor(stream: ReadableStream<Uint8Array>) {
+  constructor(stream: ReadableStream<Uint8Array>, private readonly keptBytes: number) {
     this.#reader = stream.getReader();
     this.#done = this.#readToEnd().finally(() => this.#isComplete = true);
   }
@@ -101,7 +102,15 @@ class OutputEnds {
   }
 
   text(): string {
-    return new TextDecoder().decode(this.#kept);
+    this.#dropMiddle();
+    return new TextDecoder().decode(Buffer.concat(this.#chunks));
+  }
+
+  #dropMiddle(): void {
+    if (this.#sizeBytes <= 2 * this.keptBytes) return;
+    const all = Buffer.concat(this.#chunks);
+    this.#chunks = [all.subarray(0, this.keptBytes), all.subarray(-this.keptBytes)];
+    this.#sizeBytes = 2 * this.keptBytes;
   }
 
   async #readToEnd(): Promise<void> {
@@ -109,11 +118,9 @@ class OutputEnds {
       for (;;) {
         const { value } = await this.#reader.read();
         if (value === undefined) return;
-        const combined = new Uint8Array(this.#kept.length + value.length);
-        combined.set(this.#kept);
-        combined.set(value, this.#kept.length);
-        if (combined.length > 2 * KEPT_BYTES) combined.copyWithin(KEPT_BYTES, combined.length - KEPT_BYTES);
-        this.#kept = combined.subarray(0, 2 * KEPT_BYTES);
+        this.#chunks.push(value);
+        this.#sizeBytes += value.length;
+        if (this.#sizeBytes > 3 * this.keptBytes) this.#dropMiddle();
       }
     } catch {
       // The read was cancelled or the pipe broke. Keep the output received so far.

@@ -17,7 +17,11 @@ import { createSecretMasker } from "./mask.ts";
  * Explains why Envoy rejected a plan's bootstrap. If the saved copy of the bootstrap cannot be read, the secrets are
  * unknown, so the result is an empty string.
  */
-export async function explainBootstrapError(stderr: string, plan: Plan, flags: EpochFlags): Promise<string> {
+export async function explainBootstrapError(
+  stderr: string,
+  plan: Pick<Plan, "bootstrapPath">,
+  flags: EpochFlags,
+): Promise<string> {
   const text = await readText(plan.bootstrapPath).catch(() => undefined);
   if (text === undefined) return "";
   const configYaml = findFlagValue(flags.userArgs, "--config-yaml");

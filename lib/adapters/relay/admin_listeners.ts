@@ -52,6 +52,8 @@ export class AdminListeners {
         return refusal(isInUse ? "address_in_use" : "address_unavailable", describeBindError(listener, error));
       }
     }
+    // A shared socket may have been bound by another supervisor.
+    if (fd !== undefined && listener.kind === "tcp" && listener.port === 0) this.#chosenPort = readPort(fd) ?? 0;
     this.#held.set(path, { listener, fd });
     Deno.symlinkSync(describe(listener), join(path, RECORD));
     return undefined;
@@ -122,9 +124,7 @@ export class AdminListeners {
   #bind(listener: AdminListener): number {
     if (listener.kind === "unix" || listener.port !== 0) return bindAndListen(listener);
     try {
-      const fd = bindAndListen({ ...listener, port: this.#chosenPort });
-      this.#chosenPort = readPort(fd) ?? 0;
-      return fd;
+      return bindAndListen({ ...listener, port: this.#chosenPort });
     } catch (error) {
       if (this.#chosenPort === 0) throw error;
       this.#chosenPort = 0;

@@ -22,12 +22,17 @@ export interface Plan {
    * The bootstrap's snapshot in the state directory, named by digest, so that Envoy runs exactly what was validated.
    */
   readonly bootstrapPath: string;
+  /**
+   * The file that Envoy starts from instead, if `--config-yaml` alone cannot give it its private admin. It is the
+   * bootstrap merged with the user's `--config-yaml`, without `admin.socket_options`.
+   */
+  readonly derivedBootstrapPath?: string;
   readonly binaryPath: string;
   /** Where users reach the admin of the serving epoch. A port 0 is replaced when the plan is spawned. */
   readonly admin: AdminAddress;
   /** The sockets that epochd binds or keeps for this plan. The core does not read them. */
   readonly sockets?: PlanSockets;
-  /** Set if Envoy gets its listeners by xDS, or if epochd cannot parse the bootstrap and so cannot tell. */
+  /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
   /**
    * A fingerprint with which two supervisors can tell that they run the same Envoy configuration. Absent if that
