@@ -53,7 +53,7 @@ export const SUITES: readonly Suite[] = [
     paths: [
       "compiled/{probe_fuzz,upgrade_killed,upgrade_refused}_test.ts",
       "integration/draining/{limits,memory}_test.ts",
-      "integration/faults/{binary,hang,kill,predecessor_crash,process_environment}_test.ts",
+      "integration/faults/{binary,hang,kept_sockets,kill,predecessor_crash,process_environment}_test.ts",
       "integration/faults/{rollback,segment,startup_failure,stuck}_test.ts",
       "integration/fleet/taken_back_test.ts",
       "integration/load_test.ts",
@@ -67,14 +67,14 @@ export const SUITES: readonly Suite[] = [
   },
   {
     // The fault tests again, with `reject_all` in every bootstrap. Left out are the files whose faults do not involve
-    // Envoy, and those that test a protection that needs statistics: fleet/taken_back_test.ts (a bad verdict) and
+    // Envoy or its statistics, and those that test a protection that needs statistics: fleet/taken_back_test.ts (a bad verdict) and
     // faults/xds_rejections_test.ts (rejected updates other than listeners).
     name: "faults_no_stats",
     group: "system",
     rerunWith: { EPOCHD_TEST_STATS: "off" },
     paths: [
       "compiled/upgrade_killed_test.ts",
-      "integration/faults/!(xds_rejections)_test.ts",
+      "integration/faults/!(kept_sockets|xds_rejections)_test.ts",
       "integration/orphans/{kill,steps}_test.ts",
       "integration/pods/{draining,hang,kill,start,stop}_test.ts",
       "integration/push/faults_test.ts",

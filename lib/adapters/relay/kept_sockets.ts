@@ -9,14 +9,14 @@
  */
 
 import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import * as z from "zod/mini";
 import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { StaticListener } from "../../core/model/sockets.ts";
 import { readOpenFileLimit } from "../../http/descriptors.ts";
 import { libc } from "../system/libc.ts";
-import { type EpochDirectories, type EpochDirectory, isDraining, readLink } from "./epoch_directories.ts";
+import { type EpochDirectories, type EpochDirectory, hasRelay, isDraining } from "./epoch_directories.ts";
 import { requestListenSocket } from "./relay_client.ts";
 
 /** How long connections may queue without a serving Envoy. After that, a load balancer is better off with a refusal. */
@@ -48,7 +48,7 @@ export class KeptSockets {
   /** The last epoch that this supervisor has committed. */
   #own: ServingEpoch | undefined;
   /** The starting Envoy that has been given the copies. */
-  #borrower: { readonly path: string; isPaused: boolean } | undefined;
+  #borrower: { readonly directory: EpochDirectory; isPaused: boolean } | undefined;
   #unservedSinceMs: number | undefined;
   #isRequesting = false;
   #timer: ReturnType<typeof setInterval> | undefined;
@@ -82,12 +82,12 @@ export class KeptSockets {
       return this.#release();
     }
     if (parent === undefined) this.#keepOnly({ workers, listeners: listeners.filter(isReachable) });
-    this.#borrower = { path: directory.path, isPaused: false };
+    this.#borrower = { directory, isPaused: false };
   }
 
   /** Returns the descriptors that the relay of a starting Envoy offers to it. */
   listLent({ path }: EpochDirectory): readonly number[] {
-    return this.#borrower?.path === path ? [...this.#copies.values()].flat() : [];
+    return this.#borrower?.directory.path === path ? [...this.#copies.values()].flat() : [];
   }
 
   /** Follows an epoch of this supervisor that has just been committed, and lists its listeners for the others. */
@@ -95,8 +95,8 @@ export class KeptSockets {
     this.#own = { directory, ...list };
     // The pause may have come just after Envoy had started to listen.
     if (this.#borrower?.isPaused) this.#listTcpCopies().forEach(resumeListening);
-    this.#poll();
     this.#borrower = undefined;
+    this.#poll();
   }
 
   #poll(): void {
@@ -136,22 +136,20 @@ export class KeptSockets {
     this.#unservedSinceMs ??= performance.now();
     if (performance.now() - this.#unservedSinceMs < HOLD_MS - POLL_MS) return;
     const borrower = this.#borrower;
-    if (!accepting.some(({ path }) => path === borrower?.path) || borrower === undefined) return this.#release();
-    // The starting Envoy has the sockets too, so closing the copies would change nothing.
+    if (borrower === undefined || !hasRelay(borrower.directory)) return this.#release();
+    // The starting Envoy or its relay has the sockets too, so closing the copies would change nothing.
     if (!borrower.isPaused) this.#listTcpCopies().forEach(stopListening);
     borrower.isPaused = true;
   }
 
   #follow(serving: ServingEpoch): void {
-    const { directory: { path }, workers, listeners } = serving;
-    const parent = readLink(join(path, "parent"));
-    const hasInherited = this.#borrower?.path === path ||
-      (parent !== undefined && resolve(path, parent) === this.#source?.directory.path);
+    const { workers, listeners } = serving;
     // Leave most descriptors for everything else. Spawning a relay needs each copy twice.
     const affordable = listeners.slice(0, Math.floor(readOpenFileLimit() / 4 / workers));
     this.#keepOnly({ workers, listeners: affordable });
-    const urls = affordable.map(({ url }) => url);
-    const unfetched = new Set(urls.filter((url) => !hasInherited || this.#copies.get(url)?.length !== workers));
+    // Fetch even the inherited ones again. An Envoy without `enable_reuse_port` takes only the first worker's socket,
+    // and the others would swallow their share of the connections.
+    const unfetched = new Set(affordable.map(({ url }) => url));
     this.#source?.abort.abort();
     this.#source = { ...serving, unfetched, abort: new AbortController() };
     this.#isRequesting = false;

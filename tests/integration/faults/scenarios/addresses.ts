@@ -103,7 +103,7 @@ export const scenarios: readonly Scenario[] = [{
       assert.match(String(failed.detail), detailPattern);
     }
     await fixture.assertHealthy(0);
-    assert.deepEqual([fixture.countEvents("epoch_spawned", begun), fixture.countEvents("admin_lost")], [0, 0]);
+    assert.equal(fixture.countEvents("epoch_spawned", begun), 0);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
     return `${UNBINDABLE_CASES.length} bootstraps refused; epoch 0 unaffected`;
   },

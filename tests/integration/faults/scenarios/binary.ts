@@ -224,13 +224,12 @@ export const scenarios: readonly Scenario[] = [...refusals, {
   },
 }, {
   name: "a crashed epoch restarts from its predecessor's /proc/PID/exe if the binary on disk is corrupt",
-  mayFail: ["refused", "reset", "closed_early"],
+  crashes: 1,
   async run(context) {
     const { fixture, path } = await startWithEnvoyCopy(context, []);
     const held = await fixture.holdStreamAndHandOver();
     replaceWithText(path, "no program\n");
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    const since = await fixture.crashEpoch(1);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await assertStreamCompletes(held);

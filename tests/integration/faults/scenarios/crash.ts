@@ -6,9 +6,10 @@
 
 import assert from "node:assert/strict";
 import { adminRequest } from "../../../support/envoy/admin.ts";
-import { listHotRestartSockets } from "../../../support/envoy/base_ids.ts";
+import { listHotRestartSockets, removeSharedMemory } from "../../../support/envoy/base_ids.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
-import { freePort } from "../../../support/ports.ts";
+import { freePort, freePorts } from "../../../support/ports.ts";
+import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
 import { assertStreamCompletes } from "../../fixture.ts";
@@ -18,8 +19,6 @@ import type { EpochStatus, ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
 
 const RESTART = ["--on-crash", "restart"];
-/** Request failures allowed between the crash and the next LIVE epoch. Streams on draining epochs must survive. */
-const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
 
 /** Asserts that epochd exits with `code` and leaves no ready marker, Envoy or hot restart socket behind. */
 async function assertExitCodeAndNoLeftovers(fixture: ScenarioFixture, code: number): Promise<void> {
@@ -41,6 +40,7 @@ async function crashDuringStuckHandoff(
 ): Promise<string> {
   const unresponsiveXds = context.use(startBlackHole(freePort()));
   const fixture = await context.startServing({ extraArguments: [...RESTART, "--retry-limit", "0"] });
+  await fixture.waitForKeptSockets();
   const since = fixture.getLogPosition();
   fixture.writeBootstrap({
     generation: "stuck",
@@ -64,10 +64,10 @@ async function crashDuringStuckHandoff(
   return `epoch ${epoch} serves the last good bootstrap`;
 }
 
-/** Waits for the service_gap event and returns for how many milliseconds epochd says connections were refused. */
+/** Waits for the service_gap event and returns for how many milliseconds no Envoy accepted connections. */
 async function waitForOutageDurationMs(fixture: ScenarioFixture, since: number): Promise<number> {
   const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
-  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
+  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `no Envoy served for ${durationMs} ms`);
   return Math.round(Number(durationMs));
 }
 
@@ -85,13 +85,12 @@ function postQuitQuitQuit(fixture: ScenarioFixture): Promise<unknown> {
 
 export const scenarios: readonly Scenario[] = [{
   name: "a serving epoch killed while three epochs drain is restarted, and their streams survive",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing();
     const streams = [];
     for (let epoch = 0; epoch < 3; epoch++) streams.push(await fixture.holdStreamAndHandOver());
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(3), "SIGKILL");
+    const since = await fixture.crashEpoch(3);
     const gap = await waitForOutageDurationMs(fixture, since);
     assert.equal((await fixture.waitForEvent("epoch_live", undefined, since)).epoch, 3);
     await fixture.waitForMoreRequests();
@@ -100,7 +99,7 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(fixture.countEvents("drain_cut"), 0);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 4);
     assert.equal(fixture.countEvents("handoff_done"), 4);
-    return `epoch 3 restarted; connections refused for ${gap} ms; the streams completed`;
+    return `epoch 3 restarted; connections queued for ${gap} ms; the streams completed`;
   },
 }, {
   name: "epochd exits with 1 if the serving epoch is killed repeatedly during one drain",
@@ -110,8 +109,7 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.holdStreamAndHandOver();
     let revivals = 0;
     for (;;) {
-      const since = fixture.getLogPosition();
-      Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+      const since = await fixture.crashEpoch(1);
       const { answer } = await fixture.waitForEvent("serving_epoch_died", undefined, since);
       if (answer !== "revival") break;
       revivals++;
@@ -123,7 +121,7 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "a queued change is still applied after the serving epoch is killed during a drain",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing({
       drainTimeMs: 200_000,
@@ -135,7 +133,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.getLogPosition();
     fixture.writeBootstrap({ generation: "waiting" });
     await fixture.waitForEvent("trigger_deferred", undefined, since);
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    await fixture.crashEpoch(1);
     await waitForOutageDurationMs(fixture, since);
     await assertStreamCompletes(held);
     const live = await fixture.waitForEvent("handoff_live", undefined, since);
@@ -149,41 +147,87 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing();
-    Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+    await fixture.crashEpoch(0);
     await assertExitCodeAndNoLeftovers(fixture, 1);
+    assert.equal(fixture.countEvents("epoch_spawned"), 1);
     return "exit 1";
   },
 }, {
-  name: "on_crash restart: the only epoch is restarted in place after SIGKILL",
-  mayFail: NO_EPOCH_SERVES,
+  name: "on_crash restart: twenty crashes under load refuse no connection on any kind of static listener",
+  crashes: 20,
   async run(context) {
-    const fixture = await context.startServing({ extraArguments: RESTART });
-    await fixture.editBootstrapAndAwaitHandoff();
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
-    const gap = await waitForOutageDurationMs(fixture, since);
-    await fixture.assertHealthy(0);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return `restarted as epoch 0; connections refused for ${gap} ms`;
+    const workers = 3;
+    const [plainPort, ipv6Port, replacedPort] = freePorts(3) as [number, number, number];
+    const socketPath = context.use(tempDir()).at("listener");
+    const fixture = await context.startServing({
+      concurrency: workers,
+      extraArguments: [...RESTART, "--crash-budget", "20 in 10m"],
+      traffic: { requestsPerSecond: 100 },
+      bootstrap: {
+        extraListenPorts: [plainPort, ipv6Port, replacedPort],
+        change: ({ static_resources: { listeners } }) => {
+          listeners[1].enable_reuse_port = false;
+          listeners[2].address.socket_address.address = "::1";
+          listeners[3].address = { pipe: { path: socketPath } };
+        },
+      },
+    });
+    const traffics = [
+      fixture.traffic,
+      context.startTraffic(plainPort, { requestsPerSecond: 100 }),
+      context.startTraffic(ipv6Port, { requestsPerSecond: 100, hostname: "::1" }),
+      context.startTraffic(0, { requestsPerSecond: 100, socketPath }),
+    ];
+    await fixture.waitForKeptSockets({ port: fixture.listenPort }, workers);
+    await fixture.waitForKeptSockets({ path: socketPath });
+    const gaps = [];
+    for (let epoch = 0; epoch < 20; epoch++) {
+      const since = fixture.getLogPosition();
+      Deno.kill(fixture.getEpochPid(epoch), "SIGKILL");
+      gaps.push(await waitForOutageDurationMs(fixture, since));
+      const latest = fixture.epochd.log.events.findLast(({ event }) => event === "epoch_live");
+      assert.equal(latest?.epoch, epoch + 1);
+      await until("every listener responds", () => traffics.every((one) => one.snapshot().epochs.includes(epoch + 1)));
+    }
+    await fixture.assertHealthy(20);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 21);
+    return `connections queued for ${Math.min(...gaps)} to ${Math.max(...gaps)} ms`;
   },
 }, {
-  name: "epochd backs off and then exits with 1 when crashes exceed crash_budget",
+  name: "on_crash restart: Envoy is restarted as epoch 0 if the shared memory segment is gone",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    // Epoch 0 binds the port itself, which fails without reuse_port if a copy is still open.
+    const fixture = await context.startServing({
+      extraArguments: RESTART,
+      bootstrap: { change: (it) => it.static_resources.listeners[0].enable_reuse_port = false },
+    });
+    removeSharedMemory(fixture.epochd.baseId);
+    const since = await fixture.crashEpoch(0);
+    const gap = await waitForOutageDurationMs(fixture, since);
+    await fixture.assertHealthy(0);
+    assert.deepEqual(["epoch_spawned", "serving_epoch_died"].map((name) => fixture.countEvents(name, since)), [2, 1]);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+    return `epoch 1 failed to start; epoch 0 served after ${gap} ms`;
+  },
+}, {
+  name: "epochd exits with 1 when crashes exceed crash_budget",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...RESTART, "--crash-budget", "2 in 10m"] });
-    for (const action of ["restart", "restart", "budget_used_up"]) {
-      const since = fixture.getLogPosition();
-      Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+    for (const [epoch, action] of ["restart", "restart", "budget_used_up"].entries()) {
+      const since = await fixture.crashEpoch(epoch);
       assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, action);
       if (action === "restart") await fixture.waitForEvent("epoch_live", undefined, since);
     }
-    assert.equal(fixture.countEvents("restart_paused"), 1);
+    assert.equal(fixture.countEvents("restart_paused"), 0);
     await assertExitCodeAndNoLeftovers(fixture, 1);
-    return "two restarts, the second after a backoff, then exit 1";
+    return "two immediate restarts, then exit 1";
   },
 }, {
   name: "on_crash restart: the service recovers when both epochs are killed together",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
+  mayFail: ["broken_stream"],
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
     await fixture.holdStreamAndHandOver();
@@ -194,7 +238,7 @@ export const scenarios: readonly Scenario[] = [{
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
-    return `restarted as epoch ${epoch}; connections refused for ${gap} ms`;
+    return `restarted as epoch ${epoch}; connections queued for ${gap} ms`;
   },
 }, {
   name: "on_crash exit: when both epochs are killed together, epochd exits with 1 or restarts epoch 1",
@@ -219,7 +263,7 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "on_crash restart: the last good bootstrap serves after a crash while the successor waits for xDS",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   run: (context) =>
     crashDuringStuckHandoff(context, async (fixture) => {
       const failed = fixture.waitForEvent("handoff_failed");
@@ -227,24 +271,21 @@ export const scenarios: readonly Scenario[] = [{
       assert.equal((await failed).refusal, "superseded_by_crash");
     }),
 }, {
-  name: "on_crash restart: the service recovers from a crash while the successor is starting",
-  mayFail: NO_EPOCH_SERVES,
+  name: "a successor that is starting when the serving epoch crashes takes over its queued connections",
+  crashes: 1,
   async run(context) {
     const held = createBlockingEnvoy(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: RESTART });
-    const since = fixture.getLogPosition();
-    fixture.epochd.log.onEvent(({ event, epoch }) => {
-      if (event !== "epoch_spawned" || epoch !== 1) return;
-      // Kill only once: the later handoff may spawn another epoch 1.
-      if (fixture.countEvents("serving_epoch_died", since) === 0) Deno.kill(fixture.getEpochPid(0), "SIGKILL");
-      held.releaseAll();
-    });
-    fixture.epochd.signal("SIGHUP");
+    await fixture.waitForKeptSockets();
+    await fixture.sighupAndWait("epoch_spawned");
+    const since = await fixture.crashEpoch(0);
     await fixture.waitForEvent("serving_epoch_died", undefined, since);
+    held.releaseAll();
+    const gap = await waitForOutageDurationMs(fixture, since);
     const { epoch } = await waitForSingleEpoch(fixture);
     await fixture.assertHealthy(epoch);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), epoch + 1);
-    return `epoch ${epoch} serves`;
+    return `epoch ${epoch} serves; connections queued for ${gap} ms`;
   },
 }, {
   name: "on_crash exit: epochd exits with 1 after /quitquitquit",
@@ -259,51 +300,50 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "on_crash restart: Envoy is restarted in place after /quitquitquit",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
+    await fixture.waitForKeptSockets();
     const since = fixture.getLogPosition();
     await postQuitQuitQuit(fixture);
     const gap = await waitForOutageDurationMs(fixture, since);
-    await fixture.assertHealthy(0);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return `restarted as epoch 0; connections refused for ${gap} ms`;
+    await fixture.assertHealthy(1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
+    return `restarted as epoch 1; connections queued for ${gap} ms`;
   },
 }, {
   name: "on_crash restart: Envoy is restarted in place after an external SIGTERM",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: RESTART });
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(0), "SIGTERM");
+    const since = await fixture.crashEpoch(0, "SIGTERM");
     const gap = await waitForOutageDurationMs(fixture, since);
-    await fixture.assertHealthy(0);
-    return `restarted as epoch 0; connections refused for ${gap} ms`;
+    await fixture.assertHealthy(1);
+    return `restarted as epoch 1; connections queued for ${gap} ms`;
   },
 }, {
   name: "a serving epoch that gets an external SIGTERM during a drain is restarted, and the stream survives",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing();
     const held = await fixture.holdStreamAndHandOver();
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGTERM");
+    const since = await fixture.crashEpoch(1, "SIGTERM");
     const gap = await waitForOutageDurationMs(fixture, since);
     await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-    return `epoch 1 restarted; connections refused for ${gap} ms; the stream completed`;
+    return `epoch 1 restarted; connections queued for ${gap} ms; the stream completed`;
   },
 }, {
   name: "on_crash restart: the last good bootstrap serves after `pkill envoy` while the successor waits for xDS",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   run: (context) =>
     crashDuringStuckHandoff(context, (fixture) => {
       for (const epoch of [0, 1]) Deno.kill(fixture.getEpochPid(epoch), "SIGTERM");
     }),
 }, {
   name: "on_crash restart: the last good bootstrap serves if a stuck successor dies just before the serving epoch",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   run: (context) =>
     crashDuringStuckHandoff(context, async (fixture) => {
       const failed = fixture.waitForEvent("handoff_failed");

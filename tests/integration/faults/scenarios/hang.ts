@@ -92,21 +92,24 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "on_hang kill: a paused serving epoch is killed and restarted in place",
-  mayFail: ["refused", "reset", "closed_early", "timeout"],
+  crashes: 1,
+  mayFail: ["timeout"],
   async run(context) {
     const fixture = await context.startServing({ extraArguments: [...KILL_ON_HANG, "--on-crash", "restart"] });
+    await fixture.waitForKeptSockets();
     const since = fixture.getLogPosition();
     context.use(pauseProcess(fixture.getEpochPid(0)));
     await detectHangWithShortWatchdog(fixture, since);
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).exitSignal, "SIGKILL");
     await fixture.waitForEvent("epoch_live", undefined, since);
-    await fixture.assertHealthy(0);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return "killed and restarted as epoch 0";
+    await fixture.assertHealthy(1);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
+    return "killed and restarted as epoch 1";
   },
 }, {
   name: "on_hang kill: a serving epoch paused during a drain is killed and restarted with the same number",
-  mayFail: ["refused", "reset", "closed_early", "timeout"],
+  crashes: 1,
+  mayFail: ["timeout"],
   async run(context) {
     const fixture = await context.startServing({ extraArguments: KILL_ON_HANG });
     const held = await fixture.holdStreamAndHandOver();
@@ -153,9 +156,8 @@ export const scenarios: readonly Scenario[] = [{
       xds: { kind: "ads", port: unresponsiveXds.port, initialFetchTimeoutMs: 1_000 },
     });
     await until("the successor serves", () => fixture.traffic.snapshot().generations.includes("slow"));
-    // Each stats flush now goes without epochd's reply, which must not block the admin for good.
-    const admin = { port: fixture.adminPort };
-    await until("the successor's admin reports LIVE", async () => (await serverInfo(admin)).state === "LIVE");
+    // Nothing is committed yet. Each stats flush now goes without epochd's reply, which must not block the admin for good.
+    assert.equal((await serverInfo(fixture.admin)).epoch, 0);
     stopped?.resume();
     await fixture.waitForEvent("handoff_done", undefined, since);
     await fixture.assertHealthy(1);
@@ -171,15 +173,11 @@ export const scenarios: readonly Scenario[] = [{
     const held = createBlockingEnvoy(context, envoyPath());
     const fixture = await context.startServing({ envoyPath: held.path, extraArguments: SHORT_WATCHDOG });
     const since = fixture.getLogPosition();
-    let stopped: ReturnType<typeof pauseProcess> | undefined;
-    fixture.epochd.log.onEvent(({ event, epoch }) => {
-      if (event !== "epoch_spawned" || epoch !== 1) return;
-      stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
-      held.releaseAll();
-    });
-    fixture.epochd.signal("SIGHUP");
+    await fixture.sighupAndWait("epoch_spawned");
+    const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     await waitForHangDetection(fixture, since, 1_000);
-    stopped?.resume();
+    stopped.resume();
+    held.releaseAll();
     await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, since);
     await fixture.waitForEvent("handoff_live", undefined, since);
     await fixture.assertHealthy(1);

@@ -114,12 +114,11 @@ export const scenarios: readonly Scenario[] = [{
       if (signal === "SIGSTOP") await fixture.patchSettings({ live_timeout: "2s" });
       await fixture.waitForEvent("handoff_failed", undefined, since);
       await fixture.patchSettings({ live_timeout: "60s" });
-      // The successor took the admin address, so an epoch with the last good bootstrap follows.
-      const { from } = await fixture.waitForEvent("handoff_live", undefined, since);
-      await until(`epoch ${from} is draining`, () => fixture.fetchDrainingConnections(Number(from)));
+      assert.equal((await serverInfo(fixture.admin)).epoch, 1);
     }
     await Promise.all(streams.map(assertStreamCompletes));
-    await fixture.assertHealthy(4);
+    await fixture.assertHealthy(1);
+    assert.equal(fixture.countEvents("epoch_live"), 2);
     return "the streams on the serving epoch and on all draining epochs completed";
   },
 }, {
@@ -143,21 +142,20 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "a hung draining epoch does not block the restart of a crashed serving epoch",
-  mayFail: ["refused", "reset", "closed_early"],
+  crashes: 1,
   async run(context) {
     const { fixture, held } = await startWithHungDrainingEpoch(context);
-    const since = fixture.getLogPosition();
-    await killEpoch(fixture, 1, "SIGKILL");
+    const since = await fixture.crashEpoch(1);
     const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
-    assert.ok(Number(durationMs) < 2 * MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
+    assert.ok(Number(durationMs) < 2 * MAX_RECOVERY_MS, `no Envoy served for ${durationMs} ms`);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff({ change: undefined }), 2);
     await assertStreamCompletes(held);
     await killEpoch(fixture, 0, "SIGKILL");
     await fixture.assertHealthy(2);
-    return `epoch 1 restarted; connections refused for ${Math.round(Number(durationMs))} ms; the stream completed`;
+    return `epoch 1 restarted; connections queued for ${Math.round(Number(durationMs))} ms; the stream completed`;
   },
 }, {
-  name: "a serving epoch killed while the only draining epoch is being terminated is restarted as epoch 0",
+  name: "a serving epoch killed while the only draining epoch is being terminated is restarted once that has exited",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {
     const { fixture } = await startWithHungDrainingEpoch(context, { extraArguments: ["--on-crash", "restart"] });
@@ -166,10 +164,11 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await fixture.waitForEvent("drain_cut", undefined, since)).why, "request");
     await killEpoch(fixture, 1, "SIGKILL");
     assert.equal((await command).code, 0);
-    await fixture.waitForEvent("epoch_live", undefined, since);
-    await fixture.assertHealthy(0);
-    assert.equal((await fixture.sighupAndWait()).to, 1);
-    return "restarted as epoch 0, because no stream was left to keep";
+    // The number depends on whether the kept sockets have expired by then.
+    const epoch = Number((await fixture.waitForEvent("epoch_live", undefined, since)).epoch);
+    await fixture.assertHealthy(epoch);
+    assert.equal((await fixture.sighupAndWait()).to, epoch + 1);
+    return `restarted as epoch ${epoch}`;
   },
 }, {
   name: "a change that waits at max_draining_epochs is applied immediately when a draining epoch is killed",

@@ -118,9 +118,8 @@ export const scenarios: readonly Scenario[] = [{
     const { failed } = fixture.traffic.snapshot();
     assert.equal(failed, 0);
     await fixture.traffic.stop();
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(2), "SIGKILL");
-    await fixture.waitForEvent("epoch_live", ({ epoch }) => epoch === 0, since);
+    const since = await fixture.crashEpoch(2);
+    await fixture.waitForEvent("epoch_live", ({ epoch }) => epoch === 3, since);
     // Recreate the directory, as the next deployment would.
     Deno.mkdirSync(gone);
     await fixture.sighupAndWait();

@@ -6,16 +6,18 @@
 
 import assert from "node:assert/strict";
 import { envoyPath, type EnvoyVersion } from "../../../support/envoy/envoys.ts";
+import { freePorts } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import type { HeldStream } from "../../../support/traffic/held_stream.ts";
+import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { until } from "../../../support/until.ts";
 import { assertStreamCompletes } from "../../fixture.ts";
+import { isRefused } from "../support/listen_sockets.ts";
 import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
 
 const ROLLBACK = ["--rollback", "on-crash-within 60s"];
-const FAILURES_DURING_GAP = ["refused", "reset", "closed_early"] as const;
 
 function installEnvoy(version: EnvoyVersion, path: string): void {
   Deno.copyFileSync(envoyPath(version), `${path}.new`);
@@ -47,8 +49,7 @@ async function applyBootstrapThenKillNewEnvoy(fixture: ScenarioFixture, options:
   const held = await fixture.holdStreamAndHandOver(() => fixture.writeBootstrap({ generation: "bad" }));
   await until("the bad bootstrap is served", () => fixture.traffic.snapshot().generations.includes("bad"));
   if (options.drained) await finishDrain(fixture, held);
-  const since = fixture.getLogPosition();
-  Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+  const since = await fixture.crashEpoch(1);
   return { since, held };
 }
 
@@ -62,13 +63,13 @@ async function fetchGenerationHeader(fixture: ScenarioFixture): Promise<string> 
 async function waitForRollbackOutageMs(fixture: ScenarioFixture, since: number): Promise<number> {
   assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "rollback");
   const { durationMs } = await fixture.waitForEvent("service_gap", undefined, since);
-  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `connections were refused for ${durationMs} ms`);
+  assert.ok(Number(durationMs) < MAX_RECOVERY_MS, `no Envoy served for ${durationMs} ms`);
   return Math.round(Number(durationMs));
 }
 
 export const scenarios: readonly Scenario[] = [{
   name: "a bootstrap that crashes during the drain is rolled back and not applied again",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
     const { since, held } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
@@ -85,23 +86,43 @@ export const scenarios: readonly Scenario[] = [{
     const failed = await fixture.waitForEvent("handoff_failed", undefined, again);
     assert.equal(failed.refusal, "refused_before");
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
-    return `epoch 1 serves the last good bootstrap; connections refused for ${gap} ms`;
+    return `epoch 1 serves the last good bootstrap; connections queued for ${gap} ms`;
   },
 }, {
-  name: "a bootstrap that crashes after the drain is rolled back as epoch 0, regardless of on_crash",
-  mayFail: NO_EPOCH_SERVES,
+  name: "a bootstrap that crashes after the drain is rolled back, regardless of on_crash",
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
     const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     const gap = await waitForRollbackOutageMs(fixture, since);
     assert.equal(await fetchGenerationHeader(fixture), "first");
-    await fixture.assertHealthy(0);
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
-    return `epoch 0 serves the last good bootstrap; connections refused for ${gap} ms`;
+    await fixture.assertHealthy(2);
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 3);
+    return `epoch 2 serves the last good bootstrap; connections queued for ${gap} ms`;
+  },
+}, {
+  name: "a rollback after a crash closes the listeners that only the bad bootstrap had, and opens those that it lacked",
+  crashes: 1,
+  async run(context) {
+    const [goodPort, badPort] = freePorts(2) as [number, number];
+    const fixture = await context.startServing({
+      extraArguments: ROLLBACK,
+      bootstrap: {
+        extraListenPorts: [goodPort],
+        change: (it) => it.static_resources.listeners[1].enable_reuse_port = false,
+      },
+    });
+    assert.equal(await fixture.editBootstrapAndAwaitHandoff({ extraListenPorts: [badPort] }), 1);
+    await fixture.waitForKeptSockets({ port: badPort });
+    const gap = await waitForRollbackOutageMs(fixture, await fixture.crashEpoch(1));
+    assert.equal(await isRefused({ port: badPort }), true);
+    assert.equal((await fetchOnce({ port: goodPort }, { path: "/direct" })).headers.get("x-generation"), "first");
+    await fixture.assertHealthy(2);
+    return `connections to the common listener queued for ${gap} ms`;
   },
 }, {
   name: "a crash after the rollback window is handled by on_crash",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   async run(context) {
     const extraArguments = ["--rollback", "on-crash-within 1s", "--on-crash", "restart"];
     const fixture = await context.startServing({ extraArguments });
@@ -110,12 +131,12 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "restart");
     await fixture.waitForEvent("service_gap", undefined, since);
     assert.equal(await fetchGenerationHeader(fixture), "bad");
-    await fixture.assertHealthy(0);
-    return "restarted as epoch 0 with the same bootstrap";
+    await fixture.assertHealthy(2);
+    return "restarted as epoch 2 with the same bootstrap";
   },
 }, {
   name: "with rollback off, a bootstrap that crashes early is restarted unchanged",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const fixture = await context.startServing();
     const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: false });
@@ -131,7 +152,7 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
     const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     await waitForRollbackOutageMs(fixture, since);
-    Deno.kill(fixture.getEpochPid(0), "SIGKILL");
+    Deno.kill(fixture.getEpochPid(2), "SIGKILL");
     assert.equal(
       (await fixture.waitForEvent("serving_epoch_died", ({ answer }) => answer !== "rollback", since)).answer,
       "exit",
@@ -141,38 +162,36 @@ export const scenarios: readonly Scenario[] = [{
   },
 }, {
   name: "a binary that crashes during the drain is rolled back",
-  mayFail: FAILURES_DURING_GAP,
+  crashes: 1,
   async run(context) {
     const { fixture, held } = await startAndUpgradeEnvoy(context);
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    const since = await fixture.crashEpoch(1);
     const gap = await waitForRollbackOutageMs(fixture, since);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
     await assertStreamCompletes(held);
     await fixture.assertHealthy(1);
-    return `epoch 1 runs 1.39.3; connections refused for ${gap} ms`;
+    return `epoch 1 runs 1.39.3; connections queued for ${gap} ms`;
   },
 }, {
   name: "a binary that crashes after the drain is rolled back even though the old file was replaced",
-  mayFail: NO_EPOCH_SERVES,
+  crashes: 1,
   async run(context) {
     const { fixture, path, held: stream } = await startAndUpgradeEnvoy(context);
     await finishDrain(fixture, stream);
-    const since = fixture.getLogPosition();
-    Deno.kill(fixture.getEpochPid(1), "SIGKILL");
+    const since = await fixture.crashEpoch(1);
     const gap = await waitForRollbackOutageMs(fixture, since);
     const { version } = await fixture.waitForEvent("epoch_live", undefined, since);
     assert.match(String(version), /1\.39\.3/);
-    await fixture.assertHealthy(0);
+    await fixture.assertHealthy(2);
     // The bad binary is not retried, and a handoff from the restored binary to a new one works.
     assert.equal(fixture.countEvents("handoff_began", since), 0);
     const next = fixture.getLogPosition();
     installEnvoy("1.38.3", path);
     const live = await fixture.waitForEvent("epoch_live", undefined, next);
     assert.match(String(live.version), /1\.38\.3/);
-    await fixture.assertHealthy(1);
-    return `epoch 0 runs 1.39.3; connections refused for ${gap} ms; then epoch 1 runs 1.38.3`;
+    await fixture.assertHealthy(3);
+    return `epoch 2 runs 1.39.3; connections queued for ${gap} ms; then epoch 3 runs 1.38.3`;
   },
 }, {
   name: "after several upgrades, epochd holds open only the current and the last good binary",

@@ -34,6 +34,8 @@ export class ScenarioContext implements AsyncDisposable {
   readonly #stack = new AsyncDisposableStack();
   readonly #traffics: Traffic[] = [];
   readonly #epochds: Epochd[] = [];
+  /** The number of clients of all traffic. Each has at most one request in flight. */
+  clients = 0;
 
   /** Registers a resource to be disposed of when the scenario ends, and returns it. */
   use<T extends Disposable | AsyncDisposable>(thing: T): T {
@@ -76,6 +78,7 @@ export class ScenarioContext implements AsyncDisposable {
   startTraffic(port: number, options: Omit<Partial<TrafficOptions>, "port"> = {}): Traffic {
     const traffic = this.use(startTraffic({ port, requestsPerSecond: 300, ...options }));
     this.#traffics.push(traffic);
+    this.clients += (options.newConnectionClients ?? 2) + (options.keepAliveClients ?? 2);
     return traffic;
   }
 
@@ -93,6 +96,12 @@ export class ScenarioContext implements AsyncDisposable {
       }
     }
     return { ...total, failures };
+  }
+
+  /** Returns the longest time for which any epochd has reported that no Envoy accepted connections. */
+  getLongestGapMs(): number {
+    const gaps = this.#epochds.flatMap(({ log }) => log.events).filter(({ event }) => event === "service_gap");
+    return Math.max(0, ...gaps.map(({ durationMs }) => Number(durationMs)));
   }
 
   formatEpochdLogTails(): string {

@@ -5,15 +5,18 @@
  */
 
 import assert from "node:assert/strict";
+import { serverInfo } from "../../../support/envoy/admin.ts";
 import { readSharedMemoryFlags } from "../../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, bootstrapText, writeBootstrap } from "../../../support/envoy/bootstrap.ts";
 import type { Epochd } from "../../../support/epochd.ts";
 import type { HeldStream } from "../../../support/traffic/held_stream.ts";
-import { fetchOnce } from "../../../support/traffic/http_client.ts";
+import { fetchOnce, type Target } from "../../../support/traffic/http_client.ts";
 import type { LogEvent, WaitOptions } from "../../../support/log_lines.ts";
 import type { TempDir } from "../../../support/tempdir.ts";
 import type { Traffic } from "../../../support/traffic/traffic.ts";
-import { until } from "../../../support/until.ts";
+import { pause, until } from "../../../support/until.ts";
+import { assertStreamCompletes } from "../../fixture.ts";
+import { countListenSockets } from "./listen_sockets.ts";
 
 export interface EpochStatus {
   readonly epoch: number;
@@ -50,6 +53,10 @@ export class ScenarioFixture {
 
   get adminPort(): number {
     return this.base.adminPort ?? 0;
+  }
+
+  get admin(): Target {
+    return this.base.adminPath === undefined ? { port: this.adminPort } : { path: this.base.adminPath };
   }
 
   /** Atomically replaces the bootstrap with the initial one plus `change`. */
@@ -140,6 +147,46 @@ export class ScenarioFixture {
     );
     assert.ok(spawned !== undefined, `epoch ${epoch} was never spawned`);
     return Number(spawned.pid);
+  }
+
+  /** Waits until epochd has copies of a listener's sockets. It fetches them just after the commit. */
+  async waitForKeptSockets(listener: Target = { port: this.listenPort }, count = 1): Promise<void> {
+    await until("epochd has kept the listen sockets", () => countListenSockets(this.epochd.pid, listener) === count);
+  }
+
+  /** Signals the serving epoch once epochd has kept its socket. Returns the log position just before the signal. */
+  async crashEpoch(epoch: number, signal: Deno.Signal = "SIGKILL"): Promise<number> {
+    await this.waitForKeptSockets();
+    const since = this.getLogPosition();
+    Deno.kill(this.getEpochPid(epoch), signal);
+    return since;
+  }
+
+  /**
+   * Calls `failHandoff`, and asserts that the serving epoch keeps its pid and an open stream, and that it
+   * responds to every request to the admin address meanwhile.
+   */
+  async assertServingEpochUnaffected<T>(failHandoff: () => Promise<T>): Promise<T> {
+    const [serving] = (await this.fetchStatus()).epochs;
+    const held = this.traffic.hold();
+    await held.opened;
+    const since = this.getLogPosition();
+    const adminResults = new Set<unknown>();
+    let isDone = false;
+    const polling = (async () => {
+      do {
+        adminResults.add(await serverInfo(this.admin).then(({ epoch }) => epoch, String));
+        await pause(25);
+      } while (!isDone);
+    })();
+    const result = await failHandoff().finally(() => (isDone = true, polling));
+    adminResults.add((await serverInfo(this.admin)).epoch);
+    assert.deepEqual([...adminResults], [serving?.epoch]);
+    const { epochs } = await this.assertHealthy(Number(serving?.epoch));
+    assert.equal(epochs[0]?.pid, serving?.pid);
+    assert.equal(this.countEvents("epoch_live", since), 0);
+    await assertStreamCompletes(held);
+    return result;
   }
 
   /** Waits until the given number of further requests has succeeded. */
