@@ -40,10 +40,21 @@ compareWithEnvoy("admin", [
     probe: probeHttpAndAdmin(({ ADMIN_PORT }) => ({ hostname: "::1", port: ADMIN_PORT })),
   },
   {
+    name: "the IPv6 wildcard with ipv4_compat",
+    envoy: "serves",
+    needs: "ipv6",
+    bootstrap:
+      `admin: {address: {socket_address: {address: "::", port_value: $ADMIN_PORT, ipv4_compat: true}}}\n${LISTENERS}`,
+    probe: probeAdminPort,
+  },
+  {
     name: "a unix socket with a relative path",
     envoy: "serves",
-    bootstrap: `admin: {address: {pipe: {path: admin.sock, mode: 0600}}}\n${LISTENERS}`,
-    probe: probeHttpAndAdmin(({ DIR }) => ({ path: `${DIR}/admin.sock` })),
+    bootstrap: `admin: {address: {pipe: {path: admin.sock, mode: 0660}}}\n${LISTENERS}`,
+    probe: async (variables) => {
+      const path = `${variables.DIR}/admin.sock`;
+      return `${await probeHttpAndAdmin(() => ({ path }))(variables)} ${Deno.statSync(path).mode}`;
+    },
   },
   {
     name: "an abstract socket",
@@ -52,12 +63,12 @@ compareWithEnvoy("admin", [
     probe: probeHttpAndAdmin(({ ADMIN_PORT }) => ({ path: `\0admin-${ADMIN_PORT}` })),
   },
   {
-    name: "SO_REUSEPORT on the admin socket",
+    name: "SO_REUSEPORT and TCP_NODELAY on the admin socket",
     envoy: "serves",
     bootstrap: text`
       admin:
         address: ${ADMIN_ADDRESS}
-        socket_options: [{level: 1, name: 15, int_value: 1, state: STATE_PREBIND}]
+        socket_options: [{level: 1, name: 15, int_value: 1, state: STATE_PREBIND}, {level: 6, name: 1, int_value: 1}]
       ${LISTENERS}`,
     probe: probeAdminPort,
   },

@@ -7,7 +7,6 @@ import { compareWithEnvoy } from "./compare.ts";
 import {
   address,
   ADMIN,
-  ADMIN_ADDRESS,
   chains,
   changing,
   cluster,
@@ -212,14 +211,6 @@ compareWithEnvoy("listeners", [
     bootstrap: changing(
       withListeners(MAIN_LISTENER, listener("other", address("$OTHER_PORT"))),
       withListeners(listener("main", address("$PORT", "0.0.0.0"))),
-    ),
-  },
-  {
-    name: "the changed bootstrap gives the admin's port to a listener",
-    envoy: "serves",
-    bootstrap: changing(
-      PLAIN,
-      `admin: {address: ${address("$OTHER_PORT")}}\n${resources([MAIN_LISTENER, listener("new", ADMIN_ADDRESS)])}`,
     ),
   },
   {

@@ -24,6 +24,8 @@ import {
 } from "./parts.ts";
 import { probeHttpAndAdmin } from "./probes.ts";
 
+const probeAdminPort = probeHttpAndAdmin(({ ADMIN_PORT }) => ({ port: ADMIN_PORT }));
+
 function encoded(source: string, encoding: "utf16le" | "latin1"): Row["bootstrap"] {
   return (variables) => Buffer.from(substitute(source, variables), encoding);
 }
@@ -64,6 +66,7 @@ compareWithEnvoy("yaml", [
         listeners: [
       ${MAIN_LISTENER}
       ]`,
+    probe: probeAdminPort,
   },
   {
     name: "a quoted string that continues without indentation",
@@ -152,7 +155,7 @@ compareWithEnvoy("yaml", [
       text`
         admin: {address: ${address(`0${ADMIN_PORT.toString(8)}`)}}
         ${resources([listener("main", address(`0x${PORT.toString(16)}`))])}`,
-    probe: probeHttpAndAdmin(({ ADMIN_PORT }) => ({ port: ADMIN_PORT })),
+    probe: probeAdminPort,
   },
   {
     name: "standard and unknown tags",
@@ -211,6 +214,6 @@ compareWithEnvoy("yaml", [
       ${LISTENERS}`,
   },
   { name: "an unclosed bracket", envoy: { rejects: /line \d+/ }, bootstrap: `${PLAIN}\nnode: {id: [one}\n` },
-  { name: "UTF-16", envoy: "serves", bootstrap: encoded(`\uFEFF${PLAIN}`, "utf16le") },
+  { name: "UTF-16", envoy: "serves", bootstrap: encoded(`\uFEFF${PLAIN}`, "utf16le"), probe: probeAdminPort },
   { name: "Latin-1 in a comment", envoy: "serves", bootstrap: encoded(`# Z\xfcrich\n${PLAIN}`, "latin1") },
 ]);

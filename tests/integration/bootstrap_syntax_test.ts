@@ -4,6 +4,8 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { serverInfo } from "../support/envoy/admin.ts";
+import { freePort } from "../support/ports.ts";
 import { until } from "../support/until.ts";
 import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
@@ -48,6 +50,42 @@ for (const [name, [withoutAdmin, withAdmin]] of Object.entries(UNPARSED)) {
     assert.equal((await epochd.exit).code, 0);
   });
 }
+
+Deno.test("admin port 0 with TCP socket options keeps its port across a handoff and a crash", async () => {
+  const socket_options = [{ level: 6, name: 1, int_value: 1 }];
+  await using fixture = createFixture({
+    bootstrap: { adminPort: 0, change: (it) => Object.assign(it.admin, { socket_options }) },
+  });
+  const path = fixture.directory.at("admin-address");
+  const extraArguments = ["--on-crash", "restart", `--envoy-arg=--admin-address-path ${path}`];
+  const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments });
+  const address = await until("the address is written", () => Deno.readTextFileSync(path) || undefined);
+  const admin = { port: Number(address.split(":")[1]) };
+  epochd.signal("SIGHUP");
+  await waitForHandoff(epochd, 1, "done");
+  assert.equal((await serverInfo(admin)).epoch, 1);
+  // The restart must restore the derived bootstrap.
+  Deno.removeSync(`${epochd.stateDir}/bootstrap`, { recursive: true });
+  Deno.kill(Number(findEvents(epochd, "epoch_spawned").at(-1)?.pid), "SIGKILL");
+  await until("the next Envoy is LIVE", () => findEvents(epochd, "epoch_live").length === 3);
+  assert.equal((await serverInfo(admin)).state, "LIVE");
+  await until("the file has the same address", () => Deno.readTextFileSync(path) === address);
+});
+
+Deno.test("a listener gets the admin's port only in a handoff after the one that moves the admin", async () => {
+  const [oldPort, newPort] = [freePort(), freePort()];
+  await using fixture = createFixture({ bootstrap: { adminPort: oldPort } });
+  const epochd = await fixture.start(SHORT_DRAIN);
+  const { findings } = JSON.parse((await epochd.command("doctor", "--json")).stdout).services[0];
+  assert.equal(findings.find((one: { check: string }) => one.check === "preflight")?.verdict, "ok");
+  fixture.editBootstrap({ adminPort: newPort, extraListenPorts: [oldPort] });
+  const { detail } = await epochd.waitForEvent("handoff_failed");
+  assert.match(String(detail), new RegExp(`^bind tcp 127.0.0.1:${oldPort} for .*: in use by `));
+  fixture.editBootstrap({ adminPort: newPort });
+  await waitForHandoff(epochd, 1, "done");
+  fixture.editBootstrap({ adminPort: newPort, extraListenPorts: [oldPort] });
+  await waitForHandoff(epochd, 2);
+});
 
 Deno.test("a listener that does not bind may name an address that is in use, however it spells false", async () => {
   using taken = Deno.listen({ hostname: "127.0.0.1", port: 0 });

@@ -72,7 +72,9 @@ const SUPERVISED: Readonly<Record<string, readonly [script: string, environment?
     `${fifo("envoy.yaml", "YAML")} exec "$@" run --envoy-config "$DIR/envoy.yaml"`,
     { EPOCHD_ENVOY_PATH: envoyPath("1.38.3") },
   ],
-  "process substitution": ['exec "$@" envoy -c <(printf %s "$JSON")'],
+  "process substitution and a derived bootstrap": [
+    `exec "$@" envoy -c <(printf %s "$JSON") --config-yaml 'admin: {socket_options: [{level: 6, name: 1, int_value: 1}]}'`,
+  ],
   "standard input": ['exec "$@" run --envoy-config /dev/stdin < <(printf %s "$JSON")'],
   "the descriptor of a deleted file": [
     'printf %s "$JSON" > "$DIR/x"; exec 7< "$DIR/x"; rm "$DIR/x"; exec "$@" envoy -c /dev/fd/7',

@@ -30,7 +30,7 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`EnvoyAdmin, Envoy ${version}: reads the identity and inventory of a static bootstrap`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
-    const { admin } = envoy.plan;
+    const admin = envoy.privateAdmin;
     const response = await envoy.admin.queryIdentity(admin);
     if (response.kind === "silent") throw new Error(response.detail);
     const { version: fullVersion, ...identity } = response.identity;
@@ -42,11 +42,10 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`EnvoyAdmin, Envoy ${version}: counts open connections during a drain, excluding admin connections`, async () => {
     await using envoy = new RealEnvoy(version, { flags: { concurrency: 2 } });
     await envoy.startLive(0);
-    const { admin } = envoy.plan;
-    if (admin.kind !== "tcp") throw new Error("expected a TCP admin address");
+    const admin = envoy.privateAdmin;
     const countConnections = () => envoy.stats.queryConnections(admin);
     deepStrictEqual(await countConnections(), { active: 0, total: 0 });
-    using scraper = await HttpConnection.open({ port: admin.port });
+    using scraper = await HttpConnection.open(envoy.plan.admin);
     await scraper.request({ path: "/ready" });
     const held = await Promise.all([1, 2, 3].map(() => openKeepAliveConnection(envoy.listenPort)));
     try {
@@ -77,12 +76,12 @@ for (const version of ENVOY_VERSIONS) {
     await envoy.startLive(1);
     await until(
       "the successor reports the parent's connection",
-      async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 1,
+      async () => (await envoy.stats.queryConnections(envoy.privateAdmin))?.active === 1,
     );
     deepStrictEqual(await envoy.terminate(parent), { code: 0 });
     await until(
       "the parent's connection is no longer reported",
-      async () => (await envoy.stats.queryConnections(envoy.plan.admin))?.active === 0,
+      async () => (await envoy.stats.queryConnections(envoy.privateAdmin))?.active === 0,
     );
   });
 
@@ -102,7 +101,7 @@ for (const version of ENVOY_VERSIONS) {
       await connection.write(new TextEncoder().encode("this is no TLS\n")).catch(() => {});
       await connection.read(new Uint8Array(9)).catch(() => {});
     }
-    const { admin } = envoy.plan;
+    const admin = envoy.privateAdmin;
     const expected = {
       requests: { all: 4, bad: 1 },
       handshakes: { all: 2, bad: 2 },
@@ -119,7 +118,7 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`EnvoyAdmin, Envoy ${version}: failing health checks keeps the listeners open`, async () => {
     await using envoy = new RealEnvoy(version);
     await envoy.startLive(0);
-    const { admin } = envoy.plan;
+    const admin = envoy.privateAdmin;
     deepStrictEqual(await envoy.admin.drain(admin, "fail_health"), {
       ok: true,
       detail: "POST /healthcheck/fail: 200 OK",
@@ -142,7 +141,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await probeIdentity(), 0);
     child.signal("SIGKILL");
     await child.exit;
-    strictEqual(await probeIdentity(), "refused");
+    await until("the relay has exited too", async () => await probeIdentity() === "refused");
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: a stopped Envoy times out and a dead one refuses the connection`, async () => {
@@ -150,15 +149,15 @@ for (const version of ENVOY_VERSIONS) {
     const child = await envoy.startLive(0);
     const admin = new EnvoyAdmin({ timeoutMs: 150 });
     const probeIdentity = async () => {
-      const response = await admin.queryIdentity(envoy.plan.admin);
+      const response = await admin.queryIdentity(envoy.privateAdmin);
       return response.kind === "silent" ? response.why : "answered";
     };
     Deno.kill(child.pid, "SIGSTOP");
     strictEqual(await probeIdentity(), "timeout");
-    strictEqual(await admin.queryLoadedResources(envoy.plan.admin), undefined);
+    strictEqual(await admin.queryLoadedResources(envoy.privateAdmin), undefined);
     strictEqual(
       await new EnvoyStats(admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 })).queryConnections(
-        envoy.plan.admin,
+        envoy.privateAdmin,
         child.pid,
       ),
       undefined,
@@ -169,15 +168,15 @@ for (const version of ENVOY_VERSIONS) {
     await child.exit;
     strictEqual(await probeIdentity(), "refused");
     match(
-      (await admin.drain(envoy.plan.admin, "listeners")).detail,
-      /^POST \/drain_listeners\?graceful of .*: connection refused$/,
+      (await admin.drain(envoy.privateAdmin, "listeners")).detail,
+      /^POST \/drain_listeners\?graceful of .*: (connection refused|no such file.*)$/,
     );
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: an unreachable control plane is reported as disconnected`, async () => {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port: freePort(), initialFetchTimeoutMs: 200 } });
     await envoy.startLive(0);
-    const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.plan.admin) ??
+    const { subscriptions = [], ...inventory } = await envoy.admin.queryLoadedResources(envoy.privateAdmin) ??
       {};
     deepStrictEqual(inventory, { controlPlaneConnected: false, listeners: 1, clusters: 1 });
     deepStrictEqual(subscriptions.map(({ name, acceptedAtMs }) => [name, acceptedAtMs !== undefined]), [
@@ -192,7 +191,7 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { xds: { kind: "ads", port, initialFetchTimeoutMs: 0 } });
     const child = envoy.start(0);
     await until("Envoy is PRE_INITIALIZING", async () => {
-      const response = await envoy.admin.queryIdentity(envoy.plan.admin);
+      const response = await envoy.admin.queryIdentity(envoy.privateAdmin);
       return response.kind === "answered" && response.identity.state === "PRE_INITIALIZING";
     });
     child.signal("SIGKILL");

@@ -32,12 +32,11 @@ async function inspectEnvoy(version: EnvoyVersion, ports: Json, change: (bootstr
     },
   });
   const { pid } = await envoy.startLive(0);
-  const { admin } = envoy.plan;
-  assert.ok(admin.kind === "tcp");
+  const admin = envoy.privateAdmin;
   const stats = new EnvoyStats(envoy.admin, () => ALL_PROTECTIONS);
   const visibility = await until("Envoy responds", () => stats.queryVisibility({ admin, pid }));
   assert.ok(visibility.kind === "known");
-  const { body } = await adminRequest({ port: admin.port }, "/stats");
+  const { body } = await adminRequest(admin, "/stats");
   return { hidden: visibility.hidden, names: new Set(body.split("\n").map((line) => line.split(": ")[0])) };
 }
 
@@ -74,7 +73,7 @@ for (const version of ENVOY_VERSIONS) {
   Deno.test(`Envoy ${version}: if admin.allow_paths blocks /stats, the kernel counts connections`, async () => {
     await using envoy = new RealEnvoy(version, { change: (it) => it.admin.allow_paths = [{ prefix: "/server_info" }] });
     const { pid } = await envoy.startLive(0);
-    const { admin } = envoy.plan;
+    const admin = envoy.privateAdmin;
     const stats = new EnvoyStats(envoy.admin, () => ALL_PROTECTIONS);
     assert.deepEqual(await stats.queryVisibility({ admin, pid }), { kind: "blocked", path: "/stats" });
     await fetchOnce({ port: envoy.listenPort }, { path: "/direct" });

@@ -3,6 +3,7 @@ import { BinaryDigests } from "../../../lib/adapters/files/binary_digests.ts";
 import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
 import { EnvoyPreflight } from "../../../lib/adapters/envoy/preflight.ts";
 import { Snapshots } from "../../../lib/adapters/envoy/snapshots.ts";
+import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { PreflightOutcome, PreflightRequest } from "../../../lib/runtime/service/ports.ts";
 import { freeBaseId, hasSharedMemory, listHotRestartSockets } from "../../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../../support/envoy/bootstrap.ts";
@@ -13,6 +14,8 @@ const full: PreflightRequest = { depth: "full", provenKeys: [], joining: false, 
 const never = new AbortController().signal;
 /** Generous timeouts, because Envoy is slow on a CPU-starved test machine. */
 const LONG_TIMEOUTS = { versionTimeoutMs: 60_000, validateTimeoutMs: 60_000 };
+/** Hashes each Envoy only once. */
+const sharedBinaries = new BinaryDigests();
 const validBootstrap: BootstrapOptions = { adminPort: 9901, listenPort: 8080 };
 
 /** Creates one preflight for a real Envoy and gives `act` a function that runs it on a modified bootstrap. */
@@ -48,7 +51,78 @@ function describeRefusal(outcome: PreflightOutcome): string {
   return `${outcome.refusal.name}: ${outcome.refusal.detail}`;
 }
 
+/** Runs the preflight of a first start. Returns the refusal, or the plan and the text of its derived bootstrap. */
+async function planFirstStart(
+  version: EnvoyVersion,
+  [name, text]: readonly [string, string],
+  userArgs: readonly string[] = [],
+): Promise<Partial<Plan> & { readonly derived?: string; readonly refused?: string }> {
+  await using dir = tempDir();
+  const outcome = await new EnvoyPreflight({
+    addedAdminPath: "/added.sock",
+    envoyPath: envoyPath(version),
+    bootstrapPath: dir.write(name, text),
+    flags: () => ({ baseId: 1, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs }),
+    binaries: sharedBinaries,
+    snapshots: new Snapshots(dir.at("state")),
+    checks: new EnvoyChecks(LONG_TIMEOUTS),
+  }).run({ depth: "first", provenKeys: [], joining: false }, never);
+  if (outcome.kind === "refused") return { refused: describeRefusal(outcome) };
+  const { plan } = outcome;
+  return { ...plan, derived: plan.derivedBootstrapPath && Deno.readTextFileSync(plan.derivedBootstrapPath) };
+}
+
+Deno.test("preflight: an admin address that Envoy rejects or epochd cannot bind is refused at a first start", async () => {
+  const cases = {
+    "{socket_address: {address: localhost, port_value: 1}}": /malformed IP address/,
+    "{socket_address: {address: 127.0.0.1}}": /"port_specifier", reason: is required/,
+    "{pipe: {path: '@a', mode: 384}}": /Cannot set mode for Abstract/,
+    "{envoy_internal_address: {server_listener_name: a}}": /epochd cannot listen on admin\.address/,
+  };
+  for (const [address, reason] of Object.entries(cases)) {
+    match((await planFirstStart("1.40.0", ["a.yaml", `admin: {address: ${address}}`])).refused ?? "passed", reason);
+  }
+});
+
+Deno.test("preflight: an unparsed --config-yaml that keeps Envoy from printing the bootstrap is refused", async () => {
+  const { refused } = await planFirstStart("1.40.0", ["a.yaml", "{}"], [
+    "--config-yaml",
+    "fatal_actions: [\n]\na: {\nb: 1\n}",
+    "--allow-unknown-static-fields",
+  ]);
+  match(refused ?? "passed", /epochd cannot get its admin address from Envoy/);
+});
+
 for (const version of ENVOY_VERSIONS) {
+  Deno.test(`preflight, Envoy ${version}: the sockets of a large text protobuf and its --config-yaml are found`, async () => {
+    const text = `node { id: "${"x".repeat(300_000)}" }
+      application_log_config { log_format { text_format: "%l" } }
+      admin { address { socket_address { address: "::" port_value: 1 ipv4_compat: true } } }
+      static_resources { listeners { address { pipe { path: "/run/é" } } traffic_direction: INBOUND filter_chains {} } }`;
+    const userArgs = ["--config-yaml", "admin: {address: {socket_address: {port_value: 2}}}", "-l", "off"];
+    const { refused, sockets, hasDynamicListeners, derived } = await planFirstStart(
+      version,
+      ["a.pb_text", text],
+      userArgs,
+    );
+    deepStrictEqual([refused, hasDynamicListeners, derived], [undefined, undefined, undefined]);
+    deepStrictEqual(sockets, {
+      admin: { kind: "tcp", host: "::", port: 2, acceptsIpv4: true, options: [] },
+      listeners: [{ url: "unix:///run/é", isInbound: true }],
+    });
+  });
+
+  Deno.test(`preflight, Envoy ${version}: the derived bootstrap lacks only admin.socket_options`, async () => {
+    const options = "socket_options: [{level: 6, name: 1, int_value: 1}, {level: 1, name: 25, buf_value: bG8=}]";
+    const text = `admin: {profile_path: p, address: {pipe: {path: a}}, ${options}}\nstats_flush_interval: 2s`;
+    const { sockets, derived } = await planFirstStart(version, ["a.yaml", text], ["--config-yaml", "node: {id: b}"]);
+    deepStrictEqual(sockets?.admin.options, [{ level: 6, name: 1, value: 1 }, { level: 1, name: 25, value: "bG8=" }]);
+    strictEqual(
+      derived?.replace(/\s+/g, " "),
+      'node { id: "b" } stats_flush_interval { seconds: 2 } admin { profile_path: "p" address { pipe { path: "a" } } } ',
+    );
+  });
+
   Deno.test(`preflight, Envoy ${version}: a valid bootstrap passes, is cached by content and leaves no segment or socket`, () =>
     withPreflight(version, async (run, baseId) => {
       const first = await run(undefined);

@@ -47,6 +47,8 @@ export class RealEnvoy implements AsyncDisposable {
   private readonly processes: EnvoyProcesses;
   private readonly children: ChildProcess[] = [];
   isStill = true;
+  /** The private admin of the Envoy that was started last. `plan.admin` is the public one. */
+  privateAdmin!: AdminAddress;
 
   constructor(version: EnvoyVersion, options: RealEnvoyOptions = {}) {
     const { flags, adminOnUnix, ...rest } = options;
@@ -74,6 +76,10 @@ export class RealEnvoy implements AsyncDisposable {
       bootstrapPath,
       binaryPath: envoyPath(version),
       admin: address,
+      sockets: {
+        admin: address.kind === "unix" ? { ...address, options: [] } : { ...address, acceptsIpv4: false, options: [] },
+        listeners: [],
+      },
     };
     this.processes = new EnvoyProcesses({
       relays: this.relays,
@@ -87,20 +93,24 @@ export class RealEnvoy implements AsyncDisposable {
     const spawned = this.processes.spawn(sameBinaryAsPid === undefined ? request : { ...request, sameBinaryAsPid });
     if (spawned.kind === "failed") throw new Error(`${spawned.refusal.name}: ${spawned.refusal.detail}`);
     this.children.push(spawned.process);
+    this.privateAdmin = spawned.admin;
     return spawned.process;
   }
 
-  async untilLive(epoch: number): Promise<void> {
+  private async untilLive(epoch: number): Promise<void> {
     await until(`epoch ${epoch} is LIVE`, async () => {
-      const response = await this.admin.queryIdentity(this.plan.admin);
+      const response = await this.admin.queryIdentity(this.privateAdmin);
       return response.kind === "answered" && response.identity.state === "LIVE" && response.identity.epoch === epoch;
     });
   }
 
+  /** Starts an Envoy and commits it once it is LIVE, as the core would. */
   async startLive(epoch: number, options: StartOptions = {}): Promise<ChildProcess> {
     const child = this.start(epoch, options);
     const died = child.exit.then((exit) => Promise.reject(new Error(`epoch ${epoch} exited: ${JSON.stringify(exit)}`)));
     await Promise.race([this.untilLive(epoch), died]);
+    await this.relays.waitForWorkers(child.pid);
+    this.relays.commit(child.pid);
     return child;
   }
 

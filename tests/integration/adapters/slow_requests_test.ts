@@ -19,7 +19,7 @@ for (const version of ENVOY_VERSIONS) {
     await using envoy = new RealEnvoy(version, { upstreamPort, flags: { parentShutdownTimeMs: 600_000 } });
     const target = { port: envoy.listenPort };
     const fetchTrafficStats = async (slowRequestMs: number) =>
-      (await envoy.admin.queryTraffic(envoy.plan.admin, undefined, { slowRequestMs }))!;
+      (await envoy.admin.queryTraffic(envoy.privateAdmin, undefined, { slowRequestMs }))!;
     const sendSlowRequest = async (connection: HttpConnection) =>
       (await connection.request({ path: "/slow?ms=300" })).headers.get("x-epoch");
 

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from "node:assert/strict";
-import { findStaticAddresses } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
+import { findStaticAddresses, findStaticListeners } from "../../../../lib/adapters/bootstrap/static_addresses.ts";
 
 const inet = { kind: "inet", protocol: "tcp", reusePort: true, takesIpv4: false, isAnywhere: false } as const;
 const makeSocketAddress = (address: string, port: unknown, more = {}) => ({
@@ -58,4 +58,33 @@ Deno.test("listeners that bind no fixed port in this network namespace have no s
     findListenerAddresses(makeSocketAddress("127.0.0.1", 80, { network_namespace_filepath: "/run/netns/a" })),
     [],
   );
+});
+
+Deno.test("the static listeners are the TCP and unix addresses of the file and of --config-yaml", () => {
+  const edge = {
+    ...makeSocketAddress("::", 443),
+    trafficDirection: "inbound",
+    socket_options: [{ level: 6, name: 1 }],
+    additional_addresses: [makeSocketAddress("10.0.0.1", "80")],
+  };
+  const trees = [{ static_resources: { listeners: [edge] } }, {
+    staticResources: { listeners: { address: { pipe: { path: "@l" } } } },
+  }];
+  deepStrictEqual(findStaticListeners(trees), [
+    { url: "tcp://[::]:443", isInbound: true },
+    { url: "tcp://10.0.0.1:80", isInbound: true },
+    { url: "unix://@l", isInbound: false },
+  ]);
+});
+
+Deno.test("a listener whose socket cannot be requested by its address is not a static listener", () => {
+  const listeners = [
+    makeSocketAddress("127.0.0.1", 53, { protocol: "UDP" }),
+    makeSocketAddress("127.0.0.1", 0),
+    makeSocketAddress("localhost", 80),
+    makeSocketAddress("127.0.0.1", 80, { network_namespace_filepath: "/run/netns/a" }),
+    { ...makeSocketAddress("127.0.0.1", 80), bind_to_port: {} },
+    { internal_listener: {} },
+  ];
+  deepStrictEqual(findStaticListeners([{ static_resources: { listeners } }]), []);
 });

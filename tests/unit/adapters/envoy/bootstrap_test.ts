@@ -1,14 +1,13 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { type Bootstrap, type BootstrapAdmin, parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
-
-function getParsedAdmin(bootstrap: Bootstrap): BootstrapAdmin {
-  if (bootstrap.kind !== "parsed") throw new Error(JSON.stringify(bootstrap));
-  return bootstrap.admin;
-}
+import { toConnectableAddress } from "../../../../lib/adapters/envoy/admin_address.ts";
+import { parseBootstrap } from "../../../../lib/adapters/envoy/bootstrap.ts";
 
 function parseAdminAddress(text: string, path?: string, configYaml?: string) {
-  const admin = getParsedAdmin(parseBootstrap(text, path ?? "envoy.yaml", configYaml));
-  return admin.kind === "fixed" ? admin.address : admin.kind;
+  const bootstrap = parseBootstrap(text, path ?? "envoy.yaml", configYaml);
+  if (bootstrap.kind !== "parsed") throw new Error(JSON.stringify(bootstrap));
+  const { admin } = bootstrap;
+  if (typeof admin === "string") return admin;
+  return admin.kind === "tcp" ? toConnectableAddress(admin.host, admin.port) : { kind: "unix", path: admin.path };
 }
 
 const makeAdminYaml = (address: string, port: string) =>
@@ -37,12 +36,26 @@ Deno.test("a wildcard admin address is mapped to loopback", () => {
   deepStrictEqual(parseAdminAddress(makeAdminYaml("::1", "1")), { kind: "tcp", host: "::1", port: 1 });
 });
 
-Deno.test("a bootstrap without a fixed admin address is classified", () => {
+Deno.test("a bootstrap without an admin address has none", () => {
   strictEqual(parseAdminAddress("static_resources: {}"), "none");
   strictEqual(parseAdminAddress("admin: {address: null}"), "none");
-  strictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "0")), "any_port");
-  strictEqual(parseAdminAddress(makeAdminYaml("127.0.0.1", "99999")), "unknown");
-  strictEqual(parseAdminAddress("admin: {address: {envoy_internal_address: {}}}"), "unknown");
+});
+
+Deno.test("an admin address that Envoy would reject is unknown", () => {
+  const addresses = [
+    "5",
+    "{}",
+    "{envoy_internal_address: {}}",
+    "{socket_address: {address: 127.0.0.1, port_value: 99999}}",
+    "{socket_address: {address: localhost, port_value: 1}}",
+    "{socket_address: {address: 127.0.0.1, port_value: 1, resolver_name: mine}}",
+    "{pipe: {path: ''}}",
+    "{pipe: {path: a, mode: 600}}",
+    "{pipe: {path: '@a', mode: 0600}}",
+    `{pipe: {path: ${"a".repeat(108)}}}`,
+  ];
+  for (const address of addresses) strictEqual(parseAdminAddress(`admin: {address: ${address}}`), "unknown", address);
+  strictEqual(parseAdminAddress("{}", "a.yaml", "admin: 5"), "unknown");
 });
 
 Deno.test("--config-yaml is merged into the admin address field by field", () => {
@@ -52,7 +65,7 @@ Deno.test("--config-yaml is merged into the admin address field by field", () =>
   deepStrictEqual(merge("{socket_address: {address: 127.0.0.2}}"), { kind: "tcp", host: "127.0.0.2", port: 1 });
   deepStrictEqual(merge("{}"), { kind: "tcp", host: "127.0.0.1", port: 1 });
   deepStrictEqual(merge("{pipe: {path: a}}"), { kind: "unix", path: "a" });
-  strictEqual(merge("{socket_address: {address: '', port_value: 0}}"), "any_port");
+  deepStrictEqual(merge("{socket_address: {address: '', port_value: 0}}"), { kind: "tcp", host: "127.0.0.1", port: 0 });
 });
 
 Deno.test("--config-yaml overrides the bootstrap file, as it does in Envoy", () => {

@@ -98,6 +98,10 @@ Deno.test("a passed preflight returns a plan that runs from a snapshot of the bo
       bootstrapPath: dir.at("state/bootstrap", `${sha256(BOOTSTRAP)}.yaml`),
       binaryPath: dir.at("envoy"),
       admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
+      sockets: {
+        admin: { kind: "tcp", host: "127.0.0.1", port: 9901, acceptsIpv4: false, options: [] },
+        listeners: [],
+      },
     });
     strictEqual(Deno.readTextFileSync(plan.bootstrapPath), BOOTSTRAP);
   }));
@@ -214,12 +218,33 @@ Deno.test("each kind of unusable bootstrap or binary has its own refusal", () =>
 
 Deno.test("a bootstrap without an admin address gets one without an extra run of Envoy", () =>
   withFixture(async (fixture) => {
+    const added = { kind: "unix", path: "/state/admin.sock" };
     for (const text of ["static_resources: {}\n", "admin: {}", `!ignore ${BOOTSTRAP}`]) {
       fixture.writeBootstrap(text);
-      const { admin, adminKind } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan;
-      deepStrictEqual([admin, adminKind], [{ kind: "unix", path: "/state/admin.sock" }, "added"], text);
+      const { admin, sockets } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted)).plan;
+      deepStrictEqual([admin, sockets?.admin], [added, { ...added, mode: 0o600, options: [] }], text);
     }
     deepStrictEqual(fixture.runs, []);
+  }));
+
+Deno.test("an unparsed bootstrap is printed once, and is refused if Envoy does not print it", () =>
+  withFixture(async (fixture) => {
+    fixture.writeBootstrap("a: [");
+    const { refusal } = expectRefused(await fixture.preflight.run(FIRST_START, neverAborted));
+    match(refusal.detail, /epochd cannot get its admin address/);
+    const printed = fixture.dir.write(
+      "printed",
+      "error initializing configuration 'x': admin {\n  address {\n    pipe {\n      path: \"a\"\n    }\n  }\n}\n" +
+        "fatal_actions {\n  config {\n  }\n}\n127: UNKNOWN_VARINT [REDACTED]\n: Proto constraint validation failed (x)",
+    );
+    fixture.installEnvoy(
+      `case "$*" in *fatal_actions*) echo print >> ${fixture.dir.at("runs")}; cat ${printed} >&2; exit 1; esac`,
+    );
+    for (let i = 0; i < 2; i++) {
+      const { plan } = expectPassed(await fixture.preflight.run(FIRST_START, neverAborted));
+      deepStrictEqual(plan.admin, { kind: "unix", path: "a" });
+    }
+    strictEqual(fixture.runs.filter((run) => run === "print").length, 1);
   }));
 
 Deno.test("Envoy's refusal of an unparsed bootstrap gets epochd's position if it has none", () =>
