@@ -82,9 +82,9 @@ Deno.test("a listener gets the admin's port only in a handoff after the one that
   const { detail } = await epochd.waitForEvent("handoff_failed");
   assert.match(String(detail), new RegExp(`^bind tcp 127.0.0.1:${oldPort} for .*: in use by `));
   fixture.editBootstrap({ adminPort: newPort });
-  await waitForHandoff(epochd, 1, "done");
+  await epochd.waitForEvent("handoff_done");
   fixture.editBootstrap({ adminPort: newPort, extraListenPorts: [oldPort] });
-  await waitForHandoff(epochd, 2);
+  await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 2);
 });
 
 Deno.test("a listener that does not bind may name an address that is in use, however it spells false", async () => {

@@ -292,6 +292,7 @@ export class EnvoyPreflight implements Preflight {
     filesFingerprint: string,
     signal: AbortSignal,
   ): Promise<KnownSockets | Refusal> {
+    if (this.#printed?.of === planKey) return this.#printed.sockets;
     const { checks } = this.options;
     const flags = this.options.flags();
     const validate = async () => (await checks.validate(checked, flags, filesFingerprint, signal)).refusal;
@@ -299,7 +300,6 @@ export class EnvoyPreflight implements Preflight {
       const invalid = await validate();
       if (invalid !== undefined) return invalid;
     } else if (!parsed.hasAdminSocketOptions) return { ...parsed, admin: parsed.admin };
-    if (this.#printed?.of === planKey) return this.#printed.sockets;
     const text = await checks.printBootstrap(checked, flags, signal);
     if (typeof text === "object") return text;
     const tree = text === undefined ? undefined : parsePrintedMessage(text);
