@@ -41,6 +41,8 @@ export interface UpgradeFixture extends AsyncDisposable {
   /** Path of the epochd binary with `OTHER_VERSION`, outside the install directory. */
   readonly other: string;
   readonly bootstrapPath: string;
+  readonly listenPort: number;
+  readonly adminPort: number;
   /** Rewrites the bootstrap with `changes` applied to the fixture's initial options. */
   editBootstrap(changes: Partial<BootstrapOptions>): void;
   start(options?: Partial<EpochdOptions>): Promise<Epochd>;
@@ -99,6 +101,8 @@ export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = 
     previous: `${installed}.previous`,
     other,
     bootstrapPath,
+    listenPort,
+    adminPort,
     editBootstrap: edit,
     findSupervisors,
     waitForOneSupervisor: () => until("one supervisor is left", () => findSupervisors().length === 1),

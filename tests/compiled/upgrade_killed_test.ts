@@ -5,6 +5,8 @@
  */
 import assert from "node:assert/strict";
 import { assertNoFailures } from "../integration/fixture.ts";
+import { assertNoneRefused, buildAdminTraffic, waitForKeptSockets } from "../integration/pods/support/sockets.ts";
+import { serverInfo } from "../support/envoy/admin.ts";
 import type { BootstrapOptions } from "../support/envoy/bootstrap.ts";
 import { freePort } from "../support/ports.ts";
 import { until, within } from "../support/until.ts";
@@ -14,7 +16,7 @@ import { createUpgradeFixture, fetchStatus, INSTALLED, OTHER_VERSION } from "./u
 /** Bootstrap options that make Envoy wait for an unresponsive control plane, so it cannot be LIVE before the kill. */
 const blockOnControlPlane = ({ port }: BlackHole): Partial<BootstrapOptions> => ({ xds: { kind: "ads", port } });
 
-/** Log events of an upgrade before the new Envoy is LIVE. By the last one, it has taken over the admin address. */
+/** Log events of an upgrade before the new Envoy is LIVE. */
 const STEPS_BEFORE_LIVE = ["upgrade_began", "preflight_passed", "predecessor_found", "epoch_spawned", "epoch_progress"];
 
 for (const moment of STEPS_BEFORE_LIVE) {
@@ -22,6 +24,7 @@ for (const moment of STEPS_BEFORE_LIVE) {
     await using fixture = await createUpgradeFixture();
     const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
     const traffic = fixture.startTraffic();
+    const admin = fixture.startTraffic(buildAdminTraffic(fixture.adminPort));
     const old = await fetchStatus(epochd);
     await using controlPlane = startBlackHole(freePort());
     fixture.editBootstrap(blockOnControlPlane(controlPlane));
@@ -41,6 +44,8 @@ for (const moment of STEPS_BEFORE_LIVE) {
     );
     const now = await fetchStatus(epochd);
     assert.deepEqual([now.pid, now.upgrade?.phase], [old.pid, "failed"]);
+    assert.equal((await serverInfo({ port: fixture.adminPort })).epoch, 0);
+    assertNoFailures(await admin.stop());
     assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
     fixture.editBootstrap({});
     await until("a second upgrade succeeds", async () => (await fixture.upgrade(fixture.other)).code === 0);
@@ -48,6 +53,54 @@ for (const moment of STEPS_BEFORE_LIVE) {
     await fixture.stop();
   });
 }
+
+Deno.test("if the new supervisor is killed between LIVE and its commit, no connection is refused", async () => {
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--no-watch-config"] });
+  const held = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity });
+  await held.opened;
+  const traffic = fixture.startTraffic();
+  const admin = fixture.startTraffic(buildAdminTraffic(fixture.adminPort));
+  await using controlPlane = startBlackHole(freePort());
+  fixture.editBootstrap({ xds: { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 1_500 } });
+  const since = epochd.log.nextEventIndex();
+  const command = fixture.upgrade(fixture.other);
+  const { pid } = await epochd.waitForEvent("upgrade_began");
+  await epochd.waitForEvent("epoch_progress", undefined, { since });
+  Deno.kill(pid as number, "SIGSTOP");
+  try {
+    await until("the successor accepts connections", () => traffic.snapshot().epochs.includes(1));
+  } finally {
+    Deno.kill(pid as number, "SIGKILL");
+  }
+  assert.equal((await within("the upgrade command to exit", command)).code, 1);
+  await epochd.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === false);
+  assert.equal((await serverInfo({ port: fixture.adminPort })).epoch, 0);
+  assert.equal((await held.finish()).kind, "complete");
+  assertNoFailures(await admin.stop());
+  assertNoneRefused(await traffic.stop());
+  await fixture.stop();
+});
+
+Deno.test("if the new supervisor is killed right after its commit, no connection is refused", async () => {
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
+  await waitForKeptSockets(epochd, fixture.listenPort);
+  const held = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity });
+  await held.opened;
+  const traffic = fixture.startTraffic();
+  const command = fixture.upgrade(fixture.other);
+  const { pid } = await epochd.waitForEvent("upgrade_began");
+  await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
+  const since = epochd.log.nextEventIndex();
+  Deno.kill(pid as number, "SIGKILL");
+  await epochd.waitForEvent("epoch_live", undefined, { since });
+  await within("the upgrade command to exit", command);
+  assertNoneRefused(await traffic.stop());
+  assert.equal((await held.finish()).kind, "complete");
+  assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
+  await fixture.stop();
+});
 
 Deno.test("with --on-supervisor-death serve, killing the new supervisor while its Envoy starts drops no request", async () => {
   await using fixture = await createUpgradeFixture();
@@ -73,7 +126,7 @@ Deno.test("with --on-supervisor-death serve, killing the new supervisor while it
   await fixture.stop();
 });
 
-Deno.test("if the new supervisor is killed after the upgrade, an old one that still drains serves again", async () => {
+Deno.test("if the new supervisor is killed after the upgrade, an old one that still drains refuses no connection", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
   const held = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 }).hold({ chunks: Infinity });
@@ -81,10 +134,13 @@ Deno.test("if the new supervisor is killed after the upgrade, an old one that st
   const { code, stdout, stderr } = await fixture.upgrade(fixture.other, "--json");
   assert.equal(code, 0, stderr);
   const since = epochd.log.nextEventIndex();
+  await waitForKeptSockets(epochd, fixture.listenPort);
+  const during = fixture.startTraffic();
   Deno.kill(JSON.parse(stdout).to.pid, "SIGKILL");
   for (const event of ["upgrade_failed", "api_listening", "epoch_live"]) {
     await epochd.waitForEvent(event, undefined, { since });
   }
+  assertNoneRefused(await during.stop());
   assert.equal((await held.finish()).kind, "complete");
   const { pid, services: { envoy } } = await fetchStatus(epochd);
   assert.deepEqual([pid, envoy!.phase, fixture.findSupervisors()], [epochd.pid, "serving", [epochd.pid]]);

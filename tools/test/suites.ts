@@ -58,7 +58,7 @@ export const SUITES: readonly Suite[] = [
       "integration/fleet/taken_back_test.ts",
       "integration/load_test.ts",
       "integration/orphans/{chaos,kill,steps}_test.ts",
-      "integration/pods/{draining,hang,kill,settings,sockets,start,stop}_test.ts",
+      "integration/pods/{draining,hang,kept_sockets,kill,settings,sockets,start,stop}_test.ts",
       "integration/push/{faults,kill}_test.ts",
       "integration/relay/kill_test.ts",
       "integration/triggers/{clock,files,init,jitter,marker,output_streams,stopping,supervisor_killed,watch_limit}_test.ts",

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { serverInfo } from "../../support/envoy/admin.ts";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
@@ -12,6 +13,7 @@ import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
+import { buildAdminTraffic } from "../pods/support/sockets.ts";
 import { createHostFixture } from "./host_fixture.ts";
 
 for (
@@ -55,33 +57,43 @@ for (const fact of ["supervisor_started", "start_began", "epoch_spawned", "epoch
   });
 }
 
-Deno.test("the next epochd kills an orphaned Envoy that is not LIVE within live_timeout, without failing requests", async () => {
+Deno.test("the next epochd kills an orphaned first Envoy that is not LIVE within live_timeout", async () => {
   await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = startBlackHole(xdsPort);
   const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
-  const first = await host.startServing();
-  const traffic = host.node.startTraffic();
-  const serves = host.findEnvoys().get(0)!;
+  const first = await host.start({ bootstrapPath: stuck });
+  await first.waitForEvent("epoch_progress");
   await first.kill();
-  const second = await host.start({ bootstrapPath: stuck });
-  const { pid } = await second.waitForEvent("epoch_spawned") as unknown as { pid: number };
-  await second.waitForEvent("epoch_progress");
-  await second.kill();
+  const pid = host.findEnvoys().get(0)!;
   assert.ok(isAlive(pid), "the stuck Envoy must outlive its supervisor");
-  const third = await host.startServing({ flags: ["--live-timeout", "2s"] });
-  assert.deepEqual(
-    third.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]).slice(0, 1),
-    [
-      [1, "SIGKILL", "not_live"],
-    ],
-  );
+  const second = await host.start({ flags: ["--live-timeout", "4s"] });
+  const { epoch, signal, why } = await second.waitForEvent("orphan_ending");
+  assert.deepEqual([epoch, signal, why], [0, "SIGKILL", "not_live"]);
+  await second.waitForEvent("epoch_spawned");
   assert.ok(!isAlive(pid));
-  await until("epoch 0 has exited", () => !isAlive(serves));
-  await third.waitForEvent("ready_changed", ({ ready }) => ready === true);
+});
+
+Deno.test("a LIVE successor whose epochd is killed before the commit finishes its requests and exits", async () => {
+  await using host = await createHostFixture();
+  const [xdsPort] = freePorts(1) as [number];
+  await using _hole = startBlackHole(xdsPort);
+  const slow = host.node.writeBootstrap("slow", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 1_500 } });
+  await (await host.startServing()).kill();
+  const serving = [...host.findEnvoys()];
+  const held = await host.node.openStream();
+  const traffic = host.node.startTraffic({ keepAliveClients: 0 });
+  const second = await host.start({ bootstrapPath: slow });
+  await second.waitForEvent("epoch_progress");
+  second.signal("SIGSTOP");
+  await until("the successor accepts connections", () => traffic.snapshot().epochs.includes(1));
+  await second.kill();
+  await until("the successor has exited", () => !host.findEnvoys().has(1));
+  assert.deepEqual([[...host.findEnvoys()], (await serverInfo({ port: host.node.adminPort })).epoch], [serving, 0]);
+  const third = await host.startServing();
+  await assertStreamCompletes(held);
   assertNoFailures(await traffic.stop());
   assert.equal(await third.stop(), 0);
-  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("after epochd is killed during a shutdown, the next one serves again", async () => {
@@ -160,20 +172,23 @@ Deno.test("a supervisor takes the service back when the supervisor that replaced
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
-Deno.test("a supervisor kills the stuck Envoy left by a killed second supervisor and keeps serving", async () => {
+Deno.test("the starting Envoy of a killed second supervisor is killed, and the serving one keeps its admin", async () => {
   await using host = await createHostFixture();
   const [xdsPort] = freePorts(1) as [number];
   await using _hole = startBlackHole(xdsPort);
   const stuck = host.node.writeBootstrap("stuck", { xds: { kind: "ads", port: xdsPort, initialFetchTimeoutMs: 0 } });
-  const first = await host.startServing({ flags: ["--live-timeout", "3s"] });
+  const first = await host.startServing();
+  const serving = [...host.findEnvoys()];
   const traffic = host.node.startTraffic();
+  const admin = host.node.startTraffic(buildAdminTraffic(host.node.adminPort));
   const flags = ["--ready-marker", host.node.directory.at("run/other")];
   const second = await host.start({ bootstrapPath: stuck, flags });
-  await second.waitForEvent("epoch_progress");
+  await Promise.all([second.waitForEvent("epoch_progress"), first.waitForEvent("successor_attached")]);
   await second.kill();
-  await first.waitForEvent("orphan_ending", ({ epoch, why }) => epoch === 1 && why === "not_live");
-  // The stuck Envoy took the admin address, so a recovery handoff follows.
-  await first.waitForEvent("handoff_done");
+  await until("the starting Envoy has exited", () => !host.findEnvoys().has(1));
+  await first.waitForEvent("successor_vanished");
+  assert.deepEqual([[...host.findEnvoys()], first.eventsNamed("handoff_began")], [serving, []]);
+  assertNoFailures(await admin.stop());
   assertNoFailures(await traffic.stop());
   assert.equal(await first.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);

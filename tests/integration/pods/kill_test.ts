@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { serverInfo } from "../../support/envoy/admin.ts";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { freePorts } from "../../support/ports.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
@@ -15,10 +16,11 @@ import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { assertNoneRefused, buildAdminTraffic, waitForKeptSockets } from "./support/sockets.ts";
 
 const KILL_POINTS = 20;
 
-Deno.test("the old pod stays ready and serving when a joining pod or its Envoy is killed at 20 different moments", async () => {
+Deno.test("the old pod keeps its Envoy, admin and streams when a joining pod or its Envoy is killed at 20 moments", async () => {
   await using node = createNodeFixture();
   const [xdsPort] = freePorts(1) as [number];
   // The unresponsive control plane keeps the joining Envoy from becoming LIVE before the kill.
@@ -29,6 +31,9 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   const traffic = node.startTraffic();
   await until("the old pod's ready marker is fresh", () => isReadyMarkerFresh(old.marker));
   const readiness = watchReadiness([old], node.listenPort);
+  const admin = node.startTraffic(buildAdminTraffic(node.adminPort));
+  const held = await node.openStream();
+  const envoys = old.findEnvoys();
   let poisoned = 0;
   for (let moment = 0; moment < KILL_POINTS; moment++) {
     const joining = node.startPod(`joining-${moment}`, { bootstrap: stuckOnXds });
@@ -42,15 +47,16 @@ Deno.test("the old pod stays ready and serving when a joining pod or its Envoy i
   }
   assert.ok(poisoned > 0, "at least one kill must have left INITIALIZING set");
   assert.ok(unresponsiveXds.connections > 0, "at least one Envoy must have reached its control plane");
-  const epoch = Number((await findLatestEpochAndPid(old))?.[0]);
+  assert.deepEqual([old.findEnvoys(), old.eventsNamed("handoff_began")], [envoys, []]);
+  assertNoFailures(await admin.stop());
+  await assertStreamCompletes(held);
   // Stop watching readiness now, because only the old pod is watched and it is about to be replaced.
   await readiness.stop();
   const next = node.startPod("next");
-  await next.waitForEvent("epoch_live");
+  await next.waitForLive(1);
   await next.waitForReady();
   assertNoFailures(await traffic.stop());
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  assert.ok(Number(next.eventsNamed("epoch_live")[0]?.epoch) > epoch);
   assert.equal(readSharedMemoryFlags(node.baseId), 0n);
   assert.equal(await old.stop(), 0);
 });
@@ -63,8 +69,11 @@ Deno.test("the new pod restarts its Envoy if that is killed while the old pod dr
   const next = node.startPod("next");
   await next.waitForLive(1);
   const since = next.log.nextEventIndex();
+  await waitForKeptSockets(next, node.listenPort);
+  const traffic = node.startTraffic();
   Deno.kill((await until("the new pod's Envoy is running", () => next.findEnvoys().get(1)))!, "SIGKILL");
   await next.waitForLive(1, since);
+  assertNoneRefused(await traffic.stop());
   // The new pod is not Ready until the drain is over, so the old pod must be.
   await until("the old pod is Ready", async () => (await old.status()).ready, { everyMs: 250 });
   await assertStreamCompletes(held);
@@ -87,9 +96,11 @@ Deno.test("the old pod starts a new epoch itself if the new pod is killed during
   await old.waitForEvent("successor_attached");
   await until("the old pod's ready marker is fresh", () => isReadyMarkerFresh(old.marker));
   const readiness = watchReadiness([old], node.listenPort);
+  const traffic = node.startTraffic();
   await next.kill();
   await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === true);
   await old.waitForLive(1);
+  assertNoneRefused(await traffic.stop());
   await assertStreamCompletes(held);
   await readiness.stop();
   const gap = await old.waitForEvent("service_gap");
@@ -116,8 +127,8 @@ Deno.test("killing a joining supervisor outside a container leaves the old Envoy
   await old.waitForEvent("successor_attached");
   await joining.kill();
   await old.waitForEvent("successor_vanished", ({ wasLive }) => wasLive === false);
-  await old.waitForLive(1);
-  await old.waitForEvent("handoff_done");
+  await until("the old pod is serving", async () => (await old.status()).phase === "serving", { everyMs: 250 });
+  assert.deepEqual([old.eventsNamed("handoff_began"), (await serverInfo({ port: node.adminPort })).epoch], [[], 0]);
   assertNoFailures(await traffic.stop());
   assert.equal(await old.stop(), 0);
 });
@@ -181,8 +192,4 @@ async function killJoiningEnvoy(joining: Pod, startupFraction: number): Promise<
   const since = joining.log.nextEventIndex();
   Deno.kill(pid, "SIGKILL");
   await joining.waitForEvent("segment_repaired", undefined, 10_000, since).catch(() => {});
-}
-
-function findLatestEpochAndPid(pod: Pod): Promise<[number, number] | undefined> {
-  return until("the old pod has an Envoy", () => [...pod.findEnvoys()].sort(([a], [b]) => b - a)[0]);
 }

@@ -243,3 +243,15 @@ Deno.test("SharedPodState: a slow lock acquisition is not mistaken for a request
     Object.assign(file, { tryLock, lock });
   }
 });
+
+Deno.test("SharedPodState: owner.json says ready only once the ready marker has been written", async () => {
+  await using dir = tempDir();
+  const { state } = createPodState(dir);
+  const publish = async (isMarkerWritten: Promise<boolean>) => {
+    await state.writeHeartbeatAndOwner(buildPublication(4), isMarkerWritten);
+    return (await state.observePeers({ probeLock: false })).owner?.ready;
+  };
+  assert.equal(await publish(Promise.resolve(false)), false);
+  assert.equal(await publish(new Promise(() => {})), false);
+  assert.equal(await publish(Promise.resolve(true)), true);
+});

@@ -11,17 +11,19 @@ import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
 import { computeCountedToSentRatios, startCounterScraper } from "./support/scrape.ts";
+import { assertNoneRefused, buildAdminTraffic } from "./support/sockets.ts";
 
 const ROLLS = 5;
 const REQUESTS = 1_500;
 const PER_SECOND = 600;
 const SHUTDOWN = { gracePeriod: "120s", watchdog: "30s" };
 
-Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, readiness and stats intact", async () => {
+Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams, admin, readiness and stats intact", async () => {
   await using node = createNodeFixture({ statsFlushIntervalMs: 200 });
   const first = node.startPod("p0", { version: "1.39.3", ...SHUTDOWN });
   await until("the first pod's ready marker is fresh", () => isReadyMarkerFresh(first.marker));
   const traffic = node.startTraffic({ requestsPerSecond: PER_SECOND });
+  const admin = node.startTraffic(buildAdminTraffic(node.adminPort));
   const readiness = watchReadiness(node.pods, node.listenPort);
   const countSent = () => traffic.snapshot().requests + readiness.samples.length;
   const scraper = startCounterScraper(node.adminPort, "http.main.downstream_rq_total", countSent);
@@ -60,6 +62,7 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.0 keep requests, streams
   const scraped = await scraper.stop();
   const report = await traffic.stop();
   assertNoFailures(report);
+  assertNoneRefused(await admin.stop());
   assert.deepEqual(report.epochs, [0, 1, 2, 3, 4, 5]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   // Compare Envoy's request counter with the requests sent, per 2 s window. The ratio dips if a handoff loses the

@@ -15,6 +15,7 @@ import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture, type NodeFixture } from "./support/node_fixture.ts";
 import type { Pod, PodOptions } from "./support/pod.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { assertNoneRefused, buildAdminTraffic, waitForKeptSockets } from "./support/sockets.ts";
 
 const SHUTDOWN = { gracePeriod: "120s", watchdog: "30s" };
 
@@ -54,6 +55,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   assert.deepEqual([(await b.status()).phase, b.eventsNamed("epoch_spawned")], ["standing_by", []]);
   await until("slot a's ready marker is fresh", () => isReadyMarkerFresh(a.marker));
   const traffic = node.startTraffic({ requestsPerSecond: 500 });
+  const admin = node.startTraffic(buildAdminTraffic(node.adminPort));
   const readiness = watchReadiness([a, b], node.listenPort);
   const first = traffic.hold();
   await first.opened;
@@ -78,6 +80,7 @@ Deno.test("slots take over from each other by annotation and by command, and one
   await readiness.stop();
   const report: TrafficReport = await traffic.stop();
   assertNoFailures(report);
+  assertNoneRefused(await admin.stop());
   assert.deepEqual(report.epochs, [0, 1, 2]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
   assert.deepEqual(
@@ -104,22 +107,23 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
     const { refused } = await a.status() as unknown as { refused: readonly { refusal: { name: string } }[] };
     return refused.some(({ refusal }) => refusal.name === "bootstrap_invalid");
   });
+  await waitForKeptSockets(b, node.listenPort);
   await a.kill();
   const gone = await b.waitForEvent("failover_began");
   assert.equal(gone.epoch, 1);
-  await b.waitForLive(0);
   await b.waitForReady();
   const response = await fetchOnce({ port: node.listenPort }, { path: "/direct" });
   assert.equal(response.headers.get("x-generation"), "second");
   const a2 = startContainer(node, "a2", { version: "1.39.3" });
   await a2.waitForEvent("standby_began");
+  await waitForKeptSockets(a2, node.listenPort);
   // Kill only the Envoy: its supervisor keeps running and lets the pod's standby container take over.
   const before = b.log.events.length;
   const newest = [...b.findEnvoys()].sort(([x], [y]) => y - x)[0];
   assert.ok(newest !== undefined);
   Deno.kill(newest[1], "SIGKILL");
   await a2.waitForEvent("failover_began");
-  await a2.waitForLive(0);
+  await a2.waitForReady();
   await b.waitForEvent("standby_began", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
   // Kill both containers: the container that served last starts its Envoy first.

@@ -29,7 +29,7 @@ export function startCounterScraper(adminPort: number, counter: string, sent: ()
       try {
         const value = (await fetchStats({ port: adminPort }, `^${counter}$`)).get(counter);
         if (value !== undefined) samples.push({ atMs: performance.now(), value, sent: sent() });
-      } catch { /* The admin port is briefly closed during each roll. */ }
+      } catch { /* A request that is in flight at a commit may be reset. */ }
       await pause(SCRAPE_INTERVAL_MS);
     }
   })();
