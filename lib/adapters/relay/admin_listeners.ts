@@ -36,6 +36,8 @@ export class AdminListeners {
   readonly #held = new Map<string, { readonly listener: AdminListener; fd: number | undefined }>();
   /** The port that the kernel last chose. A launcher reads it only once, so it is chosen again after a crash. */
   #chosenPort = 0;
+  /** The admin addresses of the peers' epochs that were running last, and when they were seen. */
+  #lastSeen: { readonly records: readonly (string | undefined)[]; readonly atMs: number } | undefined;
 
   constructor(private readonly directories: EpochDirectories) {}
 
@@ -74,7 +76,15 @@ export class AdminListeners {
     const prefix = "port" in address ? `${address.port} ` : `${address.path} `;
     const mayHold = ({ isForeign, directory }: RunningEpoch) =>
       isForeign || (directory !== undefined && readLink(join(directory.path, RECORD))?.startsWith(prefix));
-    return this.directories.listRunning().some(mayHold);
+    const { records = [], atMs = 0 } = this.#lastSeen ?? {};
+    const wasJustHeld = performance.now() - atMs < REBIND_REPORT_MS && records.some((one) => one?.startsWith(prefix));
+    return wasJustHeld || this.directories.listRunning().some(mayHold);
+  }
+
+  /** Remembers the addresses of peers' epochs. A peer releases its address only some time after its Envoy has exited. */
+  recordPeers(directories: readonly EpochDirectory[]): void {
+    const records = directories.map(({ path }) => readLink(join(path, RECORD)));
+    if (records.some((one) => one !== undefined)) this.#lastSeen = { records, atMs: performance.now() };
   }
 
   /**

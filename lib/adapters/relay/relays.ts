@@ -167,6 +167,8 @@ export class Relays implements DrainingEpochs, Handoffs {
     for (const { directory, drainingForMs } of running) {
       if (directory !== undefined && drainingForMs === undefined) this.#ensureRelayOrReport(directory);
     }
+    const directories = running.flatMap(({ directory }) => directory ?? []);
+    this.adminListeners.recordPeers(directories.filter(({ path }) => !this.#own.has(path)));
     return running.map((epoch) => this.#toObserved(epoch));
   }
 

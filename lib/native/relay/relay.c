@@ -711,7 +711,7 @@ static void terminate_abandoned_envoy(void) {
   int64_t elapsed_ms = now_ms() - abandoned_at_ms;
   if (!journal->is_live || elapsed_ms >= 2 * ABANDONED_DRAIN_MS) signal_envoy(SIGKILL);
   else if (elapsed_ms >= ABANDONED_DRAIN_MS) signal_envoy(SIGTERM);
-  else drain_envoy();
+  else journal->is_draining = true;
 }
 
 /* Waits for any socket, and serves the admin connections that are ready. */
