@@ -114,7 +114,7 @@ for (
     let [serving, keeper] = await startPair(node, kind);
 
     await waitForKeptSockets(keeper, extraPort);
-    const traffic = node.startTraffic();
+    const traffic = node.startTraffic({ keepAliveClients: 0 });
     node.writeBootstrap("envoy", { extraListenPorts: [] });
     await waitUntilRefused(extraPort);
     node.writeBootstrap("envoy");

@@ -32,7 +32,14 @@ export function assertNoneRefused({ requests, failuresByKind, failures, longestG
 export function listListeningSockets(port: number): readonly string[] {
   const LISTEN = "0A";
   const suffix = `:${port.toString(16).toUpperCase().padStart(4, "0")}`;
-  const rows = Deno.readTextFileSync("/proc/net/tcp").split("\n").map((row) => row.trim().split(/\s+/));
+  // The listening sockets come first. Reading the rest would stall the test's traffic for a second on a busy machine.
+  using file = Deno.openSync("/proc/net/tcp");
+  const chunk = new Uint8Array(4_096);
+  let text = "";
+  for (let count; !/:[0-9A-F]{4} 0[1-9B] /.test(text) && (count = file.readSync(chunk)) !== null;) {
+    text += new TextDecoder().decode(chunk.subarray(0, count));
+  }
+  const rows = text.split("\n").map((row) => row.trim().split(/\s+/));
   return rows.filter((row) => row[1]?.endsWith(suffix) && row[3] === LISTEN).map((row) => `socket:[${row[9]}]`);
 }
 
