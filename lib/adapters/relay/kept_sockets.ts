@@ -137,6 +137,8 @@ export class KeptSockets {
     if (performance.now() - this.#unservedSinceMs < HOLD_MS - POLL_MS) return;
     const borrower = this.#borrower;
     if (borrower === undefined || !hasRelay(borrower.directory)) return this.#release();
+    // Its workers accept connections, and only the commit is missing.
+    if (existsSync(join(borrower.directory.path, "live"))) return;
     // The starting Envoy or its relay has the sockets too, so closing the copies would change nothing.
     if (!borrower.isPaused) this.#listTcpCopies().forEach(stopListening);
     borrower.isPaused = true;

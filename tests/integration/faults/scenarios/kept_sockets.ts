@@ -203,20 +203,23 @@ export const scenarios: readonly Scenario[] = [{
       await startXdsServer(freePort(), { listenPorts: [], upstreamPort: freePort(), generation: "xds" }),
     );
     const fixture = await context.startServing({
+      concurrency: 2,
       extraArguments: RESTART,
       bootstrap: { xds: { kind: "ads", port: server.port, initialFetchTimeoutMs: 0 } },
     });
     const main = { port: fixture.listenPort };
     server.setResponseMode("silent");
-    const since = await fixture.crashEpoch(0);
+    await fixture.waitForKeptSockets(main, 2);
+    const since = fixture.getLogPosition();
+    Deno.kill(fixture.getEpochPid(0), "SIGKILL");
     const tookMs = await waitUntilRefused(main, HOLD_MS);
     assert.ok(tookMs > HOLD_MS - 1_000, `refused after only ${tookMs} ms`);
     await fixture.waitForEvent("epoch_progress", undefined, since);
     server.setResponseMode({ delayMs: 0 });
     await fixture.assertHealthy(1);
     await assertServes(main);
-    // The socket listens again, so it is kept for the next crash.
-    await fixture.waitForKeptSockets();
+    // The sockets listen again, so they are kept for the next crash.
+    await fixture.waitForKeptSockets(main, 2);
     return `refused after ${tookMs} ms; served once epoch 1 was LIVE`;
   },
 }];
