@@ -95,7 +95,6 @@ Deno.test("compiled: SIGUSR1 reopens Envoy's logs and does not start Deno's insp
   await using fixture = createFixture();
   const epochd = await fixture.start(DIST);
   await epochd.waitForEvent("api_listening");
-  const before = listTcpListenSockets(epochd.pid);
   // `deno run` (2.9.2) only starts to handle SIGUSR1 about half a second after startup, so send it again after a
   // second.
   for (let times = 1; times <= 2; times++) {
@@ -107,8 +106,9 @@ Deno.test("compiled: SIGUSR1 reopens Envoy's logs and does not start Deno's insp
     );
   }
   assert.equal((await epochd.command("status")).code, 0);
-  assert.deepEqual(listTcpListenSockets(epochd.pid), before);
-  assert.deepEqual(before, []);
+  // epochd holds the socket of the admin address and a copy of the listener's.
+  const others = listTcpListenPorts(epochd.pid).filter((port) => port !== fixture.listener.port);
+  assert.deepEqual([...new Set(others)].map((port) => ({ port })), [fixture.admin]);
 });
 
 Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its value and what was expected", async () => {
@@ -130,14 +130,14 @@ Deno.test("compiled: an invalid flag exits with 2 and reports the flag, its valu
   assert.match(unknown.stderr, /Did you mean --drain-time\?/);
 });
 
-/** Returns the TCP listen sockets of a process, as `socket:[inode]` strings. */
-function listTcpListenSockets(pid: number): string[] {
+/** Returns the ports of a process's TCP listen sockets. */
+function listTcpListenPorts(pid: number): number[] {
   const tables = ["tcp", "tcp6"].map((name) => Deno.readTextFileSync(`/proc/net/${name}`)).join("");
-  // Column 4 is the socket state (0A means LISTEN) and column 10 is the inode.
+  // Column 2 is the local address, column 4 the socket state (0A means LISTEN) and column 10 the inode.
   const rows = tables.split("\n").map((row) => row.trim().split(/\s+/)).filter((fields) => fields[3] === "0A");
-  const listening = new Set(rows.map((fields) => `socket:[${fields[9]}]`));
   const open = [...Deno.readDirSync(`/proc/${pid}/fd`)].map(({ name }) => readLink(`/proc/${pid}/fd/${name}`));
-  return open.filter((target) => target !== undefined && listening.has(target)) as string[];
+  return rows.filter((fields) => open.includes(`socket:[${fields[9]}]`))
+    .map((fields) => parseInt(fields[1]!.split(":")[1]!, 16));
 }
 
 function readLink(path: string): string | undefined {
