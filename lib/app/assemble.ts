@@ -117,8 +117,9 @@ export function createServiceAdapters(
   const concurrency = () => adopted.concurrency ?? chosenConcurrency;
   const binaries = new BinaryDigests();
   const segment = new SharedMemory(config.baseId, { stateDir: config.stateDir });
+  const directories = new EpochDirectories(config.stateDir, config.baseId);
   const relays = new Relays({
-    directories: new EpochDirectories(config.stateDir, config.baseId),
+    directories,
     program: relayExecutablePath,
     awaitsCarryOver: (epoch) => envoyMetrics.awaitsCarryOver(epoch),
     onFailure: (epoch, problem) => emit({ kind: "relay_failed", baseId: config.baseId, epoch, problem }),
@@ -192,7 +193,7 @@ export function createServiceAdapters(
     : undefined;
   const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
-    holder,
+    findAdmin: (epoch) => directories.listRunning().find(({ number }) => number === epoch)?.admin,
     file: new CounterOffsetsFile(config.stateDir),
     problem: (problem) => emit({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
   });

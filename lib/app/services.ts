@@ -156,7 +156,9 @@ export class Services implements RunningServices {
         envoyMetrics.close();
         return unsubscribe();
       }
-      if (fact.kind === "preflight_passed" && service.newest === undefined) envoyMetrics.loadPeerOffsetsAndConnect();
+      if (fact.kind === "epoch_spawned" && service.newest === undefined) {
+        envoyMetrics.onStartWithoutOwnPredecessor(fact.epoch);
+      }
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         envoyMetrics.onEpochLive(service.newest);

@@ -1,6 +1,5 @@
 /**
- * Keep-alive connections to the admin interface of one particular Envoy process. Such a connection still reaches that
- * process after its successor has taken over the admin address.
+ * Keep-alive connections to the private admin socket of one Envoy.
  *
  * @module
  */
@@ -8,7 +7,7 @@
 import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { HttpConnection } from "../http/http_client.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
+import { openShortName } from "../system/unix_socket_names.ts";
 
 /** The size limit for admin responses other than metrics scrapes. */
 const MAX_BODY_BYTES = 8_388_608;
@@ -21,31 +20,11 @@ export class HttpStatusError extends Error {
   }
 }
 
-/**
- * Connects to the admin interface of the Envoy process `pid`. The owner of the listening socket is checked before and
- * after connecting, because the address is briefly unbound during each handoff and any local user could take it.
- *
- * @throws {Error} If the connection fails or another process listens on the address.
- */
-export async function connectToAdmin(
-  socketVerifier: AdminSocketVerifier,
-  admin: AdminAddress,
-  pid: number | undefined,
-): Promise<HttpConnection> {
-  const checkOwner = async () => {
-    if (admin.kind === "unix" && admin.epoch !== undefined) return;
-    const holder = await socketVerifier.checkOwner(admin, pid);
-    if (holder.kind === "other") throw new Error(holder.detail);
-  };
-  await checkOwner();
-  const connection = await HttpConnection.open(admin);
-  try {
-    await checkOwner();
-    return connection;
-  } catch (error) {
-    connection.close();
-    throw error;
-  }
+/** Connects to a private admin socket. That of a peer's Envoy may have a longer path here than a socket name allows. */
+export async function connectToAdmin(admin: AdminAddress): Promise<HttpConnection> {
+  if (admin.kind !== "unix") return await HttpConnection.open(admin);
+  using socket = openShortName(admin.path);
+  return await HttpConnection.open({ ...admin, path: socket.name });
 }
 
 /**

@@ -2,14 +2,15 @@
  * Scrapes Envoy's Prometheus metrics and adds the totals of earlier epochs, so that counters do not reset at a hot
  * restart. Nothing is done until the first scrape.
  *
- * After a successor has taken the admin address, Envoy still responds on connections that it has already accepted, but
- * once it drains it closes each one after a response (1.38.3 to 1.40.0). epochd therefore keeps two connections to the
- * scraped epoch: one for regular scrapes, and a spare to read the final counter values when the successor is LIVE.
+ * At the commit the predecessor closes its admin socket. It still responds on connections that it has already accepted,
+ * but closes each one after a response (1.38.3 to 1.40.0). epochd therefore keeps two connections to the scraped epoch:
+ * one for regular scrapes, and a spare to read the final counter values.
+ *
  * @module
  */
 
 import { describeError } from "../../base/errors.ts";
-import type { Epoch } from "../../core/model/epoch.ts";
+import type { AdminAddress, Epoch } from "../../core/model/epoch.ts";
 import {
   ContinuedScrape,
   createParserThatSavesFinalTotals,
@@ -18,10 +19,8 @@ import {
 import type { ExpositionParser } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/telemetry_source.ts";
 import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
-import type { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
-import { parseServerInfo } from "../envoy/admin.ts";
 import type { HttpConnection } from "../http/http_client.ts";
-import { connectToAdmin, httpGetStream, httpGetText, HttpStatusError } from "./admin_connection.ts";
+import { connectToAdmin, httpGetStream, HttpStatusError } from "./admin_connection.ts";
 import type { CounterOffsetsFile, SavedCounterOffsets } from "./counter_offsets_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -38,18 +37,15 @@ const MAX_GZIP_BYTES = 67_108_864;
  * The epoch being scraped. Its counter offsets must be kept as long as it serves, or the exported counters would drop.
  */
 interface ScrapedEpoch extends SavedCounterOffsets {
-  /**
-   * A sequence number that distinguishes Envoy processes started with the same epoch number. Absent if another
-   * supervisor started this Envoy.
-   */
-  readonly attempt?: number;
+  readonly admin: AdminAddress;
   connection: HttpConnection;
   readonly finalScrapeConnection: HttpConnection;
 }
 
 /** The dependencies of `EnvoyMetrics`. */
 export interface EnvoyMetricsOptions {
-  readonly holder: AdminSocketVerifier;
+  /** Returns the private admin socket of an epoch, also of a peer's, or undefined if that epoch is not running. */
+  readonly findAdmin: (epoch: number) => AdminAddress | undefined;
   readonly file: CounterOffsetsFile;
   /** Called with an explanation when counters reset to zero or their offsets cannot be saved. */
   readonly problem: (problem: string) => void;
@@ -73,7 +69,7 @@ export class EnvoyMetrics {
     try {
       const gzipChunks = await this.#queue.run(async () => {
         const scraped = this.#scraped ??= await this.#connectWithZeroOffsets(serving);
-        if (!scraped.connection.isOpen) await this.#reconnect(scraped, serving);
+        if (!scraped.connection.isOpen) scraped.connection = await connectToAdmin(scraped.admin);
         return await gzipWithLimit(streamMetricsWithOffsets(scraped, query));
       });
       return { kind: "scraped", gzipChunks };
@@ -96,8 +92,8 @@ export class EnvoyMetrics {
         await this.#saveOffsets(this.#scraped);
       } catch (error) {
         await this.options.file.remove();
-        // Epoch 0 has no predecessor, so a counter reset is expected and not reported.
-        if (epoch.number > 0) {
+        // After a crash or a cold restart, a counter reset is expected and not reported.
+        if (before.epoch + 1 === epoch.number && this.options.findAdmin(before.epoch) !== undefined) {
           this.options.problem(`the counters of epoch ${epoch.number} restart at 0: ${describeError(error)}`);
         }
       } finally {
@@ -116,19 +112,20 @@ export class EnvoyMetrics {
   }
 
   /**
-   * Prepares to take over from another supervisor's Envoy: loads its counter offsets, and connects to it while it still
-   * holds the admin address.
+   * Prepares for an epoch that starts while this supervisor has no serving one. If it takes over from another
+   * supervisor's Envoy, this loads that one's counter offsets and connects to it before the commit.
    */
-  loadPeerOffsetsAndConnect(): void {
+  onStartWithoutOwnPredecessor(epoch: number): void {
     void this.#queue.run(async () => {
-      const kept = this.#scraped === undefined ? await this.options.file.read() : undefined;
-      if (kept === undefined) return;
-      const connection = await connectToAdmin(this.options.holder, kept.admin, undefined);
-      if (parseServerInfo(await httpGetText(connection, "/server_info", IDLE_TIMEOUT_MS))?.epoch === kept.epoch) {
-        this.#scraped = { ...kept, connection, finalScrapeConnection: connection };
-      } else connection.close();
+      this.close();
+      this.#scraped = undefined;
+      const admin = this.options.findAdmin(epoch - 1);
+      const saved = admin && await this.options.file.read();
+      if (admin === undefined || saved?.epoch !== epoch - 1) return;
+      const connection = await connectToAdmin(admin);
+      this.#scraped = { ...saved, admin, connection, finalScrapeConnection: connection };
     }).catch(() => {
-      // The other supervisor's Envoy is gone, so there are no counters to continue.
+      // The predecessor has exited or is draining, so there are no counters to continue.
     });
   }
 
@@ -137,7 +134,7 @@ export class EnvoyMetrics {
   }
 
   async #connectWithZeroOffsets(epoch: Epoch): Promise<ScrapedEpoch> {
-    const connection = await connectToAdmin(this.options.holder, epoch.admin, epoch.pid);
+    const connection = await connectToAdmin(epoch.admin);
     const scraped = await this.#openFinalScrapeConnection(epoch, new CounterOffsets(), connection);
     await this.#saveOffsets(scraped);
     return scraped;
@@ -145,24 +142,17 @@ export class EnvoyMetrics {
 
   /** Starts tracking an epoch, and opens the spare connection for its final scrape. */
   async #openFinalScrapeConnection(
-    { number, attempt, admin, pid }: Epoch,
+    { number, admin }: Epoch,
     counterOffsets: CounterOffsets,
     connection: HttpConnection,
   ): Promise<ScrapedEpoch> {
     try {
-      const finalScrapeConnection = await connectToAdmin(this.options.holder, admin, pid);
-      return { epoch: number, attempt, admin, offsets: counterOffsets, connection, finalScrapeConnection };
+      const finalScrapeConnection = await connectToAdmin(admin);
+      return { epoch: number, admin, offsets: counterOffsets, connection, finalScrapeConnection };
     } catch (error) {
       connection.close();
       throw error;
     }
-  }
-
-  async #reconnect(scraped: ScrapedEpoch, { attempt, admin, pid }: Epoch): Promise<void> {
-    if (scraped.attempt !== attempt) {
-      throw new Error(`the admin connection to epoch ${scraped.epoch} is closed and cannot be reopened`);
-    }
-    scraped.connection = await connectToAdmin(this.options.holder, admin, pid);
   }
 
   async #carryCountersOver(
@@ -170,7 +160,7 @@ export class EnvoyMetrics {
     successor: Epoch,
   ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
-    const connection = await connectToAdmin(this.options.holder, successor.admin, successor.pid);
+    const connection = await connectToAdmin(successor.admin);
     try {
       // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
       // when the request arrives, however late it is read.

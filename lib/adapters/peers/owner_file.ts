@@ -16,7 +16,7 @@ import { MEASUREMENTS } from "../../core/model/traffic.ts";
 
 // The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
 // memory.
-export const addressSchema: z.ZodMiniType<AdminAddress> = z.lazy(() =>
+const addressSchema: z.ZodMiniType<AdminAddress> = z.lazy(() =>
   z.union([
     z.object({ kind: z.literal("tcp"), host: z.string(), port: z.int().check(z.minimum(1), z.maximum(65535)) }),
     z.object({ kind: z.literal("unix"), path: z.string().check(z.minLength(1)) }),

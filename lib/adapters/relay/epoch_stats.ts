@@ -21,6 +21,17 @@ export interface StatsSample extends Omit<RelayResponse, "reply"> {
   readonly stats: StatsReply;
 }
 
+/** The state of the Envoy that is supplied with statistics. */
+export interface StatsRecipient {
+  readonly directory: EpochDirectory;
+  /** Whether its parent still serves. That parent merges the older epochs itself, so its gauges include theirs. */
+  readonly isParentServing: () => boolean;
+  /** While it returns true, the counter deltas of the epochs before its parent are held back. */
+  readonly takesOnlyParentDeltas: () => boolean;
+  /** Called once that Envoy takes no more statistics. */
+  readonly onTerminate: () => void;
+}
+
 /** The statistics of one base id. Every Stats request consumes counter deltas, so all of them must go through here. */
 export class EpochStats {
   #merger = new StatsMerger();
@@ -30,8 +41,8 @@ export class EpochStats {
 
   constructor(private readonly directories: EpochDirectories) {}
 
-  get hasCounterDeltas(): boolean {
-    return this.#merger.hasCounterDeltas;
+  hasCounterDeltasFor({ path }: EpochDirectory): boolean {
+    return this.#merger.hasCounterDeltas(path);
   }
 
   /** Forgets everything, because epoch 0 begins a new chain. */
@@ -48,24 +59,23 @@ export class EpochStats {
     return sample;
   }
 
-  /**
-   * Returns the supplier for the Envoy `number`.
-   *
-   * @param onTerminate Called once that Envoy takes no more statistics.
-   * @param takesOnlyParentDeltas While it returns true, the counter deltas of earlier epochs are held back.
-   */
-  createSupplier(number: number, onTerminate: () => void, takesOnlyParentDeltas = () => false): StatsSupplier {
+  /** Returns the supplier for one Envoy. */
+  createSupplier({ directory, isParentServing, takesOnlyParentDeltas, onTerminate }: StatsRecipient): StatsSupplier {
     const sent: SentGauges = new Map();
     return {
       onStatsRequest: async () => {
-        const older = this.directories.listRunning().flatMap(({ directory }) =>
-          directory !== undefined && directory.number < number ? [directory] : []
+        const older = this.directories.listRunning().flatMap((one) =>
+          one.directory !== undefined && one.number < directory.number ? [one.directory] : []
         );
-        await Promise.all(older.map((epoch) => this.#query(epoch, FLUSH_WAIT_MS)));
-        this.forgetAllExcept(older);
-        this.#takeLeftovers();
-        const parent = takesOnlyParentDeltas() ? older.find((epoch) => epoch.number === number - 1) : undefined;
-        return encodeStatsReply(this.#merger.takeReply(sent, parent?.path));
+        const parent = older.find(({ number }) => number === directory.number - 1);
+        // A successor that may still fail consumes as few counter deltas as possible.
+        const only = isParentServing() ? parent : undefined;
+        await Promise.all((only === undefined ? older : [only]).map((epoch) => this.#query(epoch, FLUSH_WAIT_MS)));
+        this.forgetAllExcept([...older, directory]);
+        if (only === undefined) this.#takeLeftovers();
+        const onlyDeltasOf = only !== undefined || takesOnlyParentDeltas() ? parent?.path : undefined;
+        const scope = { recipient: directory.path, onlyDeltasOf, onlyGaugesOf: only?.path };
+        return encodeStatsReply(this.#merger.takeReply(sent, scope));
       },
       onTerminate,
       onDisconnect: () => sent.forEach((stat, name) => sent.set(name, { ...stat, value: undefined })),
@@ -81,7 +91,7 @@ export class EpochStats {
 
   /** Leaves the collected counter deltas in a file, for the supervisor whose epoch serves now. */
   leaveDeltasForPeer(): void {
-    if (!this.#merger.hasCounterDeltas) return;
+    if (!this.#merger.hasCounterDeltas()) return;
     const reply = this.#merger.takeCounterDeltas();
     const id = crypto.randomUUID();
     const temporary = join(this.directories.root, `.${id}`);

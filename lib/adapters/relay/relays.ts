@@ -74,6 +74,7 @@ interface OwnEnvoy {
   readonly process: ChildProcess;
   /** True until it has sent Terminate. Until then it merges the statistics of older epochs at each flush. */
   isMergingStats: boolean;
+  isCommitted: boolean;
 }
 
 /** The relays of one service. */
@@ -110,11 +111,15 @@ export class Relays implements DrainingEpochs, Handoffs {
     const { directory, parent, relay, inherited } = prepared;
     const process = withInheritableCopies(inherited, () => spawn(directory));
     relay.start("spawned", process.pid);
-    const envoy = { request, directory, parent, relay, process, isMergingStats: epoch > 0 };
+    const envoy = { request, directory, parent, relay, process, isMergingStats: epoch > 0, isCommitted: false };
     this.#own.set(directory.path, envoy);
     const exited = new AbortController();
-    const onTerminate = () => envoy.isMergingStats = false;
-    const supplier = this.#stats.createSupplier(epoch, onTerminate, () => this.#awaitsCarryOver(epoch));
+    const supplier = this.#stats.createSupplier({
+      directory,
+      isParentServing: () => !envoy.isCommitted && parent !== undefined && !isDraining(parent),
+      takesOnlyParentDeltas: () => this.#awaitsCarryOver(epoch),
+      onTerminate: () => envoy.isMergingStats = false,
+    });
     void supplyStats(directory, supplier, exited.signal);
     const atExit = cleanup.move();
     void process.exit.then(() => {
@@ -136,6 +141,7 @@ export class Relays implements DrainingEpochs, Handoffs {
   commit(pid: number): void {
     const own = this.#findOwn(pid);
     if (own === undefined) return;
+    own.isCommitted = true;
     const { request, directory, parent, relay } = own;
     // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.
     this.keptSockets.commit(directory, toListenerList(request));
@@ -204,8 +210,10 @@ export class Relays implements DrainingEpochs, Handoffs {
   }
 
   mayMergeCounters(): boolean {
-    if (![...this.#own.values()].some(({ isMergingStats }) => isMergingStats)) return false;
-    return this.#stats.hasCounterDeltas || this.#directories.listRunning().length > 1;
+    const serving = [...this.#own.values()].findLast(({ isCommitted }) => isCommitted);
+    if (serving?.isMergingStats !== true) return false;
+    return this.#stats.hasCounterDeltasFor(serving.directory) ||
+      this.#directories.listRunning().some(({ number }) => number < serving.directory.number);
   }
 
   #toObserved({ directory, ...epoch }: RunningEpoch): ObservedEpoch {

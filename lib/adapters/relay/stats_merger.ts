@@ -11,27 +11,34 @@ const GENERATION = "server.hot_restart_generation";
 /** The gauges that one Envoy has been sent, which it keeps until they are sent again. An undefined value is in doubt. */
 export type SentGauges = Map<string, Omit<Stat, "value"> & { readonly value: bigint | undefined }>;
 
+/** Limits a reply to some epochs, by their ids. The counter deltas of the others are kept for a later reply. */
+export interface ReplyScope {
+  /** The epoch that gets the reply. It is never sent its own statistics, which a successor may have requested. */
+  readonly recipient?: string;
+  readonly onlyDeltasOf?: string;
+  readonly onlyGaugesOf?: string;
+}
+
 /**
  * Keeps the counter deltas until an Envoy has been sent them, once, and the latest gauges of each older epoch. An epoch
- * never flushes after its successor has attached, so this is the only way in which its counts reach a stats sink.
+ * never flushes once it is draining, so this is the only way in which its counts reach a stats sink.
  */
 export class StatsMerger {
   /** By the id of the epoch that counted them, or by the empty string if that is unknown. */
   readonly #counterDeltas = new Map<string, Map<string, Stat>>();
   readonly #latestByEpoch = new Map<string, StatsReply>();
-  /** Envoy adds 1 to its parent's value, which must not fall when that parent exits. */
-  #generation: Stat | undefined;
+  /** The highest value that each Envoy has been sent. It adds 1, and must not fall when its parent exits. */
+  readonly #generations = new WeakMap<SentGauges, Stat>();
 
-  get hasCounterDeltas(): boolean {
-    return this.#counterDeltas.size > 0;
+  /** Whether there are counter deltas for an epoch, or for any epoch. */
+  hasCounterDeltas(recipient?: string): boolean {
+    return this.#counterDeltas.keys().some((id) => id !== recipient);
   }
 
   /** Records the reply of the epoch `id`. */
   addReply(id: string, reply: StatsReply): void {
     this.addCounterDeltas(reply.counterDeltas, id);
     this.#latestByEpoch.set(id, { ...reply, counterDeltas: new Map() });
-    const generation = reply.gauges.get(GENERATION);
-    if (generation !== undefined && generation.value > (this.#generation?.value ?? 0n)) this.#generation = generation;
   }
 
   addCounterDeltas(deltas: ReadonlyMap<string, Stat>, id = ""): void {
@@ -46,35 +53,39 @@ export class StatsMerger {
     for (const id of this.#latestByEpoch.keys()) if (!ids.includes(id)) this.#latestByEpoch.delete(id);
   }
 
-  /** Removes and returns the counter deltas of all epochs, or of the epoch `onlyOf`, as a reply without gauges. */
-  takeCounterDeltas(onlyOf?: string): StatsReply {
+  /** Removes and returns the counter deltas as a reply without gauges. */
+  takeCounterDeltas({ recipient, onlyDeltasOf }: ReplyScope = {}): StatsReply {
     const counterDeltas = new Map<string, Stat>();
     for (const [id, deltas] of this.#counterDeltas) {
-      if (onlyOf !== undefined && id !== onlyOf) continue;
+      if (id === recipient || id !== (onlyDeltasOf ?? id)) continue;
       for (const [name, stat] of deltas) addStat(counterDeltas, name, stat);
       this.#counterDeltas.delete(id);
     }
     return { memoryAllocated: 0n, numConnections: 0n, counterDeltas, gauges: new Map() };
   }
 
-  /**
-   * Returns the next reply for an Envoy, with the gauges that differ from `sent`, and updates `sent`.
-   *
-   * @param onlyDeltasOf If set, the counter deltas of the other epochs are kept for a later reply.
-   */
-  takeReply(sent: SentGauges, onlyDeltasOf?: string): StatsReply {
+  /** Returns the next reply for an Envoy, with the gauges that differ from `sent`, and updates `sent`. */
+  takeReply(sent: SentGauges, scope: ReplyScope = {}): StatsReply {
     const sums = new Map<string, Stat>([...sent].map(([name, { metadata }]) => [name, { value: 0n, metadata }]));
     let [memoryAllocated, numConnections] = [0n, 0n];
-    for (const reply of this.#latestByEpoch.values()) {
+    let generation = this.#generations.get(sent);
+    for (const [id, reply] of this.#latestByEpoch) {
+      if (id === scope.recipient) continue;
       memoryAllocated += reply.memoryAllocated;
       numConnections += reply.numConnections;
+      if (id !== (scope.onlyGaugesOf ?? id)) continue;
+      const reported = reply.gauges.get(GENERATION);
+      if (reported !== undefined && reported.value > (generation?.value ?? 0n)) generation = reported;
       // Envoy computes its `server` gauges at a flush, from the two numbers above. A parent's are frozen, and repeat them.
       for (const [name, stat] of reply.gauges) if (!name.startsWith("server.")) addStat(sums, name, stat);
     }
-    if (this.#generation !== undefined) sums.set(GENERATION, this.#generation);
+    if (generation !== undefined) {
+      this.#generations.set(sent, generation);
+      sums.set(GENERATION, generation);
+    }
     const gauges = new Map([...sums].filter(([name, { value }]) => sent.get(name)?.value !== value));
     for (const [name, stat] of gauges) sent.set(name, stat);
-    return { ...this.takeCounterDeltas(onlyDeltasOf), memoryAllocated, numConnections, gauges };
+    return { ...this.takeCounterDeltas(scope), memoryAllocated, numConnections, gauges };
   }
 }
 

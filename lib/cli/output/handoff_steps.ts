@@ -44,7 +44,8 @@ export function createEventToProgressStepMapper(
     if ((fact.kind === "predecessor_empty" || fact.kind === "drain_cut") && fact.epoch !== predecessor) {
       return undefined;
     }
-    const next = steps[stage][fact.kind];
+    const isAborting = stage === "running" && fact.kind === "successor_incomplete" && fact.isAborted;
+    const next = isAborting ? "aborting" : steps[stage][fact.kind];
     return next === undefined
       ? undefined
       : { done: factToLogEntry(fact).message, next: next === "" ? undefined : next };
@@ -67,6 +68,8 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
     preflight_passed: "start",
     epoch_spawned: "initialising",
     epoch_progress: "initialising",
+    successor_incomplete: "LIVE",
+    successor_unchecked: "LIVE",
     epoch_live: "LIVE",
     drained_restart: "draining",
     drain_began: "draining",

@@ -194,6 +194,12 @@ export class HandoffTracker {
           refusal: fact.refusal,
           preflightMs: roundToTenths(fact.tookMs),
         });
+      case "successor_incomplete":
+        if (!fact.isAborted || entry.liveMs !== undefined) return undefined;
+        return this.#closeEntry(entry, {
+          outcome: "failed",
+          refusal: refusal("successor_incomplete", `epoch ${fact.epoch} lacked ${fact.missing.join(", ")}`),
+        });
       case "epoch_exited":
         if (fact.role !== "child" || entry.liveMs !== undefined) return undefined;
         return this.#closeEntry(entry, {

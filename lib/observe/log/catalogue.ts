@@ -70,7 +70,7 @@ const sourceText = {
   config: "epochd.yaml changed",
   api: "API request",
   push: "Envoy binary pushed",
-  recovery: "restoring the admin listener",
+  recovery: "no epoch reads the UDP sockets",
   rollback: "Envoy binary rolled back",
   retry: "retry",
   slot: "switch of the pod's serving container",

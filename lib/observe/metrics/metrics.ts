@@ -89,7 +89,7 @@ export class Metrics {
   );
   readonly #cutConnections = this.#createCounter(
     "epochd_connections_cut_total",
-    "Connections known to be open when a draining epoch was terminated, by reason: deadline, limit, memory, request, stop or udp",
+    "Connections known to be open when a draining epoch was terminated, by reason: deadline, limit, memory, request, stop, abort or udp",
     ["service", "reason"],
   );
   readonly #uncountedCuts = this.#createCounter(

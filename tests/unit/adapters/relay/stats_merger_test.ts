@@ -10,9 +10,9 @@ Deno.test("the counter deltas of all epochs are sent once, also after those epoc
   merger.addReply("0", makeReply({ counters: { a: 10 } }));
   merger.addReply("1", makeReply({ counters: { a: 100 } }));
   merger.keepOnly([]);
-  assert.equal(merger.hasCounterDeltas, true);
+  assert.equal(merger.hasCounterDeltas(), true);
   assert.deepEqual(toValues(merger.takeReply(new Map()).counterDeltas), { a: 111, b: 2 });
-  assert.deepEqual([merger.hasCounterDeltas, merger.takeReply(new Map()).counterDeltas.size], [false, 0]);
+  assert.deepEqual([merger.hasCounterDeltas(), merger.takeReply(new Map()).counterDeltas.size], [false, 0]);
 });
 
 Deno.test("a gauge is the sum of each epoch's latest value, is sent when it changes, and ends at 0", () => {
@@ -41,7 +41,6 @@ Deno.test("of the server gauges only the highest generation is sent, and it outl
   assert.deepEqual(toValues(merger.takeReply(sent).gauges), { [GENERATION]: 2 });
   merger.keepOnly([]);
   assert.deepEqual(toValues(merger.takeReply(sent).gauges), {});
-  assert.deepEqual(toValues(merger.takeReply(new Map()).gauges), { [GENERATION]: 2 });
 });
 
 Deno.test("a reply that is limited to one epoch's counter deltas leaves the others for the next reply", () => {
@@ -49,6 +48,27 @@ Deno.test("a reply that is limited to one epoch's counter deltas leaves the othe
   merger.addReply("0", makeReply({ counters: { a: 1 } }));
   merger.addReply("1", makeReply({ counters: { a: 10 } }));
   merger.addCounterDeltas(makeReply({ counters: { a: 100 } }).counterDeltas);
-  assert.deepEqual(toValues(merger.takeReply(new Map(), "1").counterDeltas), { a: 10 });
+  assert.deepEqual(toValues(merger.takeReply(new Map(), { onlyDeltasOf: "1" }).counterDeltas), { a: 10 });
   assert.deepEqual(toValues(merger.takeReply(new Map()).counterDeltas), { a: 101 });
+});
+
+Deno.test("an epoch is not sent the statistics that a successor has requested from it", () => {
+  const merger = new StatsMerger();
+  merger.addReply("0", makeReply({ connections: 1, counters: { a: 1 }, gauges: { b: 1, [GENERATION]: 1 } }));
+  merger.addReply("1", makeReply({ connections: 2, counters: { a: 10 }, gauges: { b: 3, [GENERATION]: 2 } }));
+  const { counterDeltas, gauges, numConnections } = merger.takeReply(new Map(), { recipient: "1" });
+  assert.deepEqual([toValues(counterDeltas), toValues(gauges), numConnections], [
+    { a: 1 },
+    { b: 1, [GENERATION]: 1 },
+    1n,
+  ]);
+  assert.deepEqual([merger.hasCounterDeltas("1"), merger.hasCounterDeltas("2")], [false, true]);
+});
+
+Deno.test("a reply that is limited to one epoch's gauges still counts the connections of all", () => {
+  const merger = new StatsMerger();
+  merger.addReply("0", makeReply({ connections: 1, gauges: { b: 1 } }));
+  merger.addReply("1", makeReply({ connections: 2, gauges: { b: 3 } }));
+  const { gauges, numConnections } = merger.takeReply(new Map(), { onlyGaugesOf: "1" });
+  assert.deepEqual([toValues(gauges), numConnections], [{ b: 3 }, 3n]);
 });
