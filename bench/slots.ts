@@ -65,7 +65,7 @@ export async function benchmarkFailoverToStandbyContainer(progress: (text: strin
     figureWithLimit({
       name: "failover between two slots, compiled",
       how:
-        "from kill -9 of the serving Envoy until the other slot logs that epoch 0 is LIVE, compared with a bare Envoy's cold start",
+        "from kill -9 of the serving Envoy until the other slot logs that its Envoy is LIVE, compared with a bare Envoy's cold start",
       unit: "x",
       value: median(took) / median(bare),
       bound: `<= ${RATIO} x a bare cold start`,

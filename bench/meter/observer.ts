@@ -106,7 +106,7 @@ async function queryLiveness({ adminPort }: EnvoyTarget, pids: readonly number[]
     const { state, epoch, version } = await serverInfo({ port: adminPort }, ADMIN_TIMEOUT_MS);
     return state === "LIVE" && epochs.includes(epoch) ? { kind: "live", version } : { kind: "not_live" };
   } catch {
-    // The admin interface is briefly down during a handoff.
+    // Under other supervisors, the admin interface is briefly down during a handoff.
     return { kind: "unknown" };
   }
 }

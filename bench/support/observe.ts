@@ -6,7 +6,8 @@
 
 /**
  * Returns the `performance.now()` time at which the admin interface first reports this epoch as LIVE. Polls every few
- * milliseconds on a new connection, and reads only the start of the 125 kB response.
+ * milliseconds on a new connection, and reads only the start of the 125 kB response. Under epochd that is the commit, so
+ * the time includes the successor check.
  */
 export async function waitForEpochLiveTimeMs(port: number, epoch: number, timeoutMs = 30_000): Promise<number> {
   const deadlineMs = performance.now() + timeoutMs;

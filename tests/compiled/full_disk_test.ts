@@ -43,15 +43,16 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   await epochd.waitForEvent("publish_failed");
   Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
   const { problem } = await epochd.waitForEvent("launch_record_failed");
-  assert.equal(problem, `${disk.path}/state/launched-0 cannot be written: no space left on device`);
-  await until("epoch 0 is LIVE again", () => findEvents(epochd, "epoch_live").length === 2);
+  assert.match(String(problem), /\/state\/launched-[01] cannot be written: no space left on device$/);
+  await until("the restarted Envoy is LIVE", () => findEvents(epochd, "epoch_live").length === 2);
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "first");
 
   fixture.editBootstrap({ generation: "second" });
   assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
   disk.empty();
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
-  assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-1`), /^\d+ /);
+  const { to } = await epochd.waitForEvent("handoff_live");
+  assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-${to}`), /^\d+ /);
 });
 
 Deno.test("an edit of epochd.yaml that failed on a full disk is applied once there is space", { ignore }, async () => {

@@ -37,8 +37,7 @@ spec:
               value: drain
             - name: EPOCHD_API_SOCKET
               value: /run/epochd/api/api.sock
-          # The admin port is briefly unavailable during a handoff, so a liveness probe on it could restart a healthy
-          # pod.
+          # epochd has its own watchdog. A failed probe of the admin port would restart the whole container.
           livenessProbe: null
           startupProbe: null
           volumeMounts:

@@ -13,7 +13,8 @@ import { msBetween } from "../../support/log_lines.ts";
 import { freePort } from "../../support/ports.ts";
 import { argvOf } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
-import { assertNoFailures, createFixture, findEvents } from "../fixture.ts";
+import { unbindableListenerOptions } from "../../support/envoy/unbindable.ts";
+import { assertNoFailures, assertStreamCompletes, createFixture, findEvents } from "../fixture.ts";
 import {
   fetchStatus,
   findPid,
@@ -49,8 +50,9 @@ for (const address of ["0.0.0.0", ...(hasIpv6() ? ["::1", "::"] : [])]) {
     };
     await using fixture = createFixture({ bootstrap: { change } });
     const epochd = await fixture.start({ usesDefaultTimes: true });
-    await until("status shows the UDP listener", async () => (await fetchStatus(epochd)).hasUdpListeners);
     await handOff(fixture, epochd);
+    // The probe at LIVE can time out on a busy machine. A handoff repeats it.
+    await until("status shows the UDP listener", async () => (await fetchStatus(epochd)).hasUdpListeners);
     assert.match(argvOf(findPid(epochd, 1)).join(" "), /--parent-shutdown-time-s 45\b/);
     const status = await waitForDrainingStatus(epochd, 0, (one) => one.connections === 0 && one.drainingForMs > 2_500);
     assert.equal(status.sharesUdp, true);
@@ -107,4 +109,23 @@ Deno.test("with a UDP listener a second change waits for drain_time, and then re
   const refused = await epochd.command("terminate", "1");
   assert.deepEqual([refused.code, /UDP/.test(refused.stderr)], [1, true], refused.stderr);
   assertNoFailures(await traffic.stop());
+});
+
+Deno.test("with a UDP listener a failed change leaves the draining epoch running", async () => {
+  const udp = udpListener(freePort());
+  const addUdp = (bootstrap: Json) => {
+    addUdpCluster(bootstrap);
+    bootstrap.static_resources.listeners.push(udp);
+  };
+  await using fixture = createFixture({ bootstrap: { change: addUdp } });
+  const epochd = await fixture.start({ ...LONG_DEADLINE, extraArguments: ["--no-watch-config", "--retry-limit", "0"] });
+  const held = await openStream(fixture);
+  await handOff(fixture, epochd);
+  const bad = unbindableListenerOptions();
+  fixture.editBootstrap({ ...bad, change: (bootstrap) => [bad.change!, addUdp].forEach((one) => one(bootstrap)) });
+  epochd.signal("SIGHUP");
+  assert.equal((await epochd.waitForEvent("handoff_failed")).refusal, "child_died");
+  await assertStreamCompletes(held);
+  assert.equal((await waitForDrainingStatus(epochd, 0, ({ connections }) => connections === 0)).sharesUdp, true);
+  assert.deepEqual(listCuts(epochd), []);
 });

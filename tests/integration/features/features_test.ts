@@ -80,7 +80,7 @@ for (const version of ENVOY_VERSIONS) {
         const failed = Object.entries(report).filter(([, { failures }]) => failures.length > 0);
         assert.deepEqual(Object.fromEntries(failed), {});
       }
-      assert.deepEqual(findEvents(epochd, "handoff_failed", "successor_has_fewer"), []);
+      assert.deepEqual(findEvents(epochd, "handoff_failed", "successor_incomplete", "successor_unchecked"), []);
     },
   });
 }

@@ -12,7 +12,8 @@ import { fetchOnce, HttpConnection, type Target } from "../../support/traffic/ht
 import { freePort } from "../../support/ports.ts";
 import { until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
-import { assertNoFailures, createFixture, waitForHandoff } from "../fixture.ts";
+import { createPods, findPid, handOff, LONG_DEADLINE, waitUntilOnlyOneEpochAccepts } from "../draining/helpers.ts";
+import { assertNoFailures, createFixture, findEvents, waitForHandoff } from "../fixture.ts";
 
 const HANDOFFS = 3;
 const REQUEST_TIME_COUNT = 'envoy_http_downstream_rq_time_count{envoy_http_conn_manager_prefix="main"}';
@@ -114,10 +115,13 @@ Deno.test(`under load, the counter error after ${HANDOFFS} handoffs is at most t
   );
 });
 
-Deno.test("scrapes return the serving epoch's metrics while a successor holds the admin address and after it dies", async () => {
+Deno.test("scrapes return the serving epoch's metrics while a successor starts and after it dies", async () => {
   await using controlPlane = startBlackHole(freePort());
   await using fixture = createFixture();
-  const epochd = await fixture.start({ parentShutdownTimeMs: 60_000 });
+  const epochd = await fixture.start({
+    parentShutdownTimeMs: 60_000,
+    extraArguments: ["--no-watch-config", "--retry-limit", "0"],
+  });
   let sent = 0;
   const sendAndCount = async () => {
     for (const until = sent + 5; sent < until; sent++) await fetchOnce(fixture.listener, { path: "/direct" });
@@ -126,16 +130,49 @@ Deno.test("scrapes return the serving epoch's metrics while a successor holds th
   assert.equal(await sendAndCount(), sent);
   fixture.editBootstrap({ xds: { kind: "rest", port: controlPlane.port, initialFetchTimeoutMs: 55_000 } });
   epochd.signal("SIGHUP");
-  await epochd.waitForEvent("epoch_progress");
+  await epochd.waitForEvent("epoch_progress", ({ epoch }) => epoch === 1);
   assert.equal(await sendAndCount(), sent);
   const { pid } = await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 1);
   Deno.kill(Number(pid), "SIGKILL");
-  await epochd.waitForEvent("admin_lost");
+  await epochd.waitForEvent("handoff_failed");
   assert.equal(await sendAndCount(), sent);
+  fixture.editBootstrap({});
+  epochd.signal("SIGHUP");
   await epochd.waitForEvent("handoff_live");
   // This scrape blocks until epochd has carried the counters over to the new epoch.
   assert.equal((await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS), sent);
   assert.equal(await sendAndCount(), sent);
+});
+
+Deno.test("after a crash the counters restart at 0 without a warning, and continue across the next handoff", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 60_000, extraArguments: ["--on-crash", "restart"] });
+  const sendAndCount = async () => {
+    await fetchOnce(fixture.listener, { path: "/direct" });
+    return (await scrapeCounters({ path: epochd.apiSocket })).get(REQUESTS);
+  };
+  assert.equal(await sendAndCount(), 1);
+  const since = epochd.log.nextEventIndex();
+  Deno.kill(findPid(epochd, 0), "SIGKILL");
+  await epochd.waitForEvent("epoch_live", undefined, { since });
+  assert.equal(await sendAndCount(), 1);
+  await handOff(fixture, epochd);
+  await scrapeCounters({ path: epochd.apiSocket });
+  assert.equal(await sendAndCount(), 2);
+  assert.deepEqual(findEvents(epochd, "envoy_counters_failed"), []);
+});
+
+Deno.test("counters continue when another supervisor takes over", async () => {
+  await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 100 } });
+  await using pods = createPods(fixture, LONG_DEADLINE);
+  const old = await pods.start();
+  await fetchOnce(fixture.listener, { path: "/direct" });
+  assert.equal((await scrapeCounters({ path: old.apiSocket })).get(REQUESTS), 1);
+  const next = await pods.start();
+  assert.equal((await scrapeCounters({ path: next.apiSocket })).get(REQUESTS), 1);
+  await waitUntilOnlyOneEpochAccepts(fixture, next, 1);
+  await fetchOnce(fixture.listener, { path: "/direct" });
+  assert.equal((await scrapeCounters({ path: next.apiSocket })).get(REQUESTS), 2);
 });
 
 Deno.test("a HEAD request and clients that disconnect early do not block later scrapes", async () => {

@@ -126,6 +126,17 @@ Deno.test("a first start is not recorded as a handoff, and each join attempt get
   assert.equal(tracker.inProgress().length, 1);
 });
 
+Deno.test("an aborted join is recorded with what its successor lacked", () => {
+  const { entries } = recordHandoffs(
+    { kind: "start_began", epoch: 5, cause: "join" },
+    { kind: "successor_incomplete", epoch: 5, missing: ["listener a"], isAborted: true },
+    { kind: "epoch_exited", epoch: 5, attempt: 1, exit: { code: 0 }, role: "child", livedMs: 5 },
+  );
+  assert.deepEqual(entries.map(({ refusal }) => refusal), [
+    { name: "successor_incomplete", detail: "epoch 5 lacked listener a" },
+  ]);
+});
+
 Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {
   const verdictReason = "300 of 300 (100 %) requests failed";
   const { entries } = recordHandoffs(
