@@ -20,7 +20,6 @@ import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
 import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
-import { AdminSocketVerifier } from "../adapters/sockets/admin_socket_verifier.ts";
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
 import { Launcher, withDirectSpawnFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
@@ -191,7 +190,6 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const holder = new AdminSocketVerifier({ uids: () => segment.getAllowedEnvoyUids() });
   const envoyMetrics = new EnvoyMetrics({
     findAdmin: (epoch) => directories.listRunning().find(({ number }) => number === epoch)?.admin,
     file: new CounterOffsetsFile(config.stateDir),
@@ -211,7 +209,7 @@ export function createServiceAdapters(
     onAdminAddressNotWritten: (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
   });
   const admin = new EnvoyAdmin({
-    holder,
+    trustedUids: () => segment.getAllowedEnvoyUids(),
     // Keep the admin timeout short, so that the watchdog gets several chances within its own.
     timeoutMs: 1_000,
     restricted: new RestrictedAdminIdentity(segment),

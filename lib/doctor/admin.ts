@@ -5,62 +5,42 @@
  */
 
 import { dirname } from "node:path";
-import {
-  AdminSocketVerifier,
-  isDirectorySafeFromOtherWriters,
-  isSocketFile,
-} from "../adapters/sockets/admin_socket_verifier.ts";
+import { currentTrustContext, findUntrustedComponent } from "../adapters/files/trusted_path.ts";
 import { formatAddress } from "../base/address.ts";
-import { type CheckedService, type CheckResult, fail, ok, type ServingEnvoy, unknown, warn } from "./check.ts";
+import { type CheckedService, type CheckResult, fail, ok, unknown, warn } from "./check.ts";
 import { DETECT_REJECTED_UPDATES } from "../adapters/stats/protections.ts";
 import { findDisabledProtections } from "./hidden_stats.ts";
 
-/**
- * Checks that the serving epoch responds on its admin address, and that no other user can take over its admin socket.
- */
-export async function checkAdmin({ serving, root }: CheckedService): Promise<CheckResult> {
+/** Checks that the admin address leads to the serving epoch, and that no other user can replace its socket file. */
+export function checkAdmin({ serving }: CheckedService): CheckResult {
   if (serving === undefined) return unknown("no serving Envoy was found, so its admin cannot be checked");
-  const { identity, epoch, admin, pid } = serving;
-  const holder = await new AdminSocketVerifier({ procDir: `${root}/proc` }).checkOwner(admin, pid);
-  if (holder.kind === "other") {
-    return warn(
-      `admin of epoch ${epoch}, ${formatAddress(admin)}: ${holder.detail}`,
-      "see `epochd status`, and stop the other process that listens there; an epoch that has lost its admin keeps serving until epochd replaces it",
-    );
-  }
+  const { identity, epoch, admin, epochAtAdmin } = serving;
+  const address = formatAddress(admin);
   if (identity === undefined) {
+    return warn(`the admin of epoch ${epoch} does not respond`, "see `epochd status` and Envoy's log");
+  }
+  if (epochAtAdmin === undefined) {
     return warn(
-      `the admin of epoch ${epoch} does not respond`,
-      "see `epochd status`; an epoch that has lost its admin keeps serving until epochd replaces it",
+      `epoch ${epoch} responds on its private admin socket, but not on ${address}`,
+      "look for relay_failed in epochd's log; if the socket file was removed, `epochd restart` creates it again",
     );
   }
-  if (identity.epoch !== epoch) {
+  if (epochAtAdmin !== "blocked" && epochAtAdmin !== epoch) {
     return warn(
-      `the admin reports epoch ${identity.epoch}, but epoch ${epoch} is serving`,
-      "run doctor again after the handoff has finished",
+      `${address} leads to epoch ${epochAtAdmin}, but epoch ${epoch} is serving`,
+      "run doctor again after the handoff has finished, and stop any other Envoy that listens there",
     );
   }
-  const summary = `the admin reports epoch ${epoch}, ${identity.state}; ${describeSocketOwner(holder, serving)}`;
-  if (admin.kind === "tcp" || !isSocketFile(admin)) {
-    return ok(`${summary}; a unix socket in a directory of mode 0700 would keep other users from taking the address`);
+  const route = epochAtAdmin === "blocked" ? "responds, but blocks /server_info" : "leads to it";
+  const summary = `the admin reports epoch ${epoch}, ${identity.state}; ${address} ${route}`;
+  const directory = admin.kind === "unix" && !admin.path.startsWith("@") ? dirname(admin.path) : undefined;
+  if (directory === undefined || findUntrustedComponent(directory, currentTrustContext()) === undefined) {
+    return ok(summary);
   }
-  const directory = dirname(admin.path);
-  if (isDirectorySafeFromOtherWriters(directory)) return ok(summary);
   return warn(
     `${summary}; other users can modify ${directory}, which contains the admin socket`,
-    `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can take its path and block the next epoch`,
+    `move the socket into a directory of mode 0700 owned by uid ${Deno.uid()}; otherwise another user can replace it`,
   );
-}
-
-type AdminSocketOwner = Exclude<Awaited<ReturnType<AdminSocketVerifier["checkOwner"]>>, { kind: "other" }>;
-
-function describeSocketOwner(holder: AdminSocketOwner, { pid }: ServingEnvoy): string {
-  if (holder.kind === "unseen") {
-    return `the owner of its socket cannot be determined (${holder.why}), so any response is trusted`;
-  }
-  return holder.by === "descriptor"
-    ? `its socket belongs to process ${pid}`
-    : `its socket belongs to Envoy's user, but the process is not visible`;
 }
 
 /** Checks whether the serving epoch rejected its latest xDS update, which a new epoch would reject too. */

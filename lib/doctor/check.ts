@@ -13,8 +13,11 @@ import type { EpochStatus, ServiceStatus } from "../core/status/status.ts";
 export interface ServingEnvoy {
   readonly pid: number;
   readonly epoch: number;
+  /** The admin address of the bootstrap. */
   readonly admin: AdminAddress;
-  /** The parsed /server_info. Absent if the admin does not respond. */
+  /** The epoch that responds there, or `blocked` if `admin.allow_paths` hides it. Absent if no Envoy responds. */
+  readonly epochAtAdmin?: number | "blocked";
+  /** The parsed /server_info from the epoch's private admin. Absent if that does not respond. */
   readonly identity?: Identity;
 }
 

@@ -26,7 +26,7 @@ const mayRun = Deno.uid() === 0 &&
 const SETCAP =
   'import os,struct,sys\nos.setxattr(sys.argv[1],"security.capability",struct.pack("<IIIII",0x02000001,1<<10,0,0,0))';
 
-Deno.test("admin socket ownership is checked by uid when Envoy's file descriptors are unreadable", {
+Deno.test("an Envoy whose file descriptors are unreadable does not count as having no listener", {
   ignore: !mayRun,
 }, async () => {
   await using dir = tempDir();
@@ -48,10 +48,9 @@ Deno.test("admin socket ownership is checked by uid when Envoy's file descriptor
     const lib = new URL("../../lib/adapters/sockets/", import.meta.url).href;
     const program = dir.write(
       "look.ts",
-      `import { AdminSocketVerifier } from "${lib}admin_socket_verifier.ts";
-import { readListenerPresence } from "${lib}listening_sockets.ts";
+      `import { findTrafficListener } from "${lib}listening_sockets.ts";
 const [pid, admin] = [Number(Deno.args[0]), { kind: "tcp", host: "127.0.0.1", port: ${port} } as const];
-console.log(JSON.stringify([await new AdminSocketVerifier().checkOwner(admin, pid), await readListenerPresence(pid, admin) ?? null]));`,
+console.log(JSON.stringify(await findTrafficListener(pid, admin) ?? "unknown"));`,
     );
     Deno.chmodSync(program, 0o644);
     const { stdout, stderr } = await new Deno.Command("setpriv", {
@@ -61,7 +60,7 @@ console.log(JSON.stringify([await new AdminSocketVerifier().checkOwner(admin, pi
     }).output();
     const text = new TextDecoder().decode(stdout);
     assert.notEqual(text, "", new TextDecoder().decode(stderr));
-    assert.deepEqual(JSON.parse(text), [{ kind: "own", by: "user" }, null]);
+    assert.deepEqual(JSON.parse(text), "unknown");
   } finally {
     child.kill("SIGKILL");
     await child.status;

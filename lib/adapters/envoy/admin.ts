@@ -9,7 +9,7 @@ import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory } from "../../core/model/event.ts";
 import type { Admin, InventoryQuery } from "../../runtime/service/ports.ts";
 import { formatAddress } from "../../base/address.ts";
-import { AdminSocketVerifier } from "../sockets/admin_socket_verifier.ts";
+import { findUntrustedAdminOwner } from "../sockets/admin_owner.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { InventoryReader } from "../xds/inventory_reader.ts";
@@ -30,7 +30,8 @@ export interface EnvoyAdminOptions {
   readonly busyTimeoutMs?: number;
   /** The response size limit; default 8 MiB. For comparison, /server_info of Envoy 1.40.0 is 125 kB. */
   readonly maxBytes?: number;
-  readonly holder?: AdminSocketVerifier;
+  /** Returns the users who may own an admin address that is not private. By default, anyone may. */
+  readonly trustedUids?: () => readonly number[];
   /**
    * The pids of all known Envoys on this base id. They share a log lock, so one that is blocked on its output can block
    * all.
@@ -42,15 +43,11 @@ export interface EnvoyAdminOptions {
   readonly onPathBlocked?: (path: string) => void;
 }
 
-/**
- * Client for Envoy's admin interface. It ignores responses from a socket that belongs to another process than the
- * expected Envoy.
- */
+/** Client for Envoy's admin interface. */
 export class EnvoyAdmin implements Admin {
   readonly #timeoutMs: number;
   readonly #busyTimeoutMs: number;
   readonly #maxBytes: number;
-  readonly #holder: AdminSocketVerifier;
   readonly #pids: () => Iterable<number>;
   readonly #inventoryReaders = new Map<number, InventoryReader>();
   #stall: { readonly atMs: number; readonly found: string | undefined } | undefined;
@@ -62,7 +59,6 @@ export class EnvoyAdmin implements Admin {
     this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#busyTimeoutMs = options.busyTimeoutMs ?? 60_000;
     this.#maxBytes = options.maxBytes ?? 8_388_608;
-    this.#holder = options.holder ?? new AdminSocketVerifier();
     this.#pids = options.pids ?? (() => []);
   }
 
@@ -158,9 +154,8 @@ export class EnvoyAdmin implements Admin {
   }
 
   /**
-   * Sends a request to the admin interface of the Envoy process `pid`. The owner of the listening socket is checked
-   * before and after the request. If it is another process, the result is `refused`, as if nothing listened: this Envoy
-   * has released the admin address or has not bound it yet.
+   * Sends a request to the admin interface of the Envoy process `pid`. Unless the address is private, its owner is
+   * checked before and after the request. If that is an untrusted user, the result is `refused`, as if nothing listened.
    */
   async request(
     admin: AdminAddress,
@@ -172,14 +167,10 @@ export class EnvoyAdmin implements Admin {
       return { kind: "reply", status: BLOCKED_STATUS, body: "not in admin.allow_paths" };
     }
     const checkSocketOwner = async (): Promise<AdminResult | undefined> => {
-      if (admin.kind === "unix" && admin.epoch !== undefined) return undefined;
-      const holder = await this.#holder.checkOwner(admin);
-      if (holder.kind !== "other") return undefined;
-      return {
-        kind: "none",
-        why: "refused",
-        detail: `${method} ${target} of ${formatAddress(admin)}: ${holder.detail}`,
-      };
+      const uids = admin.kind === "unix" && admin.epoch !== undefined ? undefined : this.options.trustedUids?.();
+      const owner = uids && await findUntrustedAdminOwner(admin, uids);
+      if (owner === undefined) return undefined;
+      return { kind: "none", why: "refused", detail: `${method} ${target} of ${formatAddress(admin)}: ${owner}` };
     };
     const before = await checkSocketOwner();
     if (before !== undefined) return before;

@@ -4,10 +4,12 @@
  * @module
  */
 
+import { dirname } from "node:path";
 import type { IdentityResult } from "../../core/model/event.ts";
 import type { AdminResult } from "../http/admin_request.ts";
 import { runProgramWithTimeout } from "../processes/run_with_timeout.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
+import { isLive } from "../relay/epoch_directories.ts";
 import type { SharedMemory } from "./shared_memory.ts";
 
 /** The status with which Envoy responds to a path that `admin.allow_paths` does not list (1.38 to 1.40). */
@@ -32,12 +34,10 @@ export function describeBlockedPathLoss(path: string): string {
 
 /**
  * Replaces /server_info. The epoch comes from the private admin address, and the hot restart version from the shared
- * memory. The state comes from /ready or, if that is blocked too, from the shared memory's INITIALIZING flag, which
- * Envoy clears when it becomes LIVE.
+ * memory. The state comes from /ready or, if that is blocked too, from the epoch's relay. That does not see epoch 0
+ * become LIVE, but the shared memory's INITIALIZING flag shows it until a successor sets the flag again.
  */
 export class RestrictedAdminIdentity {
-  /** The last process seen LIVE. The flag is set again as soon as its successor starts. */
-  #livePid: number | undefined;
   readonly #versionByPid = new Map<number, string>();
 
   constructor(private readonly segment: Pick<SharedMemory, "inspect">) {}
@@ -48,22 +48,16 @@ export class RestrictedAdminIdentity {
     pid: number | undefined,
     requestReady: () => Promise<AdminResult>,
   ): Promise<IdentityResult> {
-    const epoch = admin.kind === "unix" ? admin.epoch : undefined;
+    if (admin.kind !== "unix" || admin.epoch === undefined) {
+      return { kind: "silent", why: "garbage", detail: "/server_info is blocked, and the epoch has no other source" };
+    }
+    const { epoch, path } = admin;
     const ready = await requestReady();
     if (ready.kind === "none") return { kind: "silent", why: ready.why, detail: ready.detail };
     const segment = await this.segment.inspect();
     const { header, initializing } = segment.kind === "present" ? segment : {};
-    const wasLive = pid !== undefined && pid === this.#livePid;
-    const state = ready.status !== BLOCKED_STATUS
-      ? ENVOY_STATES.find((known) => known === ready.body.trim())
-      : wasLive || initializing === false
-      ? "LIVE"
-      : initializing && "INITIALIZING" as const;
-    if (epoch === undefined || state === undefined) {
-      const detail = `/server_info is blocked, and the ${epoch === undefined ? "epoch" : "state"} has no other source`;
-      return { kind: "silent", why: "garbage", detail };
-    }
-    if (state === "LIVE") this.#livePid = pid ?? this.#livePid;
+    const inferred = initializing === false || isLive({ path: dirname(path) }) ? "LIVE" : "INITIALIZING";
+    const state = ENVOY_STATES.find((known) => known === ready.body.trim()) ?? inferred;
     const hotRestartVersion = header === undefined ? "" : `${header.layout}.${header.sizeBytes}`;
     return { kind: "answered", identity: { epoch, state, version: await this.#readVersion(pid), hotRestartVersion } };
   }

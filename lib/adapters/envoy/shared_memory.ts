@@ -13,7 +13,7 @@ import type { ProcessCheckResult, RepairOutcome } from "../../core/model/event.t
 import type { SharedMemorySegment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
 import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
-import { findListenerDescriptors } from "../sockets/listening_sockets.ts";
+import { findTrafficListener } from "../sockets/listening_sockets.ts";
 import { describeHaltedState, readProcStatSync } from "../processes/proc_stat.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
@@ -166,8 +166,8 @@ export class SharedMemory implements SharedMemorySegment {
       }
       const parent = (await this.listSockets()).find((socket) => socket.epoch === epoch);
       const hasParentSocket = parent !== undefined;
-      const by = admin && await findListenerDescriptors(pid, admin, this.#procDir);
-      const isListening = by && by.traffic !== undefined;
+      const listener = admin && await findTrafficListener(pid, admin, this.#procDir);
+      const isListening = listener && listener !== "none";
       const vitals: ProcessCheckResult = {
         alive: hasParentSocket,
         detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
@@ -176,9 +176,9 @@ export class SharedMemory implements SharedMemorySegment {
         isListening,
       };
       this.#lastHealthy = undefined;
-      if (parent !== undefined && by?.admin !== undefined && by.traffic !== undefined) {
+      if (parent !== undefined && typeof listener === "object") {
         const own = findDescriptor(`${this.#procDir}/${pid}/fd`, `socket:[${parent.inode}]`);
-        if (own !== undefined) this.#lastHealthy = { process: identity, by: [own, by.admin, by.traffic], vitals };
+        if (own !== undefined) this.#lastHealthy = { process: identity, by: [own, listener], vitals };
       }
       return vitals;
     } catch (error) {

@@ -10,6 +10,7 @@
 import { Buffer } from "node:buffer";
 import { formatAddress } from "../../base/address.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
+import { openShortName } from "../system/unix_socket_names.ts";
 import { encodeChunk, readBody } from "./http_body.ts";
 
 /** A request body that is sent while it is being produced. */
@@ -71,10 +72,13 @@ export class HttpConnection {
    * @throws Deno's error if the connection cannot be established.
    */
   static async open(address: AdminAddress, host?: string): Promise<HttpConnection> {
-    const socket = address.kind === "tcp"
-      ? await Deno.connect({ hostname: address.host, port: address.port })
-      : await Deno.connect({ transport: "unix", path: address.path.replace(/^@/, "\0") });
-    return new HttpConnection(socket, host ?? (address.kind === "tcp" ? formatAddress(address) : "localhost"));
+    if (address.kind === "tcp") {
+      const socket = await Deno.connect({ hostname: address.host, port: address.port });
+      return new HttpConnection(socket, host ?? formatAddress(address));
+    }
+    using short = address.epoch === undefined ? undefined : openShortName(address.path);
+    const path = short?.name ?? address.path.replace(/^@/, "\0");
+    return new HttpConnection(await Deno.connect({ transport: "unix", path }), host ?? "localhost");
   }
 
   /** False once this side has closed the connection. A close by the server is only noticed during a request. */

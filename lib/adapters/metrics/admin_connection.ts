@@ -1,13 +1,12 @@
 /**
- * Keep-alive connections to the private admin socket of one Envoy.
+ * Sends requests on a keep-alive connection to an Envoy's private admin. Such a connection outlasts the commit of a
+ * handoff, at which that Envoy stops accepting new ones.
  *
  * @module
  */
 
 import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
-import type { AdminAddress } from "../../core/model/epoch.ts";
-import { HttpConnection } from "../http/http_client.ts";
-import { openShortName } from "../system/unix_socket_names.ts";
+import type { HttpConnection } from "../http/http_client.ts";
 
 /** The size limit for admin responses other than metrics scrapes. */
 const MAX_BODY_BYTES = 8_388_608;
@@ -18,13 +17,6 @@ export class HttpStatusError extends Error {
   constructor(target: string, readonly status: number, readonly body: string) {
     super(`GET ${target}: status ${status}`);
   }
-}
-
-/** Connects to a private admin socket. That of a peer's Envoy may have a longer path here than a socket name allows. */
-export async function connectToAdmin(admin: AdminAddress): Promise<HttpConnection> {
-  if (admin.kind !== "unix") return await HttpConnection.open(admin);
-  using socket = openShortName(admin.path);
-  return await HttpConnection.open({ ...admin, path: socket.name });
 }
 
 /**

@@ -19,8 +19,8 @@ import {
 import type { ExpositionParser } from "../../observe/metrics/exposition.ts";
 import type { EnvoyScrape, ScrapeQuery } from "../../observe/telemetry_source.ts";
 import { CounterOffsets } from "../../observe/metrics/counter_offsets.ts";
-import type { HttpConnection } from "../http/http_client.ts";
-import { connectToAdmin, httpGetStream, HttpStatusError } from "./admin_connection.ts";
+import { HttpConnection } from "../http/http_client.ts";
+import { httpGetStream, HttpStatusError } from "./admin_connection.ts";
 import type { CounterOffsetsFile, SavedCounterOffsets } from "./counter_offsets_file.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
@@ -69,7 +69,7 @@ export class EnvoyMetrics {
     try {
       const gzipChunks = await this.#queue.run(async () => {
         const scraped = this.#scraped ??= await this.#connectWithZeroOffsets(serving);
-        if (!scraped.connection.isOpen) scraped.connection = await connectToAdmin(scraped.admin);
+        if (!scraped.connection.isOpen) scraped.connection = await HttpConnection.open(scraped.admin);
         return await gzipWithLimit(streamMetricsWithOffsets(scraped, query));
       });
       return { kind: "scraped", gzipChunks };
@@ -122,7 +122,7 @@ export class EnvoyMetrics {
       const admin = this.options.findAdmin(epoch - 1);
       const saved = admin && await this.options.file.read();
       if (admin === undefined || saved?.epoch !== epoch - 1) return;
-      const connection = await connectToAdmin(admin);
+      const connection = await HttpConnection.open(admin);
       this.#scraped = { ...saved, admin, connection, finalScrapeConnection: connection };
     }).catch(() => {
       // The predecessor has exited or is draining, so there are no counters to continue.
@@ -134,7 +134,7 @@ export class EnvoyMetrics {
   }
 
   async #connectWithZeroOffsets(epoch: Epoch): Promise<ScrapedEpoch> {
-    const connection = await connectToAdmin(epoch.admin);
+    const connection = await HttpConnection.open(epoch.admin);
     const scraped = await this.#openFinalScrapeConnection(epoch, new CounterOffsets(), connection);
     await this.#saveOffsets(scraped);
     return scraped;
@@ -147,7 +147,7 @@ export class EnvoyMetrics {
     connection: HttpConnection,
   ): Promise<ScrapedEpoch> {
     try {
-      const finalScrapeConnection = await connectToAdmin(admin);
+      const finalScrapeConnection = await HttpConnection.open(admin);
       return { epoch: number, admin, offsets: counterOffsets, connection, finalScrapeConnection };
     } catch (error) {
       connection.close();
@@ -160,7 +160,7 @@ export class EnvoyMetrics {
     successor: Epoch,
   ): Promise<ScrapedEpoch> {
     if (epoch + 1 !== successor.number) throw new Error(`it is not the direct successor of epoch ${epoch}`);
-    const connection = await connectToAdmin(successor.admin);
+    const connection = await HttpConnection.open(successor.admin);
     try {
       // Send both requests together, because traffic between the two snapshots is miscounted. Envoy builds a response
       // when the request arrives, however late it is read.

@@ -45,9 +45,10 @@ export class AdminListeners {
   open({ path }: EpochDirectory, listener: AdminListener): Refusal | undefined {
     let fd = this.#findShared(listener);
     // Binding a socket file would take it away from a running Envoy, without an error.
-    const mayBind = !(isSocketFile(listener) && this.directories.listRunning().some(({ isForeign }) => isForeign));
+    const isFileInUse = () =>
+      isSocketFile(listener) && this.mayBeHeldByPredecessor(listener) && isFileListening(listener.path);
     try {
-      if (mayBind) fd ??= this.#bind(listener);
+      if (fd === undefined && !isFileInUse()) fd = this.#bind(listener);
     } catch (error) {
       const isInUse = getErrno(error) === EADDRINUSE;
       if (!isInUse || !this.mayBeHeldByPredecessor(listener)) {
@@ -146,7 +147,9 @@ export class AdminListeners {
 /** Returns a text that starts with the port or the path, and is equal for listeners that can share a socket. */
 function describe(listener: AdminListener): string {
   const address = listener.kind === "unix" ? [listener.path] : [listener.port, listener.host, listener.acceptsIpv4];
-  return [...address, JSON.stringify(listener.options)].join(" ");
+  // The predecessor may be in a pod with another network namespace.
+  const namespace = isSocketFile(listener) ? "" : readLink("/proc/self/ns/net");
+  return [...address, JSON.stringify(listener.options), namespace].join(" ");
 }
 
 function describeBindError(listener: AdminListener, error: unknown): string {

@@ -154,6 +154,11 @@ export function getPrivateAdmin({ path, number }: EpochDirectory): AdminAddress 
   return { kind: "unix", path: join(path, "admin"), epoch: number };
 }
 
+/** Whether the epoch has sent DrainListeners, which Envoy does once its workers have started, or was committed. */
+export function isLive({ path }: Pick<EpochDirectory, "path">): boolean {
+  return tryStat(join(path, "live")) !== undefined;
+}
+
 /** Whether the handoff from this epoch to a successor has been committed. */
 export function isDraining({ path }: EpochDirectory): boolean {
   return tryStat(join(path, "draining")) !== undefined;

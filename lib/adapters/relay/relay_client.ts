@@ -16,11 +16,15 @@ import { encodePassListenSocketRequest, hasListenSocket } from "./protocol.ts";
 /** The size of the relay's header, and its limit for a whole response. */
 const HEADER_BYTES = 16;
 const MAX_RESPONSE_BYTES = HEADER_BYTES + 2 ** 26;
+/** The bits of `enum rpc_flag` in relay.c. */
+const FLAGS = { hasSupervisor: 1n, isAdminBusy: 2n };
 const RECONNECT_MS = 50;
 
 export interface RelayResponse {
   readonly droppedUdpPackets: number;
   readonly hasSupervisor: boolean;
+  /** Whether a client of the admin address is about to send a request, or has not yet got all of its response. */
+  readonly isAdminBusy: boolean;
   /** Envoy's reply. Empty if Envoy has exited. */
   readonly reply: Uint8Array;
 }
@@ -45,7 +49,8 @@ export async function sendRelayRequest({ path }: EpochDirectory, request: Uint8A
   const response = Buffer.concat(chunks);
   return {
     droppedUdpPackets: Number(response.readBigUInt64BE(0)),
-    hasSupervisor: response.readBigUInt64BE(8) !== 0n,
+    hasSupervisor: (response.readBigUInt64BE(8) & FLAGS.hasSupervisor) !== 0n,
+    isAdminBusy: (response.readBigUInt64BE(8) & FLAGS.isAdminBusy) !== 0n,
     reply: response.subarray(HEADER_BYTES),
   };
 }
@@ -66,8 +71,9 @@ export function sendRelayCommand({ path }: EpochDirectory, command: "commit" | "
 /** Returns a descriptor for the admin address on which a relay listens, if it does. A relay replies immediately. */
 export function requestAdminListener({ path }: EpochDirectory): number | undefined {
   try {
+    const request = new TextEncoder().encode(COMMANDS.shareAdminListener);
     // A stopped relay continues within a second.
-    return requestDescriptorSync(join(path, "signal"), new TextEncoder().encode(COMMANDS.shareAdminListener), 2).fd;
+    return requestDescriptorSync(join(path, "signal"), join(path, "reply"), request, 2).fd;
   } catch {
     return undefined;
   }

@@ -15,7 +15,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, DrainingEpochs, Handoffs, SpawnRequest } from "../../runtime/service/ports.ts";
 import { readAcceptedSockets } from "../sockets/listening_sockets.ts";
 import { hasMemoryForCopyOf } from "../system/memory.ts";
-import { withInheritableCopies } from "../system/unix_socket_names.ts";
+import { pinSocketFile, withInheritableCopies } from "../system/unix_socket_names.ts";
 import { BaseIdReservation } from "./base_id_reservation.ts";
 import { countConnections, countsPendingSockets } from "./connection_usage.ts";
 import {
@@ -24,6 +24,7 @@ import {
   getPrivateAdmin,
   hasRelay,
   isDraining,
+  isLive,
   listNames,
   readLink,
   type RunningEpoch,
@@ -39,6 +40,8 @@ import { KeptSockets, type ListenerList } from "./kept_sockets.ts";
 /** How long a poll or a probe waits for an Envoy. A hung one must not delay the decisions about the others. */
 const QUERY_TIMEOUT_MS = 2_000;
 const WORKERS_POLL_MS = 3;
+/** How long after the commit an admin request in progress keeps an otherwise empty epoch running. */
+const ADMIN_REQUEST_GRACE_MS = 10_000;
 
 export interface RelaysOptions {
   readonly directories: EpochDirectories;
@@ -133,7 +136,7 @@ export class Relays implements DrainingEpochs, Handoffs {
   async waitForWorkers(pid: number): Promise<void> {
     const deadlineMs = performance.now() + QUERY_TIMEOUT_MS;
     for (let own; (own = this.#findOwn(pid)) !== undefined && performance.now() < deadlineMs;) {
-      if (existsSync(join(own.directory.path, "live"))) return;
+      if (isLive(own.directory)) return;
       await new Promise((resolve) => setTimeout(resolve, WORKERS_POLL_MS));
     }
   }
@@ -142,7 +145,10 @@ export class Relays implements DrainingEpochs, Handoffs {
     const own = this.#findOwn(pid);
     if (own === undefined) return;
     own.isCommitted = true;
-    const { request, directory, parent, relay } = own;
+    const { request, directory, parent, relay, process } = own;
+    // Otherwise the watchdog would find this Envoy hung if someone removed its directory.
+    const pinned = pinSocketFile(getPrivateAdmin(directory).path);
+    void process.exit.then(() => pinned[Symbol.dispose]());
     // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.
     this.keptSockets.commit(directory, toListenerList(request));
     if (parent !== undefined) this.#drain(parent);
@@ -184,7 +190,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     await Promise.all(
       this.#directories.listRunning().map(async ({ directory, drainingForMs }) => {
         if (directory !== undefined && drainingForMs !== undefined) {
-          usages.set(directory.path, await this.#query(directory));
+          usages.set(directory.path, await this.#query(directory, drainingForMs));
         }
       }),
     );
@@ -246,14 +252,17 @@ export class Relays implements DrainingEpochs, Handoffs {
     sendRelayCommand(directory, "drain");
   }
 
-  async #query(directory: EpochDirectory): Promise<EpochUsage | undefined> {
+  async #query(directory: EpochDirectory, drainingForMs: number): Promise<EpochUsage | undefined> {
     this.#ensureRelayOrReport(directory);
     // An epoch that is reported as empty is terminated, so let its final scrape finish first.
     if (this.#awaitsCarryOver(directory.number + 1)) return undefined;
     const sample = await this.#stats.sample(directory, QUERY_TIMEOUT_MS);
     if (sample === undefined) return undefined;
-    const { stats, ...header } = sample;
+    const { stats, isAdminBusy, ...header } = sample;
     const usage = { ...header, ...countConnections(stats), memoryBytes: Number(stats.memoryAllocated) };
+    if (usage.connections === 0 && isAdminBusy && drainingForMs < ADMIN_REQUEST_GRACE_MS) {
+      return { ...usage, connections: 1, busyConnections: 1 };
+    }
     const own = this.#own.get(directory.path);
     if (usage.connections > 0 || own === undefined || countsPendingSockets(stats)) return usage;
     // Only the kernel can tell whether a client is still waiting in a listener filter.

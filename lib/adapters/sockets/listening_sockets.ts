@@ -15,13 +15,6 @@ import {
 } from "./socket_tables.ts";
 import { type Descriptor, readDescriptorLink } from "../processes/descriptor_link.ts";
 
-export interface ListenerPresence {
-  /** Whether the process listens on its admin address. */
-  readonly admin: boolean;
-  /** Whether the process listens on any other address. */
-  readonly traffic: boolean;
-}
-
 interface Tables {
   readonly tcp: readonly InetRow[];
   readonly udp: readonly InetRow[];
@@ -35,45 +28,32 @@ interface Tables {
 const tableCache = new Map<string, { readonly atMs: number; readonly tables: Promise<Tables> }>();
 const TABLE_CACHE_MS = 1_000;
 
-/** One descriptor for each kind of listening socket (admin, traffic) that a process holds. */
-export type ListenerDescriptors = Partial<Readonly<Record<keyof ListenerPresence, Descriptor>>>;
-
 /**
- * Returns whether an Envoy has an admin listener and a traffic listener. Returns undefined if /proc is unavailable or
- * the process belongs to another user.
+ * Returns the descriptor of one socket on which an Envoy listens, other than its private admin. Returns "none" if it has
+ * none, and undefined if /proc is unavailable or the process belongs to another user.
  */
-export async function readListenerPresence(
+export async function findTrafficListener(
   pid: number,
   admin: AdminAddress,
   procDir = "/proc",
-): Promise<ListenerPresence | undefined> {
-  const by = await findListenerDescriptors(pid, admin, procDir);
-  return by && { admin: by.admin !== undefined, traffic: by.traffic !== undefined };
-}
-
-/**
- * Like {@link readListenerPresence}, but returns a descriptor for each kind of listener, which can be rechecked
- * cheaply.
- */
-export async function findListenerDescriptors(
-  pid: number,
-  admin: AdminAddress,
-  procDir = "/proc",
-): Promise<ListenerDescriptors | undefined> {
+): Promise<Descriptor | "none" | undefined> {
+  const findIn = ({ tcp, udp, unix }: Tables) =>
+    findHeldSocket(`${procDir}/${pid}/fd`, [
+      ...tcp,
+      ...udp,
+      ...unix.filter(({ path }) => admin.kind !== "unix" || path !== admin.path),
+    ]);
   try {
     const namespace = readDescriptorLink(`${procDir}/${pid}/ns/net`);
     const known = tableCache.get(namespace);
     if (known !== undefined && performance.now() - known.atMs < TABLE_CACHE_MS) {
-      const seen = findHeldListeners(
-        `${procDir}/${pid}/fd`,
-        classifyListenersAsAdminOrTraffic(await known.tables, admin),
-      );
-      // Trust the cached tables only if both listeners are found: a missing one may have been opened since.
-      if (seen.admin && seen.traffic) return seen;
+      const found = findIn(await known.tables);
+      // A listener that the cached tables lack may have been opened since.
+      if (found !== undefined) return found;
     }
     const tables = readSocketTables(`${procDir}/${pid}/net`);
     if (namespace !== "") tableCache.set(namespace, { atMs: performance.now(), tables });
-    return findHeldListeners(`${procDir}/${pid}/fd`, classifyListenersAsAdminOrTraffic(await tables, admin));
+    return findIn(await tables) ?? "none";
   } catch {
     return undefined;
   }
@@ -90,34 +70,14 @@ async function readSocketTables(net: string): Promise<Tables> {
   };
 }
 
-function classifyListenersAsAdminOrTraffic(
-  { tcp, udp, unix }: Tables,
-  admin: AdminAddress,
-): ReadonlyMap<string, keyof ListenerPresence> {
-  const sockets = new Map<string, keyof ListenerPresence>();
-  for (const { inode, port } of tcp) {
-    sockets.set(inode, admin.kind === "tcp" && port === admin.port ? "admin" : "traffic");
-  }
-  for (const { inode } of udp) sockets.set(inode, "traffic");
-  for (const { inode, path } of unix) {
-    sockets.set(inode, admin.kind === "unix" && path === admin.path ? "admin" : "traffic");
-  }
-  return sockets;
-}
-
-function findHeldListeners(fdDir: string, sockets: ReadonlyMap<string, keyof ListenerPresence>): ListenerDescriptors {
-  const seen: { -readonly [Kind in keyof ListenerDescriptors]: ListenerDescriptors[Kind] } = {};
-  const kinds = new Set(sockets.values());
+function findHeldSocket(fdDir: string, sockets: readonly { readonly inode: string }[]): Descriptor | undefined {
+  const targets = new Set(sockets.map(({ inode }) => `socket:[${inode}]`));
   for (const { name } of Deno.readDirSync(fdDir)) {
     const path = `${fdDir}/${name}`;
     const target = readDescriptorLink(path);
-    const inode = /^socket:\[(\d+)\]$/.exec(target)?.[1];
-    const kind = inode === undefined ? undefined : sockets.get(inode);
-    if (kind !== undefined) seen[kind] ??= { path, target };
-    // Stop early: listening sockets have low descriptor numbers, and the process may hold 100,000 connections.
-    if ([...kinds].every((one) => seen[one] !== undefined)) break;
+    if (targets.has(target)) return { path, target };
   }
-  return seen;
+  return undefined;
 }
 
 /** The downstream connections of an Envoy process, as the kernel shows them. */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { rmSync } from "node:fs";
 import { createOsError, errno, libc, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK, SOCK_STREAM } from "./libc.ts";
 import { AF_UNIX, encodeUnixAddress, openShortName } from "./unix_socket_names.ts";
 
@@ -45,19 +46,24 @@ export async function requestDescriptor(
 }
 
 /**
- * Sends one datagram and blocks until the reply arrives.
+ * Sends one datagram to `path`, and blocks until the reply arrives at the socket file `replyPath`. An abstract name would
+ * not work across network namespaces, and another user could bind it to receive a late reply.
  *
  * @throws {Error} If nothing is bound to `path`, or there is no reply within `timeoutSeconds`.
  */
 export function requestDescriptorSync(
   path: string,
+  replyPath: string,
   request: Uint8Array<ArrayBuffer>,
   timeoutSeconds: number,
 ): Received {
   using cleanup = new DisposableStack();
   const fd = cleanup.adopt(openSocket(SOCK_DGRAM), libc().close);
-  // An address without a name makes the kernel choose one, to which the peer can reply.
-  libc().bind(fd, Uint16Array.of(AF_UNIX), 2);
+  const address = encodeUnixAddress(cleanup.use(openShortName(replyPath)).name);
+  // A process that was killed here has left its file.
+  rmSync(replyPath, { force: true });
+  if (libc().bind(fd, address, address.length) !== 0) throw createOsError(errno());
+  cleanup.defer(() => rmSync(replyPath, { force: true }));
   libc().setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, BigInt64Array.of(BigInt(timeoutSeconds), 0n), 16);
   connectAndSend(fd, path, request);
   return receive(fd);

@@ -37,11 +37,23 @@ export function isDatagramSocketBound(name: string): boolean {
   return isBound(short.name);
 }
 
+/** The O_PATH descriptors of the sockets that {@link pinSocketFile} keeps reachable, by path. */
+const pinnedSockets = new Map<string, number>();
+
+/** Lets {@link openShortName} reach this socket even if its file is removed, until the result is disposed of. */
+export function pinSocketFile(path: string): Disposable {
+  const fd = libc().open(toCString(path), O_PATH_CLOEXEC);
+  if (fd >= 0) pinnedSockets.set(path, fd);
+  return { [Symbol.dispose]: () => void (pinnedSockets.delete(path) && libc().close(fd)) };
+}
+
 /**
  * Returns a name for an existing socket that fits into a socket address, and is valid until it is disposed of. Another
  * pod may have bound the socket under a shorter path.
  */
 export function openShortName(name: string): Disposable & { readonly name: string } {
+  const pinned = pinnedSockets.get(name);
+  if (pinned !== undefined && !isSocket(name)) return { name: `/proc/self/fd/${pinned}`, [Symbol.dispose]() {} };
   if (new TextEncoder().encode(name).length <= MAX_SOCKET_NAME_BYTES) return { name, [Symbol.dispose]() {} };
   const fd = libc().open(toCString(dirname(name)), O_PATH_CLOEXEC);
   return { name: `/proc/self/fd/${fd}/${basename(name)}`, [Symbol.dispose]: () => void libc().close(fd) };

@@ -6,11 +6,12 @@
 
 import type { Command } from "commander";
 import { dropPrivilegesTo, findUserControllingSocketPath } from "../../adapters/system/socket_owner.ts";
-import { EnvoyAdmin } from "../../adapters/envoy/admin.ts";
+import { EnvoyAdmin, parseServerInfo } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
 import { parseListenAddress } from "../../settings/address.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import { RestrictedAdminIdentity } from "../../adapters/envoy/restricted_admin.ts";
+import { EpochDirectories } from "../../adapters/relay/epoch_directories.ts";
+import { BLOCKED_STATUS, RestrictedAdminIdentity } from "../../adapters/envoy/restricted_admin.ts";
 import { SharedMemory } from "../../adapters/envoy/shared_memory.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { resolve } from "node:path";
@@ -149,15 +150,21 @@ async function collectServiceCheckInputs(
 
 async function queryServingEpoch(
   { epochs }: ServiceStatus,
-  { baseId }: ServiceConfig,
+  { baseId, stateDir }: ServiceConfig,
 ): Promise<ServingEnvoy | undefined> {
   const newest = epochs.find(({ role }) => role === "newest");
   if (newest?.pid === undefined) return undefined;
   const { pid, epoch } = newest;
   const admin = await parseAdminAddress(newest.admin, pid);
-  const restricted = new RestrictedAdminIdentity(new SharedMemory(baseId));
-  const response = await new EnvoyAdmin({ restricted }).queryIdentity(admin, pid);
-  return { pid, epoch, admin, identity: response.kind === "answered" ? response.identity : undefined };
+  const client = new EnvoyAdmin({ restricted: new RestrictedAdminIdentity(new SharedMemory(baseId)) });
+  const running = new EpochDirectories(stateDir, baseId).listRunning().find(({ number }) => number === epoch);
+  const response = await client.queryIdentity(running?.admin ?? admin, pid);
+  const identity = response.kind === "answered" ? response.identity : undefined;
+  // Without the pid, because the client would reuse a 403 from the private socket.
+  const result = await client.request(admin, undefined, "GET", "/server_info");
+  if (result.kind === "none") return { pid, epoch, admin, identity };
+  const epochAtAdmin = result.status === BLOCKED_STATUS ? "blocked" : parseServerInfo(result.body)?.epoch;
+  return { pid, epoch, admin, identity, epochAtAdmin };
 }
 
 /** Parses the admin address in a status. A relative socket path is resolved from the directory that Envoy runs in. */

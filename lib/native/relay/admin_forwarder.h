@@ -8,20 +8,28 @@
 #include <netinet/tcp.h>
 #include <sys/resource.h>
 
-enum { MAX_ADMIN_LINKS = 4096, ADMIN_RETRY_MS = 20 };
+enum {
+  MAX_ADMIN_LINKS = 4096,
+  ADMIN_RETRY_MS = 20,
+  ADMIN_ACCEPT_MS = 250, /* How long Envoy may take to accept a connection before it is told to close its socket. */
+  ADMIN_IDLE_MS = 1000,  /* After this long without data, a link is between two requests. */
+};
 enum side { CLIENT, ENVOY };
 
 struct admin_link {
   int fds[2];
   bool is_blocked[2]; /* This side has sent more than the other one takes. */
   bool has_client_closed;
+  bool has_response; /* Envoy has sent something, so it has accepted this connection. */
+  bool is_waiting;   /* The client was the last to send. */
+  int64_t opened_at_ms, active_at_ms;
 };
 
 static int admin_listener = -1; /* Shared with the relays of other epochs. Only that of the serving epoch accepts. */
 static int admin_socket_file = -1; /* An O_PATH descriptor, which still leads to Envoy if the file is removed. */
-static int64_t admin_retry_at_ms;
+static int64_t admin_retry_at_ms; /* 0 unless an accept has just failed. */
 static struct admin_link admin_links[MAX_ADMIN_LINKS];
-static size_t admin_link_count;
+static size_t admin_link_count, max_admin_links;
 
 /* Returns a new connection to Envoy's admin, or -1 if that does not listen yet or has a full backlog. */
 static int connect_to_admin(void) {
@@ -32,16 +40,35 @@ static int connect_to_admin(void) {
   return fd;
 }
 
-/* Most descriptors are left to the hot restart protocol, however many clients connect. */
-static bool has_room_for_admin_link(void) {
+/* Leaves half of the descriptors to the hot restart protocol, however many clients connect. */
+static void limit_admin_links(void) {
   struct rlimit limit;
-  return admin_link_count < MAX_ADMIN_LINKS && getrlimit(RLIMIT_NOFILE, &limit) == 0 &&
-         admin_link_count < limit.rlim_cur / 4;
+  bool is_low = getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur / 4 < MAX_ADMIN_LINKS;
+  max_admin_links = is_low ? limit.rlim_cur / 4 : MAX_ADMIN_LINKS;
+}
+
+/* Whether a connection may still be in the backlog of Envoy's socket, where ShutdownAdmin would reset it. */
+static bool has_unaccepted_admin_link(void) {
+  int64_t since_ms = now_ms() - ADMIN_ACCEPT_MS;
+  for (size_t i = 0; i < admin_link_count; i++) {
+    if (!admin_links[i].has_response && admin_links[i].opened_at_ms > since_ms) return true;
+  }
+  return false;
+}
+
+/* Whether a request would fail if Envoy exited now. */
+static bool is_admin_busy(void) {
+  int64_t since_ms = now_ms() - ADMIN_IDLE_MS;
+  for (size_t i = 0; i < admin_link_count; i++) {
+    const struct admin_link *link = &admin_links[i];
+    if (link->is_waiting || link->is_blocked[ENVOY] || link->active_at_ms > since_ms) return true;
+  }
+  return false;
 }
 
 /* Connects to Envoy before it accepts, so that a client stays queued as long as Envoy cannot take it. */
 static void accept_admin_client(void) {
-  int envoy = has_room_for_admin_link() ? connect_to_admin() : -1;
+  int envoy = connect_to_admin();
   int client = envoy < 0 ? -1 : accept4(admin_listener, NULL, NULL, SOCK_NONBLOCK);
   if (client < 0) {
     close_fd(&envoy);
@@ -50,7 +77,11 @@ static void accept_admin_client(void) {
   }
   int on = 1;
   setsockopt(client, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  admin_links[admin_link_count++] = (struct admin_link){.fds = {[CLIENT] = client, [ENVOY] = envoy}};
+  /* Otherwise an out-of-band byte makes a unix socket readable for ever. */
+  setsockopt(client, SOL_SOCKET, SO_OOBINLINE, &on, sizeof on);
+  int64_t now = now_ms();
+  admin_links[admin_link_count++] =
+      (struct admin_link){.fds = {[CLIENT] = client, [ENVOY] = envoy}, .opened_at_ms = now, .active_at_ms = now};
 }
 
 /* Passes on what one side has sent. Returns false when the link is finished. */
@@ -62,7 +93,12 @@ static bool pump_admin_link(struct admin_link *link, enum side from) {
   if (count == 0 && from == ENVOY) return false;
   ssize_t sent = count == 0 ? 0 : send(link->fds[!from], bytes, (size_t)count, 0);
   link->is_blocked[from] = sent < 0 && errno == EAGAIN;
-  if (sent > 0) return recv(link->fds[from], bytes, (size_t)sent, 0) == sent;
+  if (sent > 0) {
+    link->is_waiting = from == CLIENT;
+    link->has_response |= from == ENVOY;
+    link->active_at_ms = now_ms();
+    return recv(link->fds[from], bytes, (size_t)sent, 0) == sent;
+  }
   if (link->is_blocked[from]) return true;
   if (from == ENVOY) return false;
   /* Envoy may still have a response for this client. */
@@ -72,7 +108,9 @@ static bool pump_admin_link(struct admin_link *link, enum side from) {
 
 /* Fills in the listener and then two entries for each link, and returns their number. */
 static size_t watch_admin_sockets(struct pollfd *watched, bool is_serving) {
-  watched[0] = (struct pollfd){is_serving && now_ms() >= admin_retry_at_ms ? admin_listener : -1, POLLIN, 0};
+  if (now_ms() >= admin_retry_at_ms) admin_retry_at_ms = 0;
+  bool accepts = is_serving && admin_retry_at_ms == 0 && admin_link_count < max_admin_links;
+  watched[0] = (struct pollfd){accepts ? admin_listener : -1, POLLIN, 0};
   for (size_t i = 0; i < admin_link_count; i++) {
     const struct admin_link *link = &admin_links[i];
     for (int side = CLIENT; side <= ENVOY; side++) {
@@ -86,7 +124,9 @@ static size_t watch_admin_sockets(struct pollfd *watched, bool is_serving) {
 
 /* Serves the links for which poll(2) has reported an event in the entries of `watch_admin_sockets`. */
 static void serve_admin_links(const struct pollfd *watched) {
-  if (admin_socket_file < 0 && access("/proc/self/fd", F_OK) == 0) admin_socket_file = open("admin", O_PATH);
+  if (admin_listener >= 0 && admin_socket_file < 0 && access("/proc/self/fd", F_OK) == 0) {
+    admin_socket_file = open("admin", O_PATH);
+  }
   for (size_t i = admin_link_count; i-- > 0;) {
     struct admin_link *link = &admin_links[i];
     if ((watched[1 + 2 * i].revents | watched[2 + 2 * i].revents) == 0) continue;

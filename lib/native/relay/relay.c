@@ -49,8 +49,9 @@ enum descriptor {
   DESCRIPTOR_COUNT
 };
 
-/* The same letters as in lib/adapters/relay/relay_client.ts. */
+/* The same values as in lib/adapters/relay/relay_client.ts. */
 enum command { COMMIT = 'C', DRAIN = 'D', SHARE_ADMIN_LISTENER = 'A' };
+enum rpc_flag { HAS_SUPERVISOR = 1, IS_ADMIN_BUSY = 2 };
 
 /* Field numbers in Envoy's HotRestartMessage (source/server/hot_restart.proto). */
 enum { REQUEST_FIELD = 1, REPLY_FIELD = 2 };
@@ -546,11 +547,33 @@ static struct {
 static int udp_successor = -1; /* The successor's connection to `udp`. */
 static struct inbox forwarded;
 
-/* Starts the response. Its header has the number of dropped UDP packets, and whether a supervisor is connected. */
+static bool is_draining(void) {
+  if (!journal->is_draining) journal->is_draining = access("draining", F_OK) == 0;
+  return journal->is_draining;
+}
+
+/* The requests that the successor's relay has held back. ShutdownAdmin also stops Envoy's stats flushes. */
+static const uint8_t DRAIN_REQUEST_TYPES[] = {SHUTDOWN_ADMIN, DRAIN_LISTENERS};
+
+static bool has_unsent_drain_requests(void) {
+  return journal->is_draining && journal->drain_requests_sent < sizeof DRAIN_REQUEST_TYPES;
+}
+
+/* Releases the admin address, and sends Envoy those of the drain requests that it has not got yet. */
+static void drain_envoy(void) {
+  close_fd(&admin_listener);
+  for (; has_unsent_drain_requests() && !has_unaccepted_admin_link(); journal->drain_requests_sent++) {
+    uint8_t tag = (uint8_t)(DRAIN_REQUEST_TYPES[journal->drain_requests_sent] << 3 | 2);
+    uint8_t request[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x0A, 2, tag, 0};
+    if (!connect_to_envoy(fds[REPLIES], "parent") || send(fds[REPLIES], request, sizeof request, MSG_DONTWAIT) < 0) return;
+  }
+}
+
+/* Starts the response. Its header has the number of dropped UDP packets, and the bits of `enum rpc_flag`. */
 static void finish_rpc(size_t reply_size) {
   journal->is_envoy_busy = false;
   write_u64(rpc.response, journal->dropped_packets);
-  write_u64(rpc.response + 8, supplier >= 0);
+  write_u64(rpc.response + 8, (supplier >= 0 ? HAS_SUPERVISOR : 0) | (is_admin_busy() ? IS_ADMIN_BUSY : 0));
   rpc.response_size = HEADER_BYTES + reply_size;
   rpc.written = 0;
   rpc.active_at_ms = now_ms();
@@ -623,7 +646,9 @@ static void serve_rpc_clients(void) {
     rpc.step = READING;
   }
   if (rpc.step == READING) read_rpc_request();
-  if (rpc.step == SENDING) send_rpc_request();
+  /* A Stats request must not overtake the drain requests, or epochd could find an epoch empty that still accepts. */
+  if (rpc.step == SENDING && is_draining()) drain_envoy();
+  if (rpc.step == SENDING && !has_unsent_drain_requests()) send_rpc_request();
   if (rpc.step != WRITING) receive_rpc_reply();
   if (rpc.step == WRITING) write_rpc_response();
 }
@@ -650,39 +675,28 @@ static void signal_envoy(int number) {
   }
 }
 
+/* Sends the admin listener, if this relay has one, to the supervisor that has bound the socket `reply`. */
+static void share_admin_listener(void) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX, .sun_path = "reply"};
+  union fd_control control;
+  struct msghdr message = {.msg_name = &address, .msg_namelen = sizeof address};
+  attach_fd(&message, &control, admin_listener);
+  (void)sendmsg(fds[SIGNALS], &message, MSG_DONTWAIT);
+}
+
 /* Handles epochd's commands, and the signals of a supervisor in another PID namespace. */
 static void receive_commands(void) {
-  for (;;) {
-    uint8_t byte = 0;
-    struct sockaddr_un sender;
-    struct iovec data = {&byte, 1};
-    struct msghdr message = {.msg_name = &sender, .msg_namelen = sizeof sender, .msg_iov = &data, .msg_iovlen = 1};
-    /* A command is removed only after it has been handled, in case this relay is killed. */
-    if (recvmsg(fds[SIGNALS], &message, MSG_DONTWAIT | MSG_PEEK) < 0) return;
-    if (byte == SHARE_ADMIN_LISTENER) {
-      union fd_control control;
-      attach_fd(&message, &control, admin_listener);
-      (void)sendmsg(fds[SIGNALS], &message, MSG_DONTWAIT);
+  /* A command is removed only after it has been handled, in case this relay is killed. */
+  for (uint8_t byte = 0; recv(fds[SIGNALS], &byte, 1, MSG_DONTWAIT | MSG_PEEK) >= 0; byte = 0) {
+    if (byte == SHARE_ADMIN_LISTENER) share_admin_listener();
+    if (byte == COMMIT) {
+      journal->is_committed = true;
+      /* Epoch 0 sends no DrainListeners. */
+      create_marker("live");
     }
-    if (byte == COMMIT) journal->is_committed = true;
     if (byte == DRAIN) journal->is_draining = true;
     if (byte == SIGTERM || byte == SIGKILL || byte == SIGUSR1 || byte == SIGCONT) signal_envoy(byte);
     (void)recv(fds[SIGNALS], &byte, 1, MSG_DONTWAIT);
-  }
-}
-
-static bool is_draining(void) {
-  if (!journal->is_draining) journal->is_draining = access("draining", F_OK) == 0;
-  return journal->is_draining;
-}
-
-/* Sends Envoy the two requests that its successor's relay has held back. ShutdownAdmin also stops its stats flushes. */
-static void drain_envoy(void) {
-  static const uint8_t types[] = {SHUTDOWN_ADMIN, DRAIN_LISTENERS};
-  close_fd(&admin_listener);
-  for (; journal->drain_requests_sent < sizeof types; journal->drain_requests_sent++) {
-    uint8_t request[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x0A, 2, (uint8_t)(types[journal->drain_requests_sent] << 3 | 2), 0};
-    if (!connect_to_envoy(fds[REPLIES], "parent") || send(fds[REPLIES], request, sizeof request, MSG_DONTWAIT) < 0) return;
   }
 }
 
@@ -718,6 +732,7 @@ static void terminate_abandoned_envoy(void) {
 static void wait_for_work(void) {
   bool has_request = journal->request_header.msg_len > 0, is_replying = journal->reply.length > 0;
   bool uses_client = rpc.step == READING || rpc.step == WRITING;
+  bool is_sending = rpc.step == SENDING && !has_unsent_drain_requests();
   const struct pollfd protocol[] = {
       {is_replying || !has_request ? fds[REQUESTS] : -1, is_replying ? POLLOUT : POLLIN, 0},
       {upstream, POLLIN, 0},
@@ -726,7 +741,7 @@ static void wait_for_work(void) {
       {journal->packet.length > 0 ? udp_output : udp_link, journal->packet.length > 0 ? POLLOUT : POLLIN, 0},
       {rpc.step == IDLE ? fds[RPC_LISTENER] : -1, POLLIN, 0},
       {uses_client ? rpc.client : -1, rpc.step == WRITING ? POLLOUT : POLLIN, 0},
-      {rpc.step == WRITING ? -1 : fds[REPLIES], rpc.step == SENDING ? POLLIN | POLLOUT : POLLIN, 0},
+      {rpc.step == WRITING ? -1 : fds[REPLIES], is_sending ? POLLIN | POLLOUT : POLLIN, 0},
       {fds[UDP_LISTENER], POLLIN, 0},
       {fds[PACKETS], POLLIN, 0},
       {fds[SIGNALS], POLLIN, 0},
@@ -737,8 +752,8 @@ static void wait_for_work(void) {
   memcpy(watched, protocol, sizeof protocol);
   size_t count = PROTOCOL_COUNT + watch_admin_sockets(admin, is_committed());
   bool is_busy = has_request || rpc.step != IDLE || !journal->is_committed;
-  bool retries_admin = admin_listener >= 0 && journal->is_committed && admin[0].fd < 0;
-  poll(watched, count, retries_admin ? ADMIN_RETRY_MS : is_busy ? TICK_MS : IDLE_TICK_MS);
+  bool retries = admin_retry_at_ms != 0 || has_unsent_drain_requests();
+  poll(watched, count, retries ? ADMIN_RETRY_MS : is_busy ? TICK_MS : IDLE_TICK_MS);
   serve_admin_links(admin);
   /* The marker is read last, so that no connection that was opened after the commit reaches this Envoy. */
   if (admin[0].revents != 0 && !is_draining()) accept_admin_client();
@@ -843,6 +858,7 @@ int main(int argc, char **argv) {
   pid_t supervisor = find_supervisor();
   start_resume_timer();
   prctl(PR_SET_PDEATHSIG, SIGCONT); /* This interrupts poll(2). */
+  limit_admin_links();
   bool is_adopted = strcmp(argv[1], "adopted") == 0;
   recover(is_adopted);
   for (int64_t checked_at_ms = 0;; wait_for_work()) {

@@ -131,12 +131,12 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
     deepStrictEqual(await readVitals("S"), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
-      listens: undefined,
+      isListening: undefined,
     });
     deepStrictEqual(await readVitals("D"), {
       alive: true,
       detail: "process 42 is running, the parent socket of epoch 4 is present",
-      listens: undefined,
+      isListening: undefined,
     });
     deepStrictEqual(await readVitals("T"), { alive: false, detail: "process 42 is stopped" });
     deepStrictEqual(await readVitals("Z"), { alive: false, detail: "process 42 is a zombie" });
@@ -144,7 +144,7 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
       deepStrictEqual(await readVitals("S", epoch, role), {
         alive: false,
         detail: "process 42 is running, the parent socket of epoch 4 is gone",
-        listens: undefined,
+        isListening: undefined,
       });
     }
     deepStrictEqual(await fake.segment.checkProcessHealth(43, 4), { alive: false, detail: "process 43 is gone" });
@@ -152,25 +152,24 @@ Deno.test("an epoch counts as alive only if its process is running and its paren
 
 Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
   withFakeSharedMemory(async ({ dir, segment }) => {
-    const admin = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
+    const admin = { kind: "unix", path: "/run/admin", epoch: 4 } as const;
     const makeTcpRow = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
     dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
     using sockets = new DisposableStack();
     sockets.use(bindEpochSocket(dir, 4, "parent"));
-    // 0x26AD is port 9901.
-    dir.write("proc/42/net/tcp", [" sl", makeTcpRow("26AD", 100), makeTcpRow("1F90", 101), ""].join("\n"));
+    dir.write("proc/42/net/tcp", [" sl", makeTcpRow("1F90", 101), ""].join("\n"));
     Deno.mkdirSync(dir.at("proc/42/fd"));
-    for (const [fd, inode] of [[3, 4242], [4, 100], [5, 101]]) {
+    for (const [fd, inode] of [[3, 4242], [5, 101]]) {
       Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/42/fd/${fd}`));
     }
     const healthy = await segment.checkProcessHealth(42, 4, admin);
-    deepStrictEqual([healthy.alive, healthy.listens], [true, { admin: true, traffic: true }]);
+    deepStrictEqual([healthy.alive, healthy.isListening], [true, true]);
     // The result comes from the cache, so closing the socket has no effect.
     sockets.dispose();
     deepStrictEqual(await segment.checkProcessHealth(42, 4, admin), healthy);
     Deno.removeSync(dir.at("proc/42/fd/5"));
     const after = await segment.checkProcessHealth(42, 4, admin);
-    deepStrictEqual([after.alive, after.listens?.traffic], [false, false]);
+    deepStrictEqual([after.alive, after.isListening], [false, false]);
   }));
 
 Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>

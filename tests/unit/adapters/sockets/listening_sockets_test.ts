@@ -1,60 +1,38 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { readListenerPresence } from "../../../../lib/adapters/sockets/listening_sockets.ts";
+import { findTrafficListener } from "../../../../lib/adapters/sockets/listening_sockets.ts";
 import { parseListeningTcpRows, readListeningTable } from "../../../../lib/adapters/sockets/socket_tables.ts";
-import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-const loopbackAddress = (port: number) => ({ kind: "tcp", host: "127.0.0.1", port } as const);
+const admin = { kind: "unix", path: "/run/admin", epoch: 1 } as const;
 
-Deno.test("a process's listening sockets are classified as admin or traffic", async () => {
-  const [adminPort, otherPort] = [freePort(), freePort()];
-  const traffic = Deno.listen({ hostname: "127.0.0.1", port: otherPort });
-  try {
-    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(adminPort)))?.admin, false);
-    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(adminPort)))?.traffic, true);
-    strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(otherPort)))?.admin, true);
-  } finally {
-    traffic.close();
-  }
-  strictEqual((await readListenerPresence(Deno.pid, loopbackAddress(otherPort)))?.admin, false);
-});
-
-Deno.test("an admin listener on a unix socket is detected", async () => {
-  await using dir = tempDir();
-  const path = dir.at("admin.sock");
-  const listener = Deno.listen({ transport: "unix", path });
-  strictEqual((await readListenerPresence(Deno.pid, { kind: "unix", path }))?.admin, true);
-  strictEqual((await readListenerPresence(Deno.pid, { kind: "unix", path: dir.at("other") }))?.admin, false);
-  listener.close();
-});
-
-Deno.test("connected sockets and other processes' listeners do not count as listening", async () => {
+Deno.test("the private admin, connected sockets and other processes' listeners do not count as listening", async () => {
   await using dir = tempDir();
   const row = (port: string, state: string, inode: number) =>
     `   0: 0100007F:${port} 00000000:0000 ${state} 00000000:00000000 00:00000000 00000000     0        0 ${inode} 1 0 100 0 0 10 0`;
   const head = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode";
-  // 0x26AD is port 9901.
   dir.write(
     "proc/7/net/tcp",
-    [head, row("26AD", "0A", 100), row("1F90", "0A", 101), row("1F90", "01", 102), ""].join("\n"),
+    [head, row("1F90", "0A", 101), row("1F90", "01", 102), ""].join("\n"),
   );
   dir.write("proc/7/net/udp", [head, row("1F90", "01", 103), ""].join("\n"));
-  dir.write("proc/7/net/unix", "Num RefCount Protocol Flags Type St Inode Path\n");
+  dir.write(
+    "proc/7/net/unix",
+    "Num RefCount Protocol Flags Type St Inode Path\n0: 2 0 00010000 0001 01 100 /run/admin\n",
+  );
   Deno.mkdirSync(dir.at("proc/7/fd"));
   const openSocketFd = (fd: number, inode: number) => Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/7/fd/${fd}`));
   openSocketFd(3, 102);
   openSocketFd(4, 103);
-  const readFakeListening = () => readListenerPresence(7, loopbackAddress(9901), dir.at("proc"));
-  deepStrictEqual(await readFakeListening(), { admin: false, traffic: false });
-  openSocketFd(5, 101);
-  deepStrictEqual(await readFakeListening(), { admin: false, traffic: true });
+  const readFakeListening = () => findTrafficListener(7, admin, dir.at("proc"));
   openSocketFd(6, 100);
-  deepStrictEqual(await readFakeListening(), { admin: true, traffic: true });
+  strictEqual(await readFakeListening(), "none");
+  openSocketFd(5, 101);
+  deepStrictEqual(await readFakeListening(), { path: dir.at("proc/7/fd/5"), target: "socket:[101]" });
 });
 
 Deno.test("the listening sockets of a process that has exited are unknown", async () => {
   await using dir = tempDir();
-  strictEqual(await readListenerPresence(7, loopbackAddress(9901), dir.at("proc")), undefined);
+  strictEqual(await findTrafficListener(7, admin, dir.at("proc")), undefined);
 });
 
 Deno.test("listeners are found by port among 60,000 sockets, without reading the connections that follow them", async () => {
