@@ -4,14 +4,18 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { dirname, join } from "node:path";
 import { addStatsdSink } from "../../../bench/continuity/run.ts";
 import { startStatsdReceiver } from "../../../bench/continuity/statsd.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../support/envoy/envoys.ts";
-import { adminRequest } from "../../support/envoy/admin.ts";
+import { adminRequest, fetchStats } from "../../support/envoy/admin.ts";
 import type { Json } from "../../support/envoy/listeners.ts";
+import { TYPE } from "../../support/envoy/resource_files.ts";
 import { freePort } from "../../support/ports.ts";
+import { argvOf } from "../../support/system/procfs.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { until } from "../../support/until.ts";
+import { startBlackHole } from "../../support/xds/xds.ts";
 import { assertNoFailures, assertStreamCompletes, createFixture, type Fixture } from "../fixture.ts";
 import {
   createPods,
@@ -112,6 +116,48 @@ Deno.test("a sink counts the requests of epochs that exit before their successor
   await useRequestGauges(fixture);
   await sink.waitForFlush(fixture);
   await sink.waitFor({ [REQUESTS]: 13, [COMPLETED]: 13, [CLOSED]: 13, [ACTIVE]: 0, [GENERATION]: 4 });
+});
+
+Deno.test("a sink counts each request once through a successor that hangs and one that is aborted", async () => {
+  await using sink = startSink();
+  await using controlPlane = startBlackHole(freePort());
+  await using fixture = createFixture({ bootstrap: { change: sink.change, statsFlushIntervalMs: 200 } });
+  const address = { socket_address: { address: "127.0.0.1", port_value: freePort() } };
+  const listener = { "@type": TYPE.listener, name: "dynamic", address, filter_chains: [{ filters: [] }] };
+  const write = (name: string, resources: Json[]) => fixture.directory.write(name, JSON.stringify({ resources }));
+  const xds = { kind: "filesystem", ldsPath: write("lds.json", [listener]), cdsPath: write("cds.json", []) } as const;
+  fixture.editBootstrap({ xds });
+  const epochd = await fixture.start({ ...LONG_DEADLINE, extraArguments: ["--no-watch-config", "--retry-limit", "0"] });
+  const streams = [await openStream(fixture)];
+  await handOff(fixture, epochd);
+  streams.push(await openStream(fixture));
+  await sink.waitFor({ [ACTIVE]: 2 });
+  const traffic = fixture.startTraffic(LIGHT_TRAFFIC);
+
+  // An initialising successor flushes too. The gauges of epoch 1 already include the stream of epoch 0.
+  fixture.editBootstrap({ xds: { kind: "rest", port: controlPlane.port, initialFetchTimeoutMs: 0 } });
+  epochd.signal("SIGHUP");
+  const pid = Number((await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 2)).pid);
+  const argv = await until("epoch 2 has its arguments", () => argvOf(pid).includes("--socket-path") && argvOf(pid));
+  const admin = { path: join(dirname(argv[argv.indexOf("--socket-path") + 1]!), "admin") };
+  await until("epoch 2 has merged requests", async () => (await fetchStats(admin, REQUESTS)).get(REQUESTS)! >= 10);
+  const first = await traffic.stop();
+  await until("epoch 2 counts each stream once", async () => (await fetchStats(admin, ACTIVE)).get(ACTIVE) === 2);
+  await sink.waitFor({ [REQUESTS]: first.requests + 2 });
+  Deno.kill(pid, "SIGKILL");
+  await epochd.waitForEvent("handoff_failed");
+
+  // Envoy does not notice a file that is rewritten in place, so only the successor lacks the listener.
+  const more = fixture.startTraffic(LIGHT_TRAFFIC);
+  fixture.editBootstrap({ xds });
+  Deno.writeTextFileSync(xds.ldsPath, JSON.stringify({ resources: [] }));
+  epochd.signal("SIGHUP");
+  await epochd.waitForEvent("handoff_failed", ({ refusal }) => refusal === "successor_incomplete");
+  const second = await more.stop();
+  for (const report of [first, second]) assertNoFailures(report);
+  for (let flush = 0; flush < 2; flush++) await sink.waitForFlush(fixture);
+  await sink.waitFor({ [REQUESTS]: first.requests + second.requests + 2, [ACTIVE]: 2, [GENERATION]: 2 });
+  for (const held of streams) await assertStreamCompletes(held);
 });
 
 Deno.test("a sink counts each request once across two supervisors", async () => {
