@@ -134,7 +134,7 @@ for (const apiType of ["GRPC", "DELTA_GRPC"] as const) {
         assert.deepEqual([report.failures, report.failed], [[], 0]);
         assert.ok(report.requests > 0);
       }
-      const unexpectedEvents = ["successor_has_fewer", "handoff_failed"];
+      const unexpectedEvents = ["successor_incomplete", "successor_unchecked", "handoff_failed"];
       assert.deepEqual(epochd.log.events.filter(({ event }) => unexpectedEvents.includes(event)), []);
     },
   });

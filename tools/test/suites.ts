@@ -54,7 +54,7 @@ export const SUITES: readonly Suite[] = [
       "compiled/{probe_fuzz,upgrade_killed,upgrade_refused}_test.ts",
       "integration/draining/{limits,memory}_test.ts",
       "integration/faults/{binary,hang,kept_sockets,kill,predecessor_crash,process_environment}_test.ts",
-      "integration/faults/{rollback,segment,startup_failure,stuck}_test.ts",
+      "integration/faults/{rollback,segment,startup_failure,stuck,successor_check}_test.ts",
       "integration/fleet/taken_back_test.ts",
       "integration/load_test.ts",
       "integration/orphans/{chaos,kill,steps}_test.ts",
@@ -74,7 +74,7 @@ export const SUITES: readonly Suite[] = [
     rerunWith: { EPOCHD_TEST_STATS: "off" },
     paths: [
       "compiled/upgrade_killed_test.ts",
-      "integration/faults/!(kept_sockets|xds_rejections)_test.ts",
+      "integration/faults/!(kept_sockets|successor_check|xds_rejections)_test.ts",
       "integration/orphans/{kill,steps}_test.ts",
       "integration/pods/{draining,hang,kill,start,stop}_test.ts",
       "integration/push/faults_test.ts",

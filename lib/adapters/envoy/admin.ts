@@ -11,7 +11,7 @@ import type { Admin, InventoryQuery } from "../../runtime/service/ports.ts";
 import { formatAddress } from "../../base/address.ts";
 import { findUntrustedAdminOwner } from "../sockets/admin_owner.ts";
 import { detectStalledOutput } from "../processes/stalled_output.ts";
-import { type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
+import { type AdminRequest, type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { InventoryReader } from "../xds/inventory_reader.ts";
 import { BLOCKED_STATUS, ENVOY_STATES, type RestrictedAdminIdentity } from "./restricted_admin.ts";
 import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
@@ -162,6 +162,7 @@ export class EnvoyAdmin implements Admin {
     pid: number | undefined,
     method: "GET" | "POST",
     target: string,
+    limits?: Pick<AdminRequest, "timeoutMs" | "maxBytes">,
   ): Promise<AdminResult> {
     if (this.#blockedRequests.has(`${pid} ${target}`)) {
       return { kind: "reply", status: BLOCKED_STATUS, body: "not in admin.allow_paths" };
@@ -182,6 +183,7 @@ export class EnvoyAdmin implements Admin {
       timeoutMs: this.#timeoutMs,
       shouldKeepWaiting: () => performance.now() < deadlineMs && isBusy(),
       maxBytes: this.#maxBytes,
+      ...limits,
     });
     const verified = result.kind === "none" ? result : await checkSocketOwner() ?? result;
     if (verified.kind === "reply" && verified.status === BLOCKED_STATUS) this.#recordBlockedRequest(pid, target);

@@ -25,6 +25,8 @@ const LOSS_BY_PATH: Readonly<Record<string, string>> = {
   "/healthcheck/fail": "health checks keep passing during pre_drain_delay",
   "/stats": "all statistics count as hidden",
   "/config_dump": "the checks of xDS resources have no result",
+  "/listeners": "a successor that lacks a listener is not aborted",
+  "/clusters": "a successor that lacks a cluster or its hosts is not aborted",
 };
 
 /** Describes what epochd cannot do while an admin path, given without its query, is blocked. */

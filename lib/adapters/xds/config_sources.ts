@@ -136,7 +136,8 @@ function findEdsSubscriptions(
   });
 }
 
-function* findConfigSources(
+/** Yields the RDS, SDS and ECDS subscriptions that are declared anywhere in a part of /config_dump. */
+export function* findConfigSources(
   value: unknown,
 ): Generator<{ readonly type: "RDS" | "SDS" | "ECDS"; readonly name: unknown; readonly source: JsonObject }> {
   if (typeof value !== "object" || value === null) return;

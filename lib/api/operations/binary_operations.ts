@@ -25,7 +25,7 @@ const drainedSwitch = booleanParameter(
   "false",
 );
 const forceSwitch = booleanParameter(
-  "switch even if this binary is already running or the control plane is unreachable",
+  "switch even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource",
   "false",
 );
 const switchResponses = {

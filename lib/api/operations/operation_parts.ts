@@ -97,7 +97,7 @@ export const wait: Parameter = {
   default: "accepted",
 };
 export const force = booleanParameter(
-  "proceed even if the control plane is unreachable or Envoy rejects a file that the bootstrap references",
+  "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
   "false",
 );
 export const dryRun = booleanParameter(

@@ -35,6 +35,8 @@ export interface XdsServer extends AsyncDisposable {
   setResponseMode(mode: ResponseMode): void;
   /** Replaces the resources and pushes them to all connected Envoys. */
   serve(snapshot: Snapshot): void;
+  /** Replaces the resources without a push, so that only an Envoy that connects later gets them. */
+  serveToNewStreams(snapshot: Snapshot): void;
   /** Closes all streams and stops listening, so that new connections are refused. */
   stop(): Promise<void>;
   /** Starts listening again on the same port. */
@@ -67,9 +69,13 @@ class Server implements XdsServer {
   }
 
   serve(snapshot: Snapshot): void {
+    this.serveToNewStreams(snapshot);
+    for (const stream of this.#open) stream.pushSubscribedResources();
+  }
+
+  serveToNewStreams(snapshot: Snapshot): void {
     this.snapshot = snapshot;
     this.#version++;
-    for (const stream of this.#open) stream.pushSubscribedResources();
   }
 
   start(): Promise<void> {

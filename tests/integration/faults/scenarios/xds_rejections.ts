@@ -37,7 +37,6 @@ async function assertRestartRefused(fixture: ScenarioFixture): Promise<string> {
 async function assertHandoffFollows(fixture: ScenarioFixture, epoch: number): Promise<void> {
   await fixture.waitForEvent("handoff_done", ({ to }) => to === epoch, 0);
   await fixture.assertHealthy(epoch);
-  assert.equal(fixture.countEvents("successor_has_fewer"), 0);
 }
 
 const BROKEN_RESOURCES = [

@@ -17,11 +17,13 @@ import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startServingWithXds } from "../support/control_plane.ts";
 import { listenWithFullBacklog } from "../support/full_backlog.ts";
 
-/** Asserts that the handoff to `epoch` completes and that it has as many listeners and clusters as its predecessor. */
+const ALL_DYNAMIC_RESOURCES = /^listener dynamic-\d+ \(\S+\)(,cluster [\w-]+){3}$/;
+
+/** Asserts that the handoff to `epoch` completes and that it has all the resources of its predecessor. */
 async function assertServesAllResources(fixture: ScenarioFixture, epoch: number): Promise<void> {
   await fixture.waitForEvent("handoff_done", (event) => event.to === epoch, 0);
   await fixture.assertHealthy(epoch);
-  assert.equal(fixture.countEvents("successor_has_fewer"), 0);
+  assert.equal(fixture.countEvents("successor_incomplete"), 0);
 }
 
 export const scenarios: readonly Scenario[] = [
@@ -80,15 +82,14 @@ export const scenarios: readonly Scenario[] = [
       const since = fixture.getLogPosition();
       const forced = fixture.epochd.command("restart", "--wait=live", "--force");
       assert.equal((await forced).code, 0);
-      const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
-      // Before the restart there are two listeners (static, dynamic) and five clusters (upstream, xds, three dynamic).
-      assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
-      assert.equal(event.level, "warn");
+      const event = await fixture.waitForEvent("successor_incomplete", undefined, since);
+      assert.match(String(event.missing), ALL_DYNAMIC_RESOURCES);
+      assert.equal(event.isAborted, false);
       assert.equal(fixture.countEvents("control_plane_awaited"), 0);
       await dynamicTraffic.stop();
       await fixture.waitForEvent("handoff_done", undefined, since);
       await fixture.assertHealthy(1);
-      return "forced; logged the drop from 2 to 1 listeners and 5 to 2 clusters";
+      return "forced; logged the missing listener and clusters";
     },
   },
   {
@@ -136,30 +137,21 @@ export const scenarios: readonly Scenario[] = [
         const { phase, epochs } = await fixture.fetchStatus();
         return phase === "serving" && epochs.length === 1;
       });
-      assert.equal(fixture.countEvents("successor_has_fewer"), 0);
+      assert.equal(fixture.countEvents("successor_incomplete"), 0);
       await fixture.waitForMoreRequests();
       return "timed out (live_timeout); the next epoch had all resources";
     },
   },
   {
-    name: "a successor that becomes LIVE with fewer resources after initial_fetch_timeout is logged",
-    // epochd cannot prevent these failures: the bootstrap's initial_fetch_timeout lets Envoy start without resources.
-    mayFail: ["refused", "reset", "closed_early", "bad_status"],
+    name: "a successor that becomes LIVE without its resources after initial_fetch_timeout is aborted",
     async run(context) {
-      const { fixture, xds, dynamicTraffic, snapshot } = await startServingWithXds(context, {
-        initialFetchTimeoutMs: 500,
-      });
+      const { fixture, xds } = await startServingWithXds(context, { initialFetchTimeoutMs: 500 });
       xds.setResponseMode("silent");
-      const since = fixture.getLogPosition();
-      await fixture.sighupAndWait();
-      const event = await fixture.waitForEvent("successor_has_fewer", undefined, since);
-      assert.deepEqual([event.listeners, event.clusters], [[2, 1], [5, 2]]);
-      await dynamicTraffic.stop();
-      xds.setResponseMode({ delayMs: 0 });
-      await until("the dynamic listener serves again", async () => {
-        return (await fetchOnce({ port: snapshot.listenPorts[0]! }, { path: "/" })).status === 200;
-      });
-      return "logged the drop from 2 to 1 listeners and 5 to 2 clusters";
+      assert.equal((await fixture.sighupAndWait("handoff_failed")).refusal, "successor_incomplete");
+      const event = await fixture.waitForEvent("successor_incomplete", undefined, 0);
+      assert.match(String(event.missing), ALL_DYNAMIC_RESOURCES);
+      await fixture.assertHealthy(0);
+      return "aborted; no request failed";
     },
   },
   {
