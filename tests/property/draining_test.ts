@@ -42,7 +42,7 @@ property(
       const displaced = drainingAt(world, atMs)
         .filter((envoy, index) => envoy.hasUdpListeners || index >= maxDrainingEpochs - 1);
       assert.ok(displaced.length > 0, `a change waits below the limit at ${atMs} ms`);
-      // The drain time counts from when epochd saw that the successor was LIVE.
+      // The drain time counts from the commit.
       const seen = world.trace.find(({ after }) =>
         after.draining.some(({ process }) => process?.attempt === displaced[0]?.attempt)
       );
@@ -98,6 +98,9 @@ function isTrueReason(world: SupervisorSimulation, step: TraceStep, envoy: Envoy
       return earlier.some(({ event }) => event.kind === "terminate_requested" && event.epoch === epoch);
     case "stop":
       return step.before.phase.kind === "stopping" || step.before.phase.kind === "pausing";
+    case "abort":
+      // An aborted successor is never one of the draining epochs.
+      return false;
     case "udp":
       // The successor terminates it, and epochd sends no signal.
       return false;
@@ -157,7 +160,7 @@ property("an epoch without connections is terminated at once", changesInARow, { 
 property("a hung draining epoch does not delay the restart after a crash", changesInARow, { runs: 50 }, (scenario) => {
   const actions = [
     { afterMs: 2_000, action: { kind: "hangup" } },
-    { afterMs: 2_000, action: { kind: "freeze", which: 1, how: "dead_locked" } },
+    { afterMs: 3_000, action: { kind: "freeze", which: 1, how: "dead_locked" } },
     { afterMs: 5_000, action: { kind: "kill", which: 0, signal: "SIGKILL" } },
   ] as const;
   const settings = { ...scenario.settings, parentShutdownTimeMs: 60_000 };

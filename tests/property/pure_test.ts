@@ -15,6 +15,7 @@ import { deriveStatus } from "../../lib/core/status/view.ts";
 import { property } from "./check.ts";
 import { eventGenerators } from "./world/event_generators.ts";
 import { anyScenario, anySettings, runScenario } from "./world/scenario.ts";
+import { isBeingChecked } from "./world/world.ts";
 
 function deepFreeze<T>(value: T): T {
   if (typeof value === "object" && value !== null && !Object.isFrozen(value)) {
@@ -119,8 +120,9 @@ property(
   },
 );
 
-function phaseAndStepName({ phase }: State): string {
-  return "step" in phase ? `${phase.kind} ${phase.step.kind}` : phase.kind;
+function phaseAndStepName(state: State): string {
+  const { phase } = state;
+  return "step" in phase ? `${phase.kind} ${phase.step.kind} ${isBeingChecked(state)}` : phase.kind;
 }
 
 /**

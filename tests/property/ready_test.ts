@@ -90,16 +90,14 @@ property(
 );
 
 property(
-  "the service stays Ready through failed handoffs while its epoch accepts connections",
+  "the service stays Ready through failed handoffs",
   onlySuccessorsFail,
   { runs: 500 },
   (scenario) => {
-    for (const { after, accepting } of runScenario(scenario, SETTLE_MS).trace) {
+    for (const { after } of runScenario(scenario, SETTLE_MS).trace) {
       const { phase } = after;
       const serving = phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
-      // Require readiness only if the serving Envoy accepts connections. It may already be draining if its child became
-      // LIVE and died before epochd noticed.
-      if (serving !== undefined && accepting.has(serving.attempt)) assert.notEqual(readyEpoch(after), undefined);
+      if (serving !== undefined) assert.notEqual(readyEpoch(after), undefined);
     }
   },
 );
@@ -129,8 +127,7 @@ property(
     fc.pre(world.state.phase.kind === "serving");
     const { attempt } = world.state.phase.epoch;
     const envoy = world.envoys.findByAttemptId(attempt);
-    // An epoch without an admin is checked only by its process and sockets, so a deadlock goes unnoticed.
-    fc.pre(envoy !== undefined && world.envoys.adminHolder === envoy);
+    fc.pre(envoy !== undefined);
     world.envoys.freeze(envoy, "dead_locked");
     world.runFor(maxHangDetectionMs(scenario.settings));
     assert.notEqual(readyEpoch(world.state)?.attempt, attempt);

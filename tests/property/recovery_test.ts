@@ -116,21 +116,3 @@ property(
     }
   },
 );
-
-property(
-  "with on_lost_admin: handoff, an epoch that lost its admin is replaced",
-  onlySuccessorsFail,
-  { runs: 270 },
-  (scenario) => {
-    // Exclude edits that make Envoy slow to start. Such Envoys only sometimes become LIVE in time and may therefore
-    // fail on every retry.
-    const actions = scenario.actions.filter(({ action }) =>
-      action.kind !== "repair" && !(action.kind === "edit" && action.behaviour === "slow")
-    );
-    const world = runScenario({ ...scenario, actions, settings: { ...scenario.settings, onLostAdmin: "handoff" } }, 0);
-    clearFaults(world);
-    world.runFor(maxTimeToSteadyStateMs(scenario.settings));
-    fc.pre(world.state.phase.kind === "serving");
-    assert.equal(world.state.phase.health.kind, "answering");
-  },
-);

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Exit, Identity } from "../../../lib/core/model/epoch.ts";
+import type { AdminAddress, Exit, Identity } from "../../../lib/core/model/epoch.ts";
 import type { Published } from "../../../lib/core/model/peer_observation.ts";
 import type { ObservedEpoch } from "../../../lib/core/model/draining.ts";
 import type { Effect } from "../../../lib/core/model/effect.ts";
@@ -13,19 +13,26 @@ import { type Connection, createConnections, measureUsage } from "../world/conne
 import type { Scheduler } from "../world/scheduler.ts";
 import type { Random } from "../world/random.ts";
 
+/** A `stuck` Envoy never becomes LIVE, and an `incomplete` one lacks a listener. */
+export type Flaw = "stuck" | "incomplete";
+
 export interface Envoy {
   readonly pod: number;
   readonly attempt: number;
   readonly startedAtMs: number;
   readonly number: number;
   readonly parent: Envoy | undefined;
+  readonly admin: AdminAddress;
+  readonly flaw: Flaw | undefined;
+  /** Whether its supervisor has committed or aborted it. */
+  outcome: "committed" | "aborted" | undefined;
   /** The Envoy has not bound its hot restart socket yet. */
   isUnbound: boolean;
   state: "starting" | "attached" | "live" | "dead";
   /** Whether the Envoy accepts new connections. */
   accepts: boolean;
   readonly terminatesParentAfterMs: number | undefined;
-  /** When a successor told it to drain. */
+  /** When its successor was committed. */
   drainsSinceMs: number | undefined;
   /** True if its successor has inherited a UDP socket from it. */
   sharesUdp: boolean;
@@ -45,11 +52,18 @@ export interface Traffic {
 
 const VERSION = { version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion: "11.104", concurrency: 2 };
 
+/** Whether an Envoy has a predecessor that runs and has not been told to drain. */
+export function hasAcceptingParent({ parent }: Envoy): boolean {
+  return parent !== undefined && parent.state !== "dead" && parent.drainsSinceMs === undefined;
+}
+
 export class Node {
   readonly envoys: Envoy[] = [];
   readonly violations: string[] = [];
-  /** The Envoy that holds the admin address. */
-  #admin: Envoy | undefined;
+  /** Called when an epoch is committed, and with undefined when none serves any more. */
+  readonly servingEpochListeners: ((epoch: number | undefined) => void)[] = [];
+  /** The last Envoy that was committed, while it runs. */
+  committed: Envoy | undefined;
   /** The Envoy that set the INITIALIZING flag in hot restart shared memory, or undefined if the flag is clear. */
   #initializingEnvoy: Envoy | undefined;
   lockedBy: number | undefined;
@@ -85,21 +99,21 @@ export class Node {
   listEpochs(pod: number, { withUsage = false } = {}): readonly ObservedEpoch[] {
     const { nowMs } = this.scheduler;
     return this.living.filter(({ isUnbound }) => !isUnbound).map((envoy) => {
-      const { number, drainsSinceMs, sharesUdp, isHung, connections } = envoy;
+      const { number, admin, drainsSinceMs, sharesUdp, isHung, connections } = envoy;
       const drainingForMs = drainsSinceMs && nowMs - drainsSinceMs;
       // A poll has no result if the relay is being restarted.
       const responds = withUsage && drainsSinceMs !== undefined && !isHung && !this.random.chance(0.02);
       const usage = responds ? measureUsage(connections, nowMs, this.isAlive(envoy.pod)) : undefined;
-      return { number, drainingForMs, sharesUdp, isOwn: envoy.pod === pod, usage };
+      return { number, admin, drainingForMs, sharesUdp, isOwn: envoy.pod === pod, usage };
     }).sort((one, other) => other.number - one.number);
   }
 
   spawnEnvoy(
     podIndex: number,
     { attempt, epoch, parent: parentEpoch, terminatesParentAfterMs }: Extract<Effect, { kind: "spawn" }>,
-    isStuck: boolean,
+    flaw: Flaw | undefined,
     exited: (exit: Exit) => void,
-  ): void {
+  ): Envoy {
     const others = this.living;
     if (epoch === 0 && others.length > 0) {
       this.#recordViolation(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
@@ -115,6 +129,9 @@ export class Node {
       startedAtMs,
       number: epoch,
       parent,
+      admin: { kind: "unix", path: `/state/${podIndex}-${attempt}/admin`, epoch },
+      flaw,
+      outcome: undefined,
       isUnbound: true,
       state: "starting",
       accepts: false,
@@ -129,7 +146,8 @@ export class Node {
     if (epoch > 0 && this.#initializingEnvoy !== undefined) {
       // Envoy exits if the INITIALIZING flag in shared memory is set, which means that another child is starting or
       // died while starting.
-      return this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
+      this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
+      return envoy;
     }
     const early = others.find(({ state }) => state === "starting" || state === "attached");
     if (this.envoysOutliveSupervisor && early !== undefined) {
@@ -138,12 +156,15 @@ export class Node {
     this.#scheduleAfterRandomDelay(
       this.envoysOutliveSupervisor ? 1 : 0,
       this.envoysOutliveSupervisor ? 120 : 0,
-      () => this.#bindHotRestartSocket(envoy, isStuck),
+      () => this.#bindHotRestartSocket(envoy),
     );
+    return envoy;
   }
 
   /** Returns whether a pod's supervisor is running. Set by the simulation that owns the pods. */
   isAlive: (pod: number) => boolean = () => true;
+  /** Returns whether a pod's supervisor has been asked to stop. Set by the same simulation. */
+  isStopping: (pod: number) => boolean = () => false;
   /**
    * Whether Envoys outlive their supervisors. If so, they bind their sockets shortly after launch rather than
    * immediately.
@@ -154,26 +175,23 @@ export class Node {
     return !this.envoysOutliveSupervisor && !this.isAlive(pod);
   }
 
-  #bindHotRestartSocket(envoy: Envoy, isStuck: boolean): void {
+  #bindHotRestartSocket(envoy: Envoy): void {
     if (envoy.state !== "starting") return;
     const { number } = envoy;
     if (number > 0 && this.#initializingEnvoy !== undefined) return this.#die(envoy, { code: 1 });
     this.#initializingEnvoy = envoy;
     envoy.isUnbound = false;
-    this.#scheduleAfterRandomDelay(10, 80, () => this.#attachToParent(envoy, isStuck));
+    this.#scheduleAfterRandomDelay(10, 80, () => this.#attachToParent(envoy));
   }
 
-  #attachToParent(envoy: Envoy, isStuck: boolean): void {
+  #attachToParent(envoy: Envoy): void {
     const { parent, state } = envoy;
     if (state !== "starting") return;
     if (parent?.isHung && parent.state !== "dead") {
-      return this.scheduler.schedule(250, () => this.#attachToParent(envoy, isStuck));
+      return this.scheduler.schedule(250, () => this.#attachToParent(envoy));
     }
     envoy.state = "attached";
-    this.#admin = envoy;
-    // An Envoy that gives up its admin endpoint sends Terminate to its own parent.
-    if (parent !== undefined) this.#sendTerminate(parent);
-    if (!isStuck) this.#scheduleAfterRandomDelay(20, 300, () => this.#becomeLive(envoy));
+    if (envoy.flaw !== "stuck") this.#scheduleAfterRandomDelay(20, 300, () => this.#becomeLive(envoy));
   }
 
   signal(envoy: Envoy, signal: "SIGTERM" | "SIGKILL"): void {
@@ -188,14 +206,52 @@ export class Node {
     });
   }
 
-  adminServerInfo(): Identity | undefined {
-    if (this.#admin === undefined || this.#admin.state === "dead") return undefined;
-    const { number, state } = this.#admin;
-    return { epoch: number, state: state === "live" ? "LIVE" : "PRE_INITIALIZING", ...VERSION };
+  /** Returns the running Envoy whose private admin listens at `admin`. */
+  findByAdmin(admin: AdminAddress | undefined): Envoy | undefined {
+    return this.living.find((one) => one.admin === admin && one.state !== "starting" && !one.drainsSinceMs);
   }
 
-  holdsAdminAddress(envoy: Envoy): boolean {
-    return this.#admin === envoy && envoy.state !== "dead";
+  adminServerInfo(admin: AdminAddress | undefined): Identity | undefined {
+    const envoy = this.findByAdmin(admin);
+    if (envoy === undefined) return undefined;
+    const state = envoy.state !== "live" ? "PRE_INITIALIZING" : envoy.outcome === "aborted" ? "DRAINING" : "LIVE";
+    return { epoch: envoy.number, state, ...VERSION };
+  }
+
+  /** Commits a handoff. The predecessor drains even if the successor has just died. */
+  commit(envoy: Envoy): void {
+    const { parent } = envoy;
+    envoy.outcome = "committed";
+    this.#setCommitted(envoy.state === "dead" ? undefined : envoy);
+    if (parent === undefined || parent.state === "dead") return;
+    if (parent.drainsSinceMs === undefined) this.#closeListeners(parent);
+    parent.drainsSinceMs ??= this.scheduler.nowMs;
+    parent.sharesUdp = this.traffic.hasUdpListeners;
+    // An Envoy that gets ShutdownAdmin sends Terminate to its own parent.
+    this.#sendTerminate(parent);
+  }
+
+  abort(envoy: Envoy): void {
+    envoy.outcome = "aborted";
+    this.#closeListeners(envoy);
+  }
+
+  /** Does what the relay of an orphan does: it terminates a successor whose predecessor still accepts connections. */
+  terminateIfUncommitted(envoy: Envoy): void {
+    this.#scheduleAfterRandomDelay(0, 250, () => {
+      if (!hasAcceptingParent(envoy)) return;
+      this.signal(envoy, envoy.state === "live" ? "SIGTERM" : "SIGKILL");
+    });
+  }
+
+  #closeListeners(envoy: Envoy): void {
+    envoy.accepts = false;
+    envoy.connections = createConnections(this.random, this.traffic.connections, this.scheduler.nowMs);
+  }
+
+  #setCommitted(envoy: Envoy | undefined): void {
+    this.committed = envoy;
+    for (const listener of this.servingEpochListeners) listener(envoy?.number);
   }
 
   stopAcceptingAfterDrainTime(envoy: Envoy, drainTimeMs: number): void {
@@ -232,19 +288,13 @@ export class Node {
     const other = this.living.find((one) => one.accepts && one !== envoy && one !== parent && !this.#isDying(one));
     if (other !== undefined) this.#recordViolation(`epochs ${number} and ${other.number} both serve`);
     if (parent === undefined || parent.state === "dead") return;
-    const { nowMs } = this.scheduler;
-    if (parent.drainsSinceMs === undefined) {
-      parent.connections = createConnections(this.random, this.traffic.connections, nowMs);
-    }
-    parent.accepts = false;
-    parent.drainsSinceMs ??= nowMs;
-    parent.sharesUdp = this.traffic.hasUdpListeners;
     this.scheduler.schedule(terminatesParentAfterMs, () => this.#sendTerminate(envoy));
   }
 
-  /** Sends Terminate, which the relay forwards only for a LIVE Envoy that has inherited a UDP socket. */
-  #sendTerminate({ parent, state, isHung }: Envoy): void {
-    if (state !== "live" || isHung || parent === undefined || !parent.sharesUdp || parent.isHung) return;
+  /** Sends Terminate, which the relay forwards only for a committed Envoy that has inherited a UDP socket. */
+  #sendTerminate({ parent, state, isHung, outcome }: Envoy): void {
+    if (state !== "live" || outcome !== "committed" || isHung) return;
+    if (parent === undefined || !parent.sharesUdp || parent.isHung) return;
     this.#scheduleAfterRandomDelay(1, 100, () => this.#die(parent, { code: 0 }));
   }
 
@@ -252,6 +302,7 @@ export class Node {
     if (envoy.state === "dead") return;
     envoy.state = "dead";
     envoy.accepts = false;
+    if (this.committed === envoy) this.#setCommitted(undefined);
     envoy.exited(exit);
   }
 

@@ -57,6 +57,7 @@ export abstract class NodeSimulation {
     this.random = new Random(seed);
     this.node = new Node(this.scheduler, this.random, traffic);
     this.node.isAlive = (index) => this.pods[index]?.hasExited === false;
+    this.node.isStopping = (index) => this.pods[index]?.wasStopped === true;
     this.node.envoysOutliveSupervisor = settings.onSupervisorDeath === "serve";
   }
 

@@ -48,7 +48,7 @@ property(
 );
 
 property(
-  "killing a supervisor whose new epochs never become LIVE does not affect the serving Envoy",
+  "killing a supervisor whose new epochs never become LIVE or are incomplete does not affect the serving Envoy",
   podScenario(events, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 300 },
   (scenario) => {

@@ -6,8 +6,8 @@
  */
 
 import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
-import type { Plan } from "../../../lib/core/model/epoch.ts";
-import type { EventData } from "../../../lib/core/model/event.ts";
+import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
+import type { EventData, SuccessorCheckResult } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Launches, PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
@@ -15,9 +15,11 @@ import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
 import { transition } from "../../../lib/core/transition.ts";
 import { measureUsage } from "../world/connections.ts";
+import { SimulatedKeptSockets } from "../world/kept_sockets.ts";
+import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "../world/successor_check.ts";
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
-import type { Envoy, Node } from "./node.ts";
+import { type Envoy, type Flaw, hasAcceptingParent, type Node } from "./node.ts";
 
 const PLAN: Plan = {
   key: "b0+x0",
@@ -35,9 +37,11 @@ function pidOf({ pod, attempt }: Envoy): number {
 export class Pod {
   state: State = initialState;
   isKilled = false;
+  wasStopped = false;
   marker = false;
-  /** If true, this supervisor's Envoys never become LIVE. */
-  isStuck = false;
+  /** What is wrong with this supervisor's Envoys. */
+  flaw: Flaw | undefined;
+  readonly keptSockets: SimulatedKeptSockets;
   readonly factLog: string[] = [];
   /** The ids of the handoffs that are LIVE, and neither done nor failed. */
   readonly openHandoffs = new Set<number>();
@@ -45,10 +49,15 @@ export class Pod {
   readonly #eventQueue: EventData[] = [];
   readonly #lock = new HandoffLock(this);
   #isStepping = false;
+  /** The result of the last check, by the attempt id of the successor. */
+  readonly #checks = new Map<number, SuccessorCheckResult>();
 
   /** @param activeSlot Which of the pod's two Envoy containers the pod annotation selects to serve at startup. */
   constructor(readonly node: Node, readonly index: number, public settings: Settings, activeSlot?: PodSlot) {
     this.#timers = new VirtualTimers(node.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
+    this.keptSockets = new SimulatedKeptSockets(node.scheduler, node.random, (event) => this.submitEvent(event));
+    this.keptSockets.setServingEpoch(node.committed?.number);
+    node.servingEpochListeners.push((epoch) => this.keptSockets.setServingEpoch(epoch));
     if (activeSlot !== undefined) this.submitEvent({ kind: "slot_named", slot: activeSlot });
     this.submitEvent({ kind: "start" });
   }
@@ -95,13 +104,16 @@ export class Pod {
   /** Kills the supervisor. Its Envoys are killed too, as in a container, unless they are configured to outlive it. */
   killSupervisor(): void {
     this.isKilled = true;
-    const outlives = this.settings.onSupervisorDeath === "serve";
-    if (!outlives) { for (const envoy of this.envoys) this.node.signal(envoy, "SIGKILL"); }
+    for (const envoy of this.envoys) {
+      if (this.settings.onSupervisorDeath === "serve") this.node.terminateIfUncommitted(envoy);
+      else this.node.signal(envoy, "SIGKILL");
+    }
     this.#lock.release();
   }
 
   #processEvent(event: EventData): void {
     if (this.hasExited) return;
+    this.wasStopped ||= event.kind === "stop";
     const { state, effects, facts } = transition(
       this.state,
       { ...event, atMs: this.node.scheduler.nowMs },
@@ -113,6 +125,10 @@ export class Pod {
     }
     for (const fact of facts) this.#checkFact(fact);
     for (const effect of effects) this.#performEffect(effect, facts);
+    const { phase } = state;
+    const isStopping = phase.kind === "ended" ||
+      (phase.kind === "stopping" && phase.step.kind !== "awaiting_successor");
+    if (isStopping && this.keptSockets.epoch !== undefined) this.#recordViolation("it keeps sockets while it stops");
     for (const name of this.#timers.unexpectedTimers(state)) {
       this.#recordViolation(`timer ${name} is still running in phase ${state.phase.kind}`);
     }
@@ -127,6 +143,21 @@ export class Pod {
     if (fact.kind === "handoff_done" && !this.openHandoffs.delete(fact.handoff)) {
       this.#recordViolation(`handoff ${fact.handoff} is done, but it is not LIVE or already has an outcome`);
     }
+  }
+
+  /** Commits a successor, and checks that it has passed its check unless nothing can be lost. */
+  #commit(attempt: number): void {
+    const envoy = this.node.envoys.find((one) => one.pod === this.index && one.attempt === attempt)!;
+    const result = this.#checks.get(attempt)?.kind ?? "unchecked";
+    const isPeerStopping = this.node.isStopping(envoy.parent?.pod ?? -1);
+    const isAllowed = result === "complete" || result === "unknown" || (result === "incomplete" && isPeerStopping);
+    if (hasAcceptingParent(envoy) && !isAllowed) this.#recordViolation(`epoch ${envoy.number} is committed ${result}`);
+    this.node.commit(envoy);
+  }
+
+  #inspect(admin: AdminAddress): CheckedEnvoy {
+    const envoy = this.node.findByAdmin(admin);
+    return envoy === undefined ? "silent" : envoy.flaw === "incomplete" ? "incomplete" : "complete";
   }
 
   /** Signals an Envoy, and checks that this terminates it only for a reported reason that is true. */
@@ -144,6 +175,10 @@ export class Pod {
     const isEmpty = facts.some((fact) => fact.kind === "predecessor_empty" && fact.epoch === number);
     if (drainsSinceMs === undefined) {
       if (envoy.pod !== this.index) return "which a peer started and which is not draining";
+      if (envoy.outcome === "aborted") {
+        const isIdle = measureUsage(connections, node.scheduler.nowMs).connections === 0;
+        return isIdle || cut !== undefined ? undefined : "which was aborted and has connections";
+      }
       const hasChild = node.living.some((one) => one.parent === envoy && one.state !== "starting");
       return hasChild && cut === undefined ? "to which a successor is attached" : undefined;
     }
@@ -174,11 +209,34 @@ export class Pod {
       case "spawn": {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
-        node.spawnEnvoy(this.index, effect, this.isStuck, (exit) => {
+        if (!this.keptSockets.lend(epoch)) this.#recordViolation("epoch 0 was started although sockets are kept");
+        const { admin } = node.spawnEnvoy(this.index, effect, this.flaw, (exit) => {
           this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit }));
         });
-        return this.submitEvent({ kind: "spawned", attempt, pid: 1_000 + attempt });
+        return this.submitEvent({ kind: "spawned", attempt, pid: 1_000 + attempt, admin, publicAdmin: PLAN.admin });
       }
+      case "check_successor": {
+        const { attempt, admin, predecessor } = effect;
+        return this.#scheduleAfterRandomDelay(1, chooseCheckDelayMs(node.random), () => {
+          const result = compareEnvoys(node.random, this.#inspect(predecessor), this.#inspect(admin));
+          this.#checks.set(attempt, result);
+          this.#scheduleAfterRandomDelay(1, 50, () => this.submitEvent({ kind: "successor_checked", attempt, result }));
+        });
+      }
+      case "commit":
+        return this.#commit(effect.attempt);
+      case "abort": {
+        const envoy = this.#findEnvoy(effect.attempt);
+        return envoy && node.abort(envoy);
+      }
+      case "count_sockets":
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
+          const { attempt } = effect;
+          const usage = measureUsage(this.#findEnvoy(attempt)?.connections ?? [], node.scheduler.nowMs);
+          this.submitEvent({ kind: "connections", attempt, connections: { active: usage.connections, total: 0 } });
+        });
+      case "keep_sockets":
+        return this.keptSockets.setWanted(effect.isWanted);
       case "signal":
         return this.#signalEnvoy(this.#findEnvoy(effect.attempt), effect.signal, facts);
       case "signal_peer_epoch":
@@ -187,7 +245,7 @@ export class Pod {
         const { attempt } = effect;
         const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
-          const identity = node.adminServerInfo();
+          const identity = node.adminServerInfo(effect.admin);
           const response = identity === undefined
             ? { kind: "silent", why: "refused", detail: "refused" } as const
             : { kind: "answered", identity } as const;
@@ -197,7 +255,9 @@ export class Pod {
       case "query_inventory": {
         const sentAtMs = node.scheduler.nowMs;
         return this.#scheduleAfterRandomDelay(1, 30, () => {
-          const inventory = node.adminServerInfo() === undefined ? undefined : { listeners: 1, clusters: 1 };
+          const inventory = node.adminServerInfo(effect.admin) === undefined
+            ? undefined
+            : { listeners: 1, clusters: 1 };
           this.submitEvent({ kind: "inventory", attempt: effect.attempt, sentAtMs, inventory });
         });
       }
@@ -218,12 +278,12 @@ export class Pod {
         return this.#scheduleAfterRandomDelay(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
           const alive = envoy !== undefined;
-          const listens = { admin: alive && node.holdsAdminAddress(envoy), traffic: alive && envoy.accepts };
-          this.submitEvent({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", listens });
+          const isListening = alive && envoy.accepts;
+          this.submitEvent({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", isListening });
         });
       case "drain": {
-        const envoy = this.#findEnvoy(effect.attempt);
-        const ok = envoy !== undefined && node.holdsAdminAddress(envoy);
+        const envoy = node.findByAdmin(effect.admin);
+        const ok = envoy !== undefined;
         if (ok && effect.form === "listeners") node.stopAcceptingAfterDrainTime(envoy, this.settings.drainTimeMs);
         return this.#scheduleAfterRandomDelay(1, 30, () => {
           this.submitEvent({ kind: "drain_result", attempt: effect.attempt, ok, detail: "drain" });
@@ -293,7 +353,7 @@ export class Pod {
       const isLocked = node.lockedBy !== undefined && node.lockedBy !== this.index;
       const isToEnd = node.stopRequestedBy !== undefined && node.stopRequestedBy !== this.index;
       this.#scheduleAfterRandomDelay(0, 20, () => {
-        const identity = shouldQueryAdmin && epochs.length > 0 ? node.adminServerInfo() : undefined;
+        const identity = shouldQueryAdmin ? node.adminServerInfo(epochs[0]?.admin) : undefined;
         const observation: PeerObservation = {
           heartbeat: beat === undefined
             ? { kind: "none" }

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
+import type { Flaw } from "./node.ts";
 import { Pod } from "./pod.ts";
 import { anyDraining, type Draining, NodeSimulation, type Timed, timedActions } from "./node_simulation.ts";
 
@@ -29,7 +30,9 @@ export interface Scenario {
   readonly seed: number;
   readonly whenSuperseded: "wait" | "exit";
   readonly draining: Draining;
-  readonly stuck: readonly number[];
+  /** The pods whose Envoys have `flaw`. */
+  readonly flawed: readonly number[];
+  readonly flaw: Flaw;
   readonly actions: readonly Timed<Action>[];
 }
 
@@ -66,13 +69,14 @@ export const disruptiveActions = fc.oneof(
 
 export function podScenario(
   action: fc.Arbitrary<Action>,
-  podsThatNeverBecomeLive: fc.Arbitrary<readonly number[]>,
+  flawed: fc.Arbitrary<readonly number[]>,
 ): fc.Arbitrary<Scenario> {
   return fc.record({
     seed: fc.nat(),
     whenSuperseded: fc.constantFrom("wait" as const, "exit" as const),
     draining: anyDraining,
-    stuck: podsThatNeverBecomeLive,
+    flawed,
+    flaw: fc.constantFrom<Flaw>("stuck", "incomplete"),
     actions: timedActions(action),
   });
 }
@@ -108,7 +112,7 @@ export class PodSimulation extends NodeSimulation {
     const settings = { ...this.settings, whenSuperseded };
     if (this.pods.filter((pod) => !pod.hasExited).length >= 4) return;
     const pod = new Pod(this.node, this.pods.length, settings);
-    pod.isStuck = this.scenario.stuck.includes(pod.index);
+    if (this.scenario.flawed.includes(pod.index)) pod.flaw = this.scenario.flaw;
     this.pods.push(pod);
   }
 

@@ -35,7 +35,7 @@ property(
 );
 
 property(
-  "pods that never become LIVE do not disturb the serving pod",
+  "pods that never become LIVE or are incomplete do not disturb the serving pod",
   podScenario(gracefulActions, fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 })),
   { runs: 200 },
   (scenario) => {
@@ -78,10 +78,17 @@ property(
 
 property("the empty Envoy of a replaced pod exits long before its deadline", fc.nat(), { runs: 100 }, (seed) => {
   const draining = { connections: 0, hasUdpListeners: false, parentShutdownTimeMs: 600_000, maxDrainingEpochs: 3 };
-  const simulation = new PodSimulation({ seed, whenSuperseded: "wait", draining, stuck: [], actions: [] });
+  const simulation = new PodSimulation({
+    seed,
+    whenSuperseded: "wait",
+    draining,
+    flawed: [],
+    flaw: "stuck",
+    actions: [],
+  });
   for (const epoch of [0, 1, 2]) {
     if (epoch > 0) simulation.startPod();
-    // Starting takes up to a second, and a poll may fail.
+    // Starting takes up to two seconds, and a poll may fail.
     simulation.runFor(8_000);
     assert.deepEqual(simulation.node.living.map(({ number }) => number), [epoch], simulation.formatTimeline());
   }

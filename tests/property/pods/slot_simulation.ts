@@ -107,7 +107,7 @@ export class SlotSimulation extends NodeSimulation {
     const { failover } = this.scenario;
     const settings: Settings = { ...this.settings, slot: { name, failover } };
     const container = new Pod(this.node, this.pods.length, settings, this.named);
-    container.isStuck = this.scenario.stuck.includes(name);
+    if (this.scenario.stuck.includes(name)) container.flaw = "stuck";
     this.pods.push(container);
     this.running.set(name, container);
   }

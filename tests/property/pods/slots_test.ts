@@ -8,6 +8,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { property } from "../check.ts";
+import { HOLD_MS } from "../world/kept_sockets.ts";
 import { SETTLE_MS } from "./pod_simulation.ts";
 import {
   assertNoViolations,
@@ -93,7 +94,7 @@ property(
       action: { kind: "takeover_drained", slot: which } as const,
     }];
     const simulation = new SlotSimulation({ ...scenario, failover, actions });
-    if (isStuck) simulation.running.get(which)!.isStuck = true;
+    if (isStuck) simulation.running.get(which)!.flaw = "stuck";
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assertSteadyState(simulation);
@@ -117,3 +118,36 @@ property(
     assert.equal(simulation.serving, which, simulation.formatTimeline());
   },
 );
+
+property(
+  "a takeover by an incomplete slot is aborted, and the serving slot keeps its Envoy",
+  slotScenario(gracefulActions),
+  { runs: 30 },
+  (scenario) => {
+    const simulation = new SlotSimulation({ ...scenario, actions: [] });
+    simulation.runFor(5_000);
+    const [envoy] = simulation.node.living;
+    const standby = simulation.running.get(simulation.serving === "a" ? "b" : "a")!;
+    standby.flaw = "incomplete";
+    standby.triggerRestart("api", { takeover: true });
+    simulation.runFor(30_000);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
+    assert.ok(simulation.node.envoys.some(({ outcome }) => outcome === "aborted"), simulation.formatTimeline());
+    assert.deepEqual([simulation.gapMs, simulation.unreadyMs], [0, 0], simulation.formatTimeline());
+    assert.equal(simulation.node.living[0], envoy, simulation.formatTimeline());
+  },
+);
+
+property("a failover inherits the sockets of the Envoy that died", slotScenario(gracefulActions), { runs: 30 }, (
+  scenario,
+) => {
+  const simulation = new SlotSimulation({ ...scenario, failover: true, actions: [] });
+  simulation.runFor(5_000);
+  const serving = simulation.running.get(simulation.serving!)!;
+  if (scenario.failover) serving.killSupervisor();
+  else serving.killNewestEnvoy();
+  simulation.runFor(HOLD_MS - 500);
+  assertNoViolations(simulation);
+  assert.equal(simulation.node.committed?.number, 1, simulation.formatTimeline());
+});

@@ -1,11 +1,11 @@
 /**
- * Simulates hot-restarting Envoys, as measured on the real one, and their relays: shared memory, admin address, drain
- * and termination.
+ * Simulates hot-restarting Envoys, as measured on the real one, and their relays: shared memory, private admin,
+ * commit, abort, drain and termination.
  *
  * @module
  */
 
-import type { Exit, Identity, Plan } from "../../../lib/core/model/epoch.ts";
+import type { AdminAddress, Exit, Identity, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { Random } from "./random.ts";
@@ -22,6 +22,8 @@ export type Behaviour =
   | "dies_late"
   | "stuck"
   | "dies_after_live"
+  /** Envoy becomes LIVE without a listener that a good one has. */
+  | "incomplete"
   /** Envoy keeps running, but every request fails. */
   | "serves_badly"
   | "serves_slowly";
@@ -34,6 +36,10 @@ export interface Envoy {
   readonly plan: Plan;
   readonly pid: number;
   readonly behaviour: Behaviour;
+  readonly admin: AdminAddress;
+  /** Whether its private admin listens. It does from early in the start until its successor is committed. */
+  hasAdmin: boolean;
+  isCommitted: boolean;
   state: "booting" | "initialising" | "live" | "dead";
   /** The Envoy to whose relay this one's relay forwards requests. */
   readonly parent: Envoy | undefined;
@@ -41,9 +47,9 @@ export interface Envoy {
   readonly hasUdpListeners: boolean;
   hasInheritedUdpSocket: boolean;
   hasSentTerminate: boolean;
-  /** When a successor first became LIVE. */
+  /** When a successor was first committed. */
   succeededAtMs: number | undefined;
-  /** When the relay passed on DrainListeners and created the `draining` marker. */
+  /** When epochd created the `draining` marker. */
   drainsSinceMs: number | undefined;
   /** Whether this Envoy has handled DrainListeners and closed its listeners. */
   draining: boolean;
@@ -69,7 +75,6 @@ export class Envoys {
   /** The Envoy that set the INITIALIZING flag in hot restart shared memory, or undefined if the flag is clear. */
   initialising: Envoy | undefined;
   segmentExists = false;
-  adminHolder: Envoy | undefined;
   /** Whether the Envoys that start from now on have UDP listeners. */
   hasUdpListeners = false;
   /** The number of connections that clients keep open to the serving Envoy. */
@@ -96,6 +101,12 @@ export class Envoys {
     return this.all.find((envoy) => envoy.attempt === attempt);
   }
 
+  findByAdmin(admin: AdminAddress): Envoy | undefined {
+    const envoy = this.all.findLast((one) => one.admin === admin);
+    if (envoy === undefined) this.recordViolation("not_a_private_admin", JSON.stringify(admin));
+    return envoy;
+  }
+
   start(request: Extract<Effect, { kind: "spawn" }>, behaviour: Behaviour): Envoy {
     const { attempt, epoch, plan, parent, terminatesParentAfterMs } = request;
     if (this.living.some((other) => other.epoch === epoch)) this.recordViolation("duplicate_epoch", `epoch ${epoch}`);
@@ -105,6 +116,9 @@ export class Envoys {
       plan,
       behaviour,
       pid: 1000 + attempt,
+      admin: { kind: "unix", path: `/state/${attempt}/admin`, epoch },
+      hasAdmin: false,
+      isCommitted: false,
       state: "booting",
       parent: this.living.find((other) => other.epoch === parent),
       terminatesParentAfterMs,
@@ -130,12 +144,32 @@ export class Envoys {
     return envoy;
   }
 
-  queryAdminServerInfo(): Identity | "refused" | "timeout" {
-    const holder = this.adminHolder;
-    if (holder === undefined || holder.state === "dead") return "refused";
-    if (holder.frozen !== "no") return "timeout";
-    const state = holder.state === "live" ? (holder.draining ? "DRAINING" : "LIVE") : "INITIALIZING";
-    return { epoch: holder.epoch, state, version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion: "11.104" };
+  queryAdminServerInfo(envoy: Envoy | undefined): Identity | "refused" | "timeout" {
+    if (envoy === undefined || !envoy.hasAdmin) return "refused";
+    if (envoy.frozen !== "no") return "timeout";
+    const state = envoy.state === "live" ? (envoy.draining ? "DRAINING" : "LIVE") : "INITIALIZING";
+    return { epoch: envoy.epoch, state, version: "x/1.40.0/Clean/RELEASE/BoringSSL", hotRestartVersion: "11.104" };
+  }
+
+  /** Commits a handoff. The predecessor drains even if the successor has just died. */
+  commit(envoy: Envoy): void {
+    const { parent } = envoy;
+    envoy.isCommitted = true;
+    if (parent === undefined || parent.state === "dead") return;
+    parent.succeededAtMs ??= this.scheduler.nowMs;
+    parent.drainsSinceMs ??= this.scheduler.nowMs;
+    parent.sharesUdp = envoy.hasInheritedUdpSocket;
+    this.#passThroughRelays(parent, () =>
+      this.#scheduleWhileRunning(parent, 0, () => {
+        parent.hasAdmin = false;
+        // An Envoy that gets ShutdownAdmin sends Terminate to its own parent.
+        this.#sendTerminate(parent);
+        this.#closeListeners(parent);
+      }));
+  }
+
+  abort(envoy: Envoy): void {
+    this.#passThroughRelays(envoy, () => this.#scheduleWhileRunning(envoy, 1, () => this.#closeListeners(envoy)));
   }
 
   signal(envoy: Envoy, signal: ChildSignal, cause: ExitCause): void {
@@ -177,7 +211,7 @@ export class Envoys {
     envoy.state = "dead";
     envoy.cause = cause;
     envoy.endedAtMs = this.scheduler.nowMs;
-    if (this.adminHolder === envoy) this.adminHolder = undefined;
+    envoy.hasAdmin = false;
     for (const respond of this.#unanswered.get(envoy) ?? []) respond();
     this.onExit(envoy, exit);
   }
@@ -222,7 +256,7 @@ export class Envoys {
     this.#scheduleWhileRunning(
       envoy,
       random.between(5, 60),
-      () => this.#requestFromParent(envoy, () => this.#takeOverAdminAddress(envoy)),
+      () => this.#requestFromParent(envoy, () => this.#initialise(envoy)),
     );
   }
 
@@ -248,18 +282,14 @@ export class Envoys {
     });
   }
 
-  #takeOverAdminAddress(envoy: Envoy): void {
+  #initialise(envoy: Envoy): void {
     const { random } = this;
     const { parent } = envoy;
-    if (this.adminHolder === parent) this.adminHolder = undefined;
     if (parent !== undefined && parent.state !== "dead") {
       envoy.hasInheritedUdpSocket = envoy.hasUdpListeners && parent.hasUdpListeners;
-      // An Envoy that gives up its admin endpoint sends Terminate to its own parent.
-      this.#sendTerminate(parent);
     }
-    // The admin address is briefly unbound while it passes from the parent to the child.
     this.#scheduleWhileRunning(envoy, random.between(1, 40), () => {
-      this.adminHolder = envoy;
+      envoy.hasAdmin = true;
       if (envoy.behaviour === "dies_late") {
         return this.#scheduleWhileRunning(
           envoy,
@@ -281,8 +311,6 @@ export class Envoys {
     const other = this.living.find((one) => one !== envoy && one !== parent && one.succeededAtMs === undefined);
     if (other !== undefined) this.recordViolation("two_chains", `epochs ${envoy.epoch} and ${other.epoch} serve`);
     if (parent !== undefined && parent.state !== "dead") {
-      parent.succeededAtMs ??= this.scheduler.nowMs;
-      this.#passThroughRelays(envoy, () => this.#beginDrain(parent, envoy.hasInheritedUdpSocket));
       this.#scheduleWhileRunning(envoy, terminatesParentAfterMs, () => this.#sendTerminate(envoy));
     }
     if (envoy.behaviour === "dies_after_live") {
@@ -294,20 +322,16 @@ export class Envoys {
     }
   }
 
-  #beginDrain(envoy: Envoy, sharesUdp: boolean): void {
-    envoy.drainsSinceMs ??= this.scheduler.nowMs;
-    envoy.sharesUdp = sharesUdp;
-    this.#scheduleWhileRunning(envoy, 0, () => {
-      if (!envoy.draining) envoy.connections = createConnections(this.random, this.connections, this.scheduler.nowMs);
-      envoy.draining = true;
-    });
+  #closeListeners(envoy: Envoy): void {
+    if (!envoy.draining) envoy.connections = createConnections(this.random, this.connections, this.scheduler.nowMs);
+    envoy.draining = true;
   }
 
-  /** Sends Terminate, which the relay forwards only for a LIVE Envoy that has inherited a UDP socket. */
+  /** Sends Terminate, which the relay forwards only for a committed Envoy that has inherited a UDP socket. */
   #sendTerminate(envoy: Envoy): void {
-    const { parent, hasSentTerminate, hasInheritedUdpSocket, wasLive } = envoy;
+    const { parent, hasSentTerminate, hasInheritedUdpSocket, isCommitted } = envoy;
     envoy.hasSentTerminate = true;
-    if (parent === undefined || hasSentTerminate || !wasLive || !hasInheritedUdpSocket) return;
+    if (parent === undefined || hasSentTerminate || !isCommitted || !hasInheritedUdpSocket) return;
     this.#passThroughRelays(envoy, () => {
       this.#scheduleWhileRunning(parent, this.random.between(0, 300), () => this.exit(parent, { code: 0 }, "protocol"));
     });

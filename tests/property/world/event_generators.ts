@@ -6,17 +6,18 @@
 
 import fc from "fast-check";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
-import { type EventData, TIMER_NAMES } from "../../../lib/core/model/event.ts";
+import { type EventData, type SuccessorCheckResult, TIMER_NAMES } from "../../../lib/core/model/event.ts";
 import type { PeerObservation } from "../../../lib/core/model/peer_observation.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 
+const PUBLIC_ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 const plan: fc.Arbitrary<Plan> = fc.constantFrom("b0", "b1", "b2").map((digest) => ({
   key: `${digest}+x0`,
   bootstrapDigest: digest,
   binaryDigest: "x0",
   bootstrapPath: `/state/${digest}`,
   binaryPath: "/envoy",
-  admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
+  admin: PUBLIC_ADMIN,
 }));
 const attempt = fc.nat({ max: 9 });
 const text = fc.constantFrom("", "why");
@@ -143,7 +144,24 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
       { nil: undefined },
     ),
   }),
-  spawned: fc.record({ kind: kind("spawned"), attempt, pid: fc.nat() }),
+  spawned: fc.record({
+    kind: kind("spawned"),
+    attempt,
+    pid: fc.nat(),
+    admin: fc.constant({ kind: "unix", path: "/state/admin" } as const),
+    publicAdmin: fc.constant(PUBLIC_ADMIN),
+  }),
+  successor_checked: fc.record({
+    kind: kind("successor_checked"),
+    attempt,
+    result: fc.constantFrom<SuccessorCheckResult>(
+      { kind: "complete" },
+      { kind: "incomplete", missing: ["listener a"] },
+      { kind: "unknown", why: "why" },
+      { kind: "unresponsive", detail: "why" },
+    ),
+  }),
+  sockets_kept: fc.record({ kind: kind("sockets_kept"), epoch: fc.option(epoch, { nil: undefined }) }),
   spawn_failed: fc.record({ kind: kind("spawn_failed"), attempt, refusal: why }),
   child_exited: fc.record({ kind: kind("child_exited"), attempt, exit }),
   identity: fc.record({
@@ -186,7 +204,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     attempt,
     alive: fc.boolean(),
     detail: text,
-    listens: fc.record({ admin: fc.boolean(), traffic: fc.boolean() }),
+    isListening: fc.boolean(),
   }, { requiredKeys: ["kind", "attempt", "alive", "detail"] }),
   drain_result: fc.record({ kind: kind("drain_result"), attempt, ok: fc.boolean(), detail: text }),
   segment_repaired: fc.record({

@@ -11,6 +11,7 @@ import { ADMIN_TIMEOUT_MS, RELAY_TIMEOUT_MS } from "./time_limits.ts";
 import { measureUsage } from "./connections.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
 import type { Random } from "./random.ts";
+import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "./successor_check.ts";
 
 type Query = Extract<
   Effect,
@@ -21,9 +22,16 @@ type Query = Extract<
       | "query_traffic"
       | "query_connections"
       | "query_vitals"
+      | "count_sockets"
+      | "check_successor"
       | "drain";
   }
 >;
+
+function inspect(envoy: Envoy | undefined): CheckedEnvoy {
+  if (envoy === undefined || !envoy.hasAdmin || envoy.frozen !== "no") return "silent";
+  return envoy.behaviour === "incomplete" ? "incomplete" : "complete";
+}
 
 export class Responder {
   controlPlane: "none" | "connected" | "away" = "none";
@@ -55,9 +63,10 @@ export class Responder {
   respondTo(query: Query): void {
     const { attempt } = query;
     const sentAtMs = this.#nowMs;
+    const envoy = this.envoys.findByAdmin(query.admin);
     switch (query.kind) {
       case "query_identity": {
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), (result) => ({
           kind: "identity",
           attempt,
           sentAtMs,
@@ -68,7 +77,7 @@ export class Responder {
       }
       case "query_inventory": {
         const connected = this.controlPlane === "none" ? {} : { controlPlaneConnected: this.controlPlane !== "away" };
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), (result) => ({
           kind: "inventory",
           attempt,
           sentAtMs,
@@ -78,30 +87,44 @@ export class Responder {
       case "query_traffic": {
         const { slowRequestMs } = query;
         const isAlone = this.envoys.living.length <= 1;
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), () => {
-          const { adminHolder: envoy } = this.envoys;
-          const traffic = envoy?.attempt === attempt ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), () => {
+          const traffic = envoy?.hasAdmin ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
           return { kind: "traffic", attempt, sentAtMs, traffic, isAlone };
         });
       }
       case "query_connections": {
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), (result) => ({
           kind: "connections",
           attempt,
           connections: typeof result === "string" ? undefined : { active: this.envoys.connections, total: 10 },
         }));
       }
       case "query_vitals": {
-        const envoy = this.envoys.findByAttemptId(attempt);
         return this.respondAfter(1, 10, () => {
           const alive = envoy !== undefined && envoy.state !== "dead" && envoy.frozen !== "stopped";
-          const traffic = alive && envoy.state === "live" && !envoy.draining;
-          const listens = { admin: this.envoys.adminHolder === envoy, traffic };
-          this.submit({ kind: "vitals", attempt, alive, detail: "vitals", ...(this.seesSockets ? { listens } : {}) });
+          const isListening = this.seesSockets ? alive && envoy.state === "live" && !envoy.draining : undefined;
+          this.submit({ kind: "vitals", attempt, alive, detail: "vitals", isListening });
+        });
+      }
+      case "count_sockets": {
+        return this.respondAfter(1, 30, () => {
+          const { connections: open } = measureUsage(envoy?.connections ?? [], this.#nowMs);
+          const active = envoy?.draining ? open : this.envoys.connections;
+          const connections = this.seesSockets ? { active, total: 0 } : undefined;
+          this.submit({ kind: "connections", attempt, connections });
+        });
+      }
+      case "check_successor": {
+        const predecessor = this.envoys.findByAdmin(query.predecessor);
+        return this.respondAfter(1, chooseCheckDelayMs(this.random), () => {
+          const isTooSlow = envoy?.behaviour === "slow" && this.random.chance(0.3);
+          const result = compareEnvoys(this.random, inspect(predecessor), isTooSlow ? "silent" : inspect(envoy));
+          const respond = () => this.submit({ kind: "successor_checked", attempt, result });
+          this.respondAfter(1, chooseCheckDelayMs(this.random), respond);
         });
       }
       case "drain": {
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(), (result) => ({
+        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), (result) => ({
           kind: "drain_result",
           attempt,
           ok: typeof result !== "string",

@@ -9,7 +9,7 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
-import { SupervisorSimulation } from "./world.ts";
+import { isBeingChecked, SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
@@ -34,6 +34,8 @@ export type Action =
   | { readonly kind: "control_plane"; readonly is: "none" | "connected" | "away" }
   | { readonly kind: "connections"; readonly count: number }
   | { readonly kind: "reopen" }
+  /** Runs until a successor is being checked. The next action comes during the check or soon after it. */
+  | { readonly kind: "await_check" }
   | { readonly kind: "terminate"; readonly which: number }
   | { readonly kind: "stop" };
 
@@ -57,6 +59,7 @@ const behaviour = fc.constantFrom<Behaviour>(
   "dies_late",
   "stuck",
   "dies_after_live",
+  "incomplete",
 );
 const subject = fc.constantFrom<WatchedFile>("bootstrap", "bootstrap", "binary");
 const which = fc.nat({ max: 3 });
@@ -122,7 +125,6 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   watchdogMs: fc.constantFrom(600, 3_000),
   onCrash: fc.constantFrom("exit" as const, "restart" as const),
   crashBudget: fc.constantFrom(0, 1, 3),
-  onLostAdmin: fc.constantFrom("handoff" as const, "handoff" as const, "keep" as const),
   onHang: fc.constantFrom("report" as const, "kill" as const),
   gateWaitMs: fc.constantFrom(0, 20_000),
   gateWhenUnreachable: fc.constantFrom("wait" as const, "go" as const),
@@ -169,6 +171,18 @@ export const changesInARow: fc.Arbitrary<Scenario> = fc.record({
 
 /** Scenarios with any action, half of which have several draining epochs. */
 export const withSeveralEpochs: fc.Arbitrary<Scenario> = fc.oneof(anyScenario, changesInARow);
+
+/** Scenarios with any action, which often comes while a successor is being checked or aborted. */
+export const withIncompleteSuccessors: fc.Arbitrary<Scenario> = fc.record({
+  seed: fc.nat(),
+  traffic,
+  settings: anySettings,
+  actions: timedActions([
+    { weight: 15, arbitrary: fc.constant({ kind: "edit", subject: "bootstrap", behaviour: "incomplete" } as const) },
+    { weight: 40, arbitrary: fc.constant({ kind: "await_check" } as const) },
+    ...withStops,
+  ], 6),
+});
 
 /** Scenarios that never stop epochd, and never request a drain and cold start instead of a hot restart. */
 export const scenarioWithoutStops: fc.Arbitrary<Scenario> = fc.record({
@@ -237,7 +251,7 @@ export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = t
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
   for (const { afterMs, action } of scenario.actions) {
-    world.runFor(afterMs);
+    world.runFor(scenario.actions[count - 1]?.action.kind === "await_check" ? afterMs % 300 : afterMs);
     count++;
     applyScenarioAction(world, action, count, history);
   }
@@ -305,6 +319,10 @@ function applyScenarioAction(
       return;
     case "connections":
       world.envoys.connections = action.count;
+      return;
+    case "await_check":
+      if (world.state.phase.kind === "serving") world.triggerRestart("signal");
+      for (let ms = 0; ms < 2_000 && !isBeingChecked(world.state); ms += 5) world.runFor(5);
       return;
     case "reopen":
       return world.submitEvent({ kind: "reopen_logs" });

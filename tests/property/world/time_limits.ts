@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ADMIN_CHECK_MS, BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
+import { ABORT_AT_STOP_MS, BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
 /** Worst-case latency of a query response, an exit notification or a segment repair. */
@@ -13,26 +13,35 @@ const MAX_LATENCY_MS = 2_000;
 /** Timeout of one request to Envoy's admin interface. */
 export const ADMIN_TIMEOUT_MS = 1_000;
 
+/** The longest time that the check of a successor takes. */
+export const MAX_CHECK_MS = 2_000;
+
 /** How long a poll of the draining epochs waits for one that is frozen. */
 export const RELAY_TIMEOUT_MS = 2_000;
 
 /** Worst-case time to terminate an Envoy: SIGTERM, then SIGKILL, then reaping it. */
 export const MAX_TERMINATION_MS = KILL_AFTER_MS + MAX_LATENCY_MS;
 
-/** Returns the longest time from a stop request to exit: killing the child, draining, and terminating all epochs. */
+/** Returns the longest time from a stop request to exit: ending the child, draining, and terminating all epochs. */
 export function maxStopMs({ preDrainDelayMs, drainTimeMs }: Settings): number {
-  return MAX_LATENCY_MS + preDrainDelayMs + drainTimeMs + MAX_TERMINATION_MS;
+  return ABORT_AT_STOP_MS + MAX_TERMINATION_MS + preDrainDelayMs + drainTimeMs + MAX_TERMINATION_MS;
+}
+
+/** Returns the longest time from an abort until the successor is reaped. */
+export function maxAbortMs({ drainTimeMs }: Settings): number {
+  return drainTimeMs + MAX_TERMINATION_MS;
 }
 
 /**
- * Returns the longest time from the start of a handoff until the successor is LIVE or the handoff has failed, apart from
- * the time in which it frees memory.
+ * Returns the longest time from the start of a handoff until it is committed or has failed, apart from the time in
+ * which it frees memory.
  */
-export function maxHandoffMs({ liveTimeoutMs, controlPlaneWaitMs }: Settings): number {
-  return controlPlaneWaitMs + liveTimeoutMs + ADMIN_CHECK_MS + 3 * MAX_LATENCY_MS;
+export function maxHandoffMs(settings: Settings): number {
+  const { liveTimeoutMs, controlPlaneWaitMs } = settings;
+  return controlPlaneWaitMs + liveTimeoutMs + MAX_CHECK_MS + maxAbortMs(settings) + 2 * MAX_LATENCY_MS;
 }
 
-/** Returns the longest time from a successor's LIVE until its predecessor is reaped. */
+/** Returns the longest time from a commit until the predecessor is reaped. */
 export function maxDrainMs({ parentShutdownTimeMs, udpParentShutdownTimeMs }: Settings): number {
   return Math.max(parentShutdownTimeMs, udpParentShutdownTimeMs + KILL_AFTER_MS) + MAX_TERMINATION_MS + MAX_LATENCY_MS;
 }
@@ -44,7 +53,7 @@ export function maxDrainMs({ parentShutdownTimeMs, udpParentShutdownTimeMs }: Se
 export function maxTimeToSteadyStateMs(settings: Settings): number {
   const waitsMs = settings.debounceMaxMs + settings.jitterMs + settings.watchdogMs;
   const retriesMs = settings.retryBackoffMs * 2 ** settings.retryLimit;
-  const handoffsMs = (settings.retryLimit + 6) * (settings.drainTimeMs + maxHandoffMs(settings));
+  const handoffsMs = (settings.retryLimit + 3) * (settings.drainTimeMs + maxHandoffMs(settings));
   return waitsMs + retriesMs + BACKOFF_MAX_MS + handoffsMs + maxDrainMs(settings);
 }
 

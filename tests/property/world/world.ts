@@ -17,6 +17,7 @@ import { Scheduler } from "./scheduler.ts";
 import { Responder } from "./responder.ts";
 import { type Content, SimulatedFiles, simulatePreflight } from "./contents.ts";
 import { type Behaviour, type Envoy, Envoys } from "./envoys.ts";
+import { SimulatedKeptSockets } from "./kept_sockets.ts";
 import { Random } from "./random.ts";
 import { VirtualTimers } from "./virtual_timers.ts";
 
@@ -35,6 +36,8 @@ export interface TraceStep {
   readonly living: ReadonlySet<number>;
   /** Ids (`attempt`) of the running Envoy processes that accept connections. */
   readonly accepting: ReadonlySet<number>;
+  /** Whether the supervisor holds copies of listen sockets after the step. */
+  readonly holdsSockets: boolean;
 }
 
 /** A violation of an invariant that only the simulation can observe, such as signalling the wrong Envoy. */
@@ -46,6 +49,11 @@ export interface Violation {
 
 function isAccepting({ state, frozen, draining }: Envoy): boolean {
   return state === "live" && frozen === "no" && !draining;
+}
+
+/** Whether a LIVE successor is being compared with its predecessor. */
+export function isBeingChecked({ phase }: State): boolean {
+  return "step" in phase && phase.step.kind === "initialising" && phase.step.lastResponse?.state === "LIVE";
 }
 
 /** The simulated gate (fleet lock) that several simulations share, together with their common clock. */
@@ -63,6 +71,7 @@ export class SupervisorSimulation {
   readonly scheduler: Scheduler;
   readonly envoys: Envoys;
   readonly responder: Responder;
+  readonly keptSockets: SimulatedKeptSockets;
   readonly trace: TraceStep[] = [];
   readonly violations: Violation[] = [];
   state: State = initialState;
@@ -88,11 +97,14 @@ export class SupervisorSimulation {
     this.#timers = new VirtualTimers(this.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
     // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
     const seesSockets = this.#random.chance(0.8);
+    this.keptSockets = new SimulatedKeptSockets(this.scheduler, this.#random, (event) => this.submitEvent(event));
     this.envoys = new Envoys(
       this.scheduler,
       this.#random,
-      ({ attempt }, exit) =>
-        this.responder.scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit })),
+      ({ attempt, isCommitted, succeededAtMs }, exit) => {
+        if (isCommitted && succeededAtMs === undefined) this.keptSockets.setServingEpoch(undefined);
+        this.responder.scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit }));
+      },
       (rule, detail) => this.#recordViolation(rule, detail),
     );
     this.responder = new Responder(
@@ -190,6 +202,7 @@ export class SupervisorSimulation {
       pendingQueries: this.responder.pending,
       living: new Set(living.map(({ attempt }) => attempt)),
       accepting: new Set(living.filter(isAccepting).map(({ attempt }) => attempt)),
+      holdsSockets: this.keptSockets.epoch !== undefined,
     });
   }
 
@@ -207,6 +220,17 @@ export class SupervisorSimulation {
         if (envoy === undefined) return this.#recordViolation("signal_to_no_envoy", `attempt ${effect.attempt}`);
         return this.envoys.signal(envoy, effect.signal, "core");
       }
+      case "commit": {
+        const envoy = this.envoys.findByAttemptId(effect.attempt)!;
+        this.envoys.commit(envoy);
+        return this.keptSockets.setServingEpoch(envoy.state === "dead" ? undefined : envoy.epoch);
+      }
+      case "abort":
+        return this.envoys.abort(this.envoys.findByAttemptId(effect.attempt)!);
+      case "keep_sockets":
+        return this.keptSockets.setWanted(effect.isWanted);
+      case "check_successor":
+      case "count_sockets":
       case "query_identity":
       case "query_inventory":
       case "query_traffic":
@@ -300,14 +324,15 @@ export class SupervisorSimulation {
     if (behaviour === "not_spawned") {
       return this.submitEvent({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
-    const other = this.envoys.living.find(({ state }) => state !== "live");
+    const other = this.envoys.living.find(({ isCommitted }) => !isCommitted);
     if (other !== undefined) {
       this.#recordViolation("two_children", `epoch ${epoch} was spawned while epoch ${other.epoch} is starting`);
     }
     // The first start skips validation, so an invalid bootstrap makes Envoy exit instead.
     const runs = behaviour === "refused" || behaviour === "unreadable" ? "dies_early" : behaviour;
-    const envoy = this.envoys.start(request, runs);
-    this.submitEvent({ kind: "spawned", attempt, pid: envoy.pid });
+    if (!this.keptSockets.lend(epoch)) this.#recordViolation("sockets_wasted", "epoch 0 was tried first");
+    const { pid, admin } = this.envoys.start(request, runs);
+    this.submitEvent({ kind: "spawned", attempt, pid, admin, publicAdmin: plan.admin });
   }
 
   #notifyCoreOfFileContent(subject: WatchedFile): void {
