@@ -14,7 +14,7 @@ import type { AbortingChild, InitialisingChild } from "../model/state.ts";
 import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
-import { beginAbort } from "./abort.ts";
+import { abortIncompleteSuccessor } from "./abort.ts";
 
 /** The result of applying an event to a starting Envoy: no change, still starting, committed or failed. */
 export type StartupProgress =
@@ -98,7 +98,9 @@ function onChecked(
       const { missing } = result;
       const isAborted = predecessor?.isForced === false;
       b.report({ kind: "successor_incomplete", epoch, missing, isAborted });
-      return isAborted ? { kind: "aborted", step: beginAbort(b, child, missing) } : commit(b, child, identity);
+      return isAborted
+        ? { kind: "aborted", step: abortIncompleteSuccessor(b, child, missing) }
+        : commit(b, child, identity);
     }
     case "unresponsive":
       if (deadlineAtMs !== undefined) {

@@ -326,11 +326,9 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
     if (step.kind === "initialising") return continueWithoutParent(b, phase, step, exit);
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
     if (step.kind === "aborting") killChild(b, step.child);
-    reportHandoffFailedAndRevertBinary(
-      b,
-      phase,
-      refusal("superseded_by_crash", `epoch ${phase.from.number} died before its successor was started`),
-    );
+    const when = "refusal" in step ? "after its successor had failed" : "before its successor was started";
+    const reason = refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`);
+    reportHandoffFailedAndRevertBinary(b, phase, reason);
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));
   }
   if ("child" in step && attempt === step.child.attempt) {

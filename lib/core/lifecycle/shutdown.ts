@@ -36,6 +36,7 @@ import {
   escalateOrphanStop,
   mustCheckForOrphansAtShutdown,
 } from "../drain/orphans.ts";
+import { abortSuccessorForStop, continueAbort } from "../envoys/abort.ts";
 import { refusal } from "../model/refusal.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
@@ -83,7 +84,7 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     reason: `stopped by ${source}`,
     times: 1,
     ...envoysToStop(phase),
-    step: { kind: "ending_child" },
+    step: abortSuccessorForStop(b, phase) ?? { kind: "ending_child" },
   });
 }
 
@@ -112,13 +113,14 @@ export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "ch
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times: 0, ...remaining, step: { kind: "ending_child" } });
 }
 
-/** Enters the `stopping` phase. A starting child is killed first, so that it cannot become LIVE. */
+/** Enters the `stopping` phase. A starting child is killed first, unless it is LIVE and being aborted. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
     dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   b.set({ debouncing: undefined, retry: undefined });
   b.setPhase(stopping);
+  if (stopping.step.kind === "aborting") return;
   if (stopping.child !== undefined) killChild(b, stopping.child);
   else continueShutdownWithoutStartingChild(b, stopping);
 }
@@ -151,7 +153,9 @@ function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
       return terminateAllEnvoys(b, again);
     case "verifying":
       return;
+    case "aborting":
     case "ending_child":
+      b.setPhase({ ...again, step: { kind: "ending_child" } });
       if (phase.child !== undefined) killChild(b, phase.child);
       return;
     case "terminating":
@@ -241,6 +245,10 @@ export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event
   if (phase.step.kind === "ending_orphans") {
     if (advanceOrphanShutdownAndCheckIfDone(b, phase, phase.step, event)) exitOrRestartOnceEnvoysAreGone(b, phase);
     return;
+  }
+  if (phase.step.kind === "aborting" && event.kind !== "child_exited") {
+    const step = continueAbort(b, phase.step, event);
+    return b.setPhase({ ...phase, step: step.kind === "aborting" ? step : { kind: "ending_child" } });
   }
   switch (event.kind) {
     case "child_exited":

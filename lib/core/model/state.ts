@@ -58,7 +58,7 @@ export interface InitialisingChild {
   readonly deadlineAtMs: number | undefined;
 }
 
-/** A LIVE successor that has failed its check, and finishes the connections that it accepted meanwhile. */
+/** A LIVE successor that will not be committed, and finishes the connections that it has accepted. */
 export interface AbortingChild {
   readonly kind: "aborting";
   readonly child: Child;
@@ -66,6 +66,8 @@ export interface AbortingChild {
   readonly sinceMs: number;
   /** True if the last poll found no connection. */
   readonly wasEmpty: boolean;
+  /** When a stop terminates it at the latest. */
+  readonly stopAtMs?: number;
 }
 
 /** A child that has been sent SIGTERM or SIGKILL. */
@@ -135,6 +137,7 @@ export type ReplaceStep =
 
 /** The steps of the `stopping` phase. */
 export type StopStep =
+  | AbortingChild
   | { readonly kind: "ending_child" }
   /** Cross-pod only: wait for a successor that a peer may be starting. */
   | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly hasReportedWait: boolean }

@@ -100,6 +100,8 @@ function timersAllowedForStartingChild(
 
 function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
   switch (step.kind) {
+    case "aborting":
+      return ["connections"];
     case "pre_drain":
       return ["pre_drain"];
     case "draining":

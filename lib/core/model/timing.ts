@@ -19,6 +19,8 @@ export const KILL_AFTER_MS = 5_000;
 
 /** Poll interval of an aborted successor's connections. */
 export const ABORT_POLL_MS = 100;
+/** How long an aborted successor may delay the drain of the serving epoch at a stop. */
+export const ABORT_AT_STOP_MS = 1_000;
 
 /** Poll interval while a handoff waits for the control plane. */
 export const CONTROL_PLANE_POLL_MS = 500;
