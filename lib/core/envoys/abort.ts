@@ -20,8 +20,14 @@ export function abortIncompleteSuccessor(b: StepBuilder, child: Child, missing: 
   const more = missing.length > MAX_NAMED ? ` and ${missing.length - MAX_NAMED} more` : "";
   const names = `${missing.slice(0, MAX_NAMED).join(", ")}${more}`;
   const detail = `epoch ${child.number} lacked ${names}, which the change does not explain; the previous epoch keeps ` +
-    "serving. If that is intended, use `epochd restart --force`";
+    `serving. If that is intended, use ${describeHowToForce(b.state.phase)}`;
   return beginAbort(b, child, refusal("successor_incomplete", detail));
+}
+
+function describeHowToForce(phase: Phase): string {
+  if (phase.kind !== "starting") return "`epochd restart --force`";
+  if (phase.goal.takeover !== undefined) return "`epochd takeover --force`";
+  return "`epochd restart --force` on the supervisor of the serving epoch";
 }
 
 /** Returns the first step of a stop if the phase has a LIVE successor, which may have accepted connections. */
@@ -31,7 +37,7 @@ export function abortSuccessorForStop(b: StepBuilder, phase: Phase): AbortingChi
   // The serving epoch still needs its whole drain time afterwards.
   const stopAtMs = phase.kind === "replacing" ? b.nowMs + ABORT_AT_STOP_MS : undefined;
   if (step.kind === "aborting") return { ...step, stopAtMs };
-  if (step.kind !== "initialising" || step.lastResponse?.state !== "LIVE") return undefined;
+  if (step.kind !== "initialising" || !step.wasLive) return undefined;
   return { ...beginAbort(b, step.child, refusal("stopping", "supervisor is stopping")), stopAtMs };
 }
 

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { Child, Epoch, Identity, Plan } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit, type Identity, type Plan } from "../model/epoch.ts";
 import type { Event, IdentityResult, SuccessorCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { AbortingChild, InitialisingChild } from "../model/state.ts";
@@ -66,7 +66,7 @@ function onAdminResponse(
     if (predecessor === undefined) return commit(b, child, identity);
     const { attempt, admin } = child;
     b.addEffects({ kind: "check_successor", attempt, admin, predecessor: predecessor.admin });
-    return { kind: "going", seen: { ...seen, lastResponse: identity } };
+    return { kind: "going", seen: { ...seen, lastResponse: identity, wasLive: true } };
   }
   if (deadlineAtMs !== undefined) {
     if (sentAtMs < deadlineAtMs) return { kind: "nothing" };
@@ -118,6 +118,12 @@ function commit(b: StepBuilder, child: Child, { version, hotRestartVersion }: Id
   b.addEffects({ kind: "commit", attempt });
   b.report({ kind: "epoch_live", epoch, pid, version, tookMs: b.nowMs - spawnedAtMs });
   return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
+}
+
+/** Returns the refusal for a child that has exited before the commit. */
+export function buildChildDiedRefusal({ child, wasLive }: InitialisingChild, exit: Exit): Refusal {
+  const when = wasLive ? "during its check" : "before LIVE";
+  return refusal("child_died", `epoch ${child.number} exited ${when}: ${formatExit(exit)}`);
 }
 
 function buildLiveTimeoutFailure(

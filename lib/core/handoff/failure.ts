@@ -5,14 +5,15 @@
  * @module
  */
 
-import { type Child, type Exit, formatExit } from "../model/epoch.ts";
+import type { Child, Exit } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
 import { MAX_REFUSED, type Replacing } from "../model/state.ts";
 import { DISK_RETRY_MS } from "../model/timing.ts";
+import { buildChildDiedRefusal } from "../envoys/initialising.ts";
 import { killChild } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
-import { type Refusal, refusal } from "../model/refusal.ts";
+import type { Refusal } from "../model/refusal.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
@@ -49,10 +50,8 @@ export function onSuccessorReaped(
   step: Extract<Replacing["step"], { child: Child }>,
   exit: Exit,
 ): void {
-  const { attempt, number, plan } = step.child;
-  const reason = step.kind === "initialising"
-    ? refusal("child_died", `epoch ${number} exited before LIVE: ${formatExit(exit)}`)
-    : step.refusal;
+  const { attempt, plan } = step.child;
+  const reason = step.kind === "initialising" ? buildChildDiedRefusal(step, exit) : step.refusal;
   b.setPhase({ ...phase, step: { kind: "repairing", attempt, plan, refusal: reason } });
   b.addEffects({ kind: "repair_segment", attempt });
 }

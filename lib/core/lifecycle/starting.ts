@@ -21,8 +21,8 @@ import {
   startEpochAfterSuccessorCleanup,
 } from "./recovery.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
-import { trackChildProgress } from "../envoys/initialising.ts";
-import { type Refusal, refusal } from "../model/refusal.ts";
+import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
+import type { Refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
 import { acceptingEpochs, hasOwnDrainingEpoch } from "../envoys/running.ts";
@@ -85,7 +85,7 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
         const isEnvoy = step.lastResponse !== undefined ||
           b.state.proven.some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
         if (isEnvoy && step.predecessor === undefined && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
-        const why = refusal("child_died", `epoch ${step.child.number} exited before LIVE: ${formatExit(event.exit)}`);
+        const why = buildChildDiedRefusal(step, event.exit);
         return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
       }
       return handleEventWhileEnvoyInitialises(b, phase, step, event);

@@ -51,6 +51,8 @@ export interface InitialisingChild {
   readonly predecessor?: CheckedPredecessor;
   /** The child's last /server_info response. It is LIVE while the child is being checked. */
   readonly lastResponse: Identity | undefined;
+  /** True from its first check on, even if it has stopped responding since. It may have accepted connections. */
+  readonly wasLive?: true;
   /**
    * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
    * LIVE.
