@@ -178,8 +178,11 @@ property("a stop gives busy draining epochs the drain time, and no more", change
   assert.ok(world.hasEnded);
   assert.deepEqual(world.envoys.living, []);
   if (kind !== "serving" && kind !== "replacing") return;
-  for (const { facts, event: { atMs } } of world.trace.slice(steps)) {
-    const isCut = facts.some((fact) => fact.kind === "drain_cut" && fact.why === "stop");
+  for (const { before, facts, event: { atMs } } of world.trace.slice(steps)) {
+    // An aborted successor is not a draining epoch. commit_test.ts covers it.
+    const isCut = facts.some((fact) =>
+      fact.kind === "drain_cut" && fact.why === "stop" && before.draining.some(({ number }) => number === fact.epoch)
+    );
     if (isCut) assert.ok(atMs - stoppedAtMs >= settings.drainTimeMs, `cut at ${atMs} ms`);
   }
 });
