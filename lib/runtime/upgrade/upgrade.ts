@@ -289,7 +289,7 @@ const exitCodeMeanings: Readonly<Record<number, string>> = {
   1: "its serving Envoy died",
   2: "usage or configuration error",
   3: "preflight failed",
-  4: "Envoy was not LIVE in time",
+  4: "Envoy was not LIVE in time, or could not take over",
   127: "a shared library is missing",
 };
 
