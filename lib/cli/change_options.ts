@@ -35,7 +35,7 @@ export function addConfigChangeOptions(command: Command, withPersist: boolean): 
   }
   return command.addOption(reasonOption()).option(
     "--force",
-    "proceed even if the control plane is unreachable or a file referenced by the bootstrap is rejected",
+    "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
   ).option(
     "--json",
     "print the result as JSON",

@@ -53,7 +53,7 @@ export async function addCommands(
     .addOption(new Option("--all", "restart all services in parallel").conflicts("service"))
     .option(
       "--force",
-      "proceed even if the control plane is unreachable or a file referenced by the bootstrap is rejected",
+      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
     )
     .option(
       "--drained",

@@ -36,7 +36,10 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     .option("--signature <FILE>", "minisign signature of the binary (default: FILE.minisig, if it exists)")
     .addOption(waitOption())
     .option("--service <NAME>", "name of the service; required if there are several")
-    .option("--force", "proceed even if this binary is already running or the control plane is unreachable")
+    .option(
+      "--force",
+      "proceed even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource",
+    )
     .option(
       "--drained",
       "drain and stop Envoy, then start the new binary; for binaries that cannot hot restart from the running one",

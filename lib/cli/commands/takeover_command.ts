@@ -30,7 +30,10 @@ export function defineTakeoverCommand(command: Command, terminal: Terminal, setE
   const until = "wait until this slot is serving (live, the default) or the other slot's epoch has exited (drained)";
   command.addOption(waitOption(until))
     .option("--service <NAME>", "name of the service; required if there are several")
-    .option("--force", "proceed even if the control plane is unreachable or Envoy rejects an xDS resource")
+    .option(
+      "--force",
+      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
+    )
     .option(
       "--drained",
       "drain and stop the other slot's Envoy, then start this one, instead of hot restarting; closes all connections",
