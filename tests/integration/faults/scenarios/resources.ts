@@ -79,7 +79,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.getLogPosition();
     const forced = await fixture.epochd.command("restart", "--force", "--wait=live");
     assert.equal(forced.code, 0, forced.stderr);
-    assert.equal(await isEchoing(port), false, "the forced restart must lose the listener");
+    await until("the forced restart has lost the listener", async () => !await isEchoing(port));
     replaceAtomically(directory, "lds.yaml", renderLdsFile(port, "Echo"));
     await until("Envoy has loaded the corrected file", () => isEchoing(port));
     await fixture.waitForEvent("handoff_done", undefined, since);

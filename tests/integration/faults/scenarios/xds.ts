@@ -48,16 +48,15 @@ export const scenarios: readonly Scenario[] = [{
   name: "a successor that gets no RDS response is killed before it serves without routes",
   async run(context) {
     const { fixture, xds } = await startServingWithXds(context, { routesTimeoutS: 12 });
-    const since = fixture.getLogPosition();
     xds.setResponseMode({ silent: RDS });
-    const failed = await fixture.sighupAndWait("handoff_failed");
+    const failed = await fixture.assertServingEpochUnaffected(() => fixture.sighupAndWait("handoff_failed"));
     assert.equal(failed.refusal, "control_plane_silent");
     assert.match(
       String(failed.detail),
       /^epoch 1 got no response from its control plane for (http\.dynamic_\d+\.)?rds\.routes, /,
     );
     xds.setResponseMode({ delayMs: 0 });
-    await fixture.waitForEvent("handoff_live", undefined, since);
+    await fixture.sighupAndWait();
     await fixture.assertHealthy(1);
     return "killed before LIVE; the next epoch had all routes";
   },

@@ -52,8 +52,9 @@ export const scenarios: readonly Scenario[] = [
       const failed = await fixture.sighupAndWait("handoff_failed");
       assert.equal(failed.refusal, "control_plane_silent");
       assert.match(String(failed.detail), / for rds\.routes, /);
+      await fixture.assertHealthy(0);
       xds.setResponseMode({ delayMs: 0 });
-      await fixture.waitForEvent("handoff_live", undefined, 0);
+      await fixture.sighupAndWait();
       await fixture.assertHealthy(1);
       return "killed before LIVE; the next epoch had all routes";
     },
