@@ -34,6 +34,11 @@ function runScenarioThenApplyValidChange(scenario: Scenario): SupervisorSimulati
   return world;
 }
 
+function abortedPlanKeys({ trace, envoys }: SupervisorSimulation): ReadonlySet<string> {
+  const aborts = trace.flatMap(({ effects }) => effects.filter((effect) => effect.kind === "abort"));
+  return new Set(aborts.map(({ attempt }) => envoys.findByAttemptId(attempt)!.plan.key));
+}
+
 property(
   "a valid change is applied after any number of failed successors",
   onlySuccessorsFail,
@@ -63,7 +68,7 @@ property(
 );
 
 property(
-  "the last observed bootstrap and binary end up running or refused",
+  "the last observed bootstrap and binary end up running, refused or aborted",
   scenarioWithoutStops,
   { runs: 400 },
   (scenario) => {
@@ -79,7 +84,8 @@ property(
       r.bootstrapDigest === undefined ||
       (r.bootstrapDigest === wanted.bootstrapDigest && r.binaryDigest === wanted.binaryDigest)
     );
-    assert.ok(runs || wasRefused, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
+    const wasAborted = abortedPlanKeys(world).has(`${wanted.bootstrapDigest}+${wanted.binaryDigest}`);
+    assert.ok(runs || wasRefused || wasAborted, `running ${plan.key}, but last observed ${JSON.stringify(wanted)}`);
   },
 );
 
@@ -111,8 +117,11 @@ property(
       // A successful handoff resets the retry count.
       for (const fact of facts) if (fact.kind === "handoff_live") forks.clear();
     }
+    const aborted = abortedPlanKeys(world);
     for (const [key, times] of forks) {
-      assert.ok(times <= 1 + scenario.settings.retryLimit, `${key} was spawned ${times} times`);
+      // An abort does not blame the content, so each change of a watched file may try it again.
+      const limit = 1 + scenario.settings.retryLimit + (aborted.has(key) ? actions.length : 0);
+      assert.ok(times <= limit, `${key} was spawned ${times} times`);
     }
   },
 );

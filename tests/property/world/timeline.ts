@@ -32,7 +32,8 @@ function formatFact({ kind, ...rest }: Fact): string {
 }
 
 if (import.meta.main) {
-  const scenario: Scenario = JSON.parse((Deno.args[0] ?? "").replaceAll("__proto__:null,", ""));
+  const json = (Deno.args[0] ?? "").replaceAll(/__proto__:null,|"\w+":undefined,|,"\w+":undefined(?=})/g, "");
+  const scenario: Scenario = JSON.parse(json);
   const text = formatTimeline(runScenario(scenario, Number(Deno.args[1] ?? 60_000))).join("\n");
   Deno.stdout.writeSync(new TextEncoder().encode(`${text}\n`));
 }
