@@ -79,8 +79,10 @@ for (const [mode, extraArguments] of Object.entries(MODES)) {
     const traffic = fixture.startTraffic({ requestsPerSecond: 100 });
     const numbers = listSocketNumbers(epochd.baseId);
     const { directory } = await until("epoch 0 has a relay", () => listRelays(epochd.baseId)[0]);
-    const files = [...Deno.readDirSync(directory)].map(({ name }) => `${directory}/${name}`);
-    assert.equal(files.length, 11, "Envoy has four sockets, and its relay seven");
+    const files = [...Deno.readDirSync(directory)].filter(({ isFile, isSymlink }) => !isFile && !isSymlink).map((
+      { name },
+    ) => `${directory}/${name}`);
+    assert.equal(files.length, 12, "Envoy has five sockets, and its relay seven");
     await using attacker = spawnPythonAsOtherUser(SEND_REQUESTS_SCRIPT, [
       `${fixture.listener.port}`,
       ...numbers,

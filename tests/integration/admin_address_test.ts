@@ -8,7 +8,7 @@ import { serverInfo } from "../support/envoy/admin.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { type Epochd, epochdCommand, runEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
-import { fetchOnce } from "../support/traffic/http_client.ts";
+import { fetchOnce, type Target } from "../support/traffic/http_client.ts";
 import { startXdsServer } from "../support/xds/server.ts";
 import { until } from "../support/until.ts";
 import { assertNoFailures, createFixture, findEvents, waitForHandoff, withWrapper } from "./fixture.ts";
@@ -24,13 +24,20 @@ async function readAdminFromStatus(epochd: Epochd): Promise<string> {
 
 async function assertDoctorReachesAdmin(epochd: Epochd): Promise<void> {
   const { findings } = JSON.parse((await epochd.command("doctor", "--json")).stdout).services[0];
-  assert.match(findings.find(({ check }: { check: string }) => check === "admin").found, /the admin reports epoch/);
+  assert.match(
+    findings.find(({ check }: { check: string }) => check === "admin").found,
+    /the admin reports epoch.*(leads to it|blocks)/,
+  );
+}
+
+function isRefused(admin: Target): Promise<boolean> {
+  return serverInfo(admin).then(() => false, ({ kind }) => kind === "refused");
 }
 
 async function assertStopsCleanly(epochd: Epochd): Promise<void> {
   epochd.signal("SIGTERM");
   assert.equal((await epochd.exit).code, 0);
-  assert.deepEqual(findEvents(epochd, "handoff_failed", "admin_lost", "epoch_hung", "bug"), []);
+  assert.deepEqual(findEvents(epochd, "handoff_failed", "relay_failed", "epoch_hung", "bug"), []);
 }
 
 Deno.test("handoffs add, move and remove the admin address without a failed request", async () => {
@@ -49,10 +56,25 @@ Deno.test("handoffs add, move and remove the admin address without a failed requ
   for (const [index, [address, expected]] of steps.entries()) {
     fixture.editBootstrap({ change: (it) => it.admin = { address } });
     await waitForHandoff(epochd, index + 1, "done");
+    if (index === 0) assert.equal(await isRefused({ path: added }), true);
+    if (index === 3) assert.equal(await isRefused({ port }), true);
     assert.match(await readAdminFromStatus(epochd), expected);
     await assertDoctorReachesAdmin(epochd);
   }
   assertNoFailures(await traffic.stop());
+  await assertStopsCleanly(epochd);
+});
+
+Deno.test("a handoff changes the admin address to one that overlaps it, and back", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start(SHORT_DRAIN);
+  const { port } = fixture.admin as { port: number };
+  for (const [index, host] of ["0.0.0.0", "127.0.0.1"].entries()) {
+    fixture.editBootstrap({ change: (it) => it.admin = { address: makeTcpAddress(host, port) } });
+    await waitForHandoff(epochd, index + 1);
+    assert.equal((await until("the new address is bound", () => serverInfo({ port }))).epoch, index + 1);
+    assert.equal(await isRefused({ hostname: "127.0.0.2", port }), host !== "0.0.0.0");
+  }
   await assertStopsCleanly(epochd);
 });
 

@@ -4,6 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { serverInfo } from "../support/envoy/admin.ts";
 import { freeBaseId, listHotRestartSockets, readSharedMemoryFlags } from "../support/envoy/base_ids.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { listRelays } from "../support/envoy/relays.ts";
@@ -64,6 +65,9 @@ for (const [name, start] of Object.entries(SUPERVISORS)) {
     // A failed test must not leave the foreign Envoy running while epochd is disposed.
     await using _foreignFirst = cleanup.move();
     await epochd.waitForEvent("epoch_live", ({ epoch }) => epoch === foreign.epoch + 1);
+    // The foreign Envoy releases the admin address at the commit.
+    const isForwarded = async () => (await serverInfo(fixture.admin)).epoch === foreign.epoch + 1;
+    await until("the admin address leads to the new epoch", isForwarded);
     // The stream outlasts another handoff, at which Envoy itself would terminate the foreign epoch.
     epochd.signal("SIGHUP");
     await waitForHandoff(epochd, 1, "done");
@@ -78,7 +82,7 @@ for (const [name, start] of Object.entries(SUPERVISORS)) {
   });
 }
 
-Deno.test("after a failed takeover, the other supervisor can still hot restart its Envoy", async () => {
+Deno.test("after a failed takeover, the other Envoy still has its admin and can be hot restarted", async () => {
   await using fixture = createFixture();
   await using controlPlane = startBlackHole(freePort());
   const baseId = freeBaseId();
@@ -101,6 +105,7 @@ Deno.test("after a failed takeover, the other supervisor can still hot restart i
   }
   await until("only the foreign Envoy's sockets are left", () => listHotRestartSockets(baseId).length === 4);
   assert.deepEqual(listRelays(baseId), []);
+  assert.equal((await serverInfo(fixture.admin)).epoch, 0);
   await using _second = await startForeignEnvoy(fixture, baseId, 1);
   assert.equal((await within("the exit of epoch 0", first.exit)).code, 0);
   assertNoFailures(await traffic.stop());

@@ -40,7 +40,7 @@ for (const [when, prepare] of Object.entries(SITUATIONS)) {
     await prepare(launched, fixture);
     const listSpawned = () => launched.log.events.filter(({ event }) => event === "epoch_spawned");
     const spawned = listSpawned();
-    await adminRequest(fixture.admin, "/quitquitquit", "POST").catch(() => {});
+    assert.equal((await adminRequest(fixture.admin, "/quitquitquit", "POST")).body, "OK\n");
     assert.equal((await within("the drop-in's exit", launched.exit)).code, 0, launched.log.tail());
     assert.deepEqual(listSpawned(), spawned);
     assert.deepEqual(spawned.filter(({ pid }) => isAlive(Number(pid))), []);

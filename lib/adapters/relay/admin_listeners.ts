@@ -79,7 +79,11 @@ export class AdminListeners {
       isForeign || (directory !== undefined && readLink(join(directory.path, RECORD))?.startsWith(prefix));
     const { records = [], atMs = 0 } = this.#lastSeen ?? {};
     const wasJustHeld = performance.now() - atMs < REBIND_REPORT_MS && records.some((one) => one?.startsWith(prefix));
-    return wasJustHeld || this.directories.listRunning().some(mayHold);
+    // These are known even if someone has removed the socket directories.
+    const isOwn = this.#held.values().some(({ listener, fd }) =>
+      fd !== undefined && describe(listener).startsWith(prefix)
+    );
+    return isOwn || wasJustHeld || this.directories.listRunning().some(mayHold);
   }
 
   /** Remembers the addresses of peers' epochs. A peer releases its address only some time after its Envoy has exited. */

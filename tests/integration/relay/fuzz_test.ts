@@ -32,11 +32,16 @@ const RUNS = Number(Deno.env.get("EPOCHD_FUZZ_RUNS") ?? 12_000);
 const TIME_LIMIT_MS = Deno.env.has("EPOCHD_FUZZ_RUNS") ? Infinity : 15_000;
 
 const SOCKET_REQUEST = encodePassListenSocketRequest("udp://127.0.0.1:443");
+const KEPT_NAME = `@kept-${Deno.pid}`;
 const byte = fc.oneof(fc.nat(255), fc.constantFrom(0, 1, 2, 0x0a, 0x12, 0x1a, 0x22, 0x32, 0x7f, 0x80, 0xff));
 const valid = fc.constantFrom(
   ...Object.values(REQUESTS),
   ...Object.values(REPLIES),
   SOCKET_REQUEST,
+  encodePassListenSocketRequest(`unix://${KEPT_NAME}`),
+  encodePassListenSocketRequest("tcp://[::ffff:1.2.3.4]:80", 2 ** 30),
+  encodePassListenSocketRequest(`tcp://[${":".repeat(115)}]:80`),
+  ...["A", "C", "D"].map((command) => Buffer.from(command)),
   makeStatsReply(9_000),
 );
 const garbage = fc.array(byte, { maxLength: 24 }).map((bytes) => Uint8Array.from(bytes));
@@ -57,7 +62,7 @@ const large = fc.tuple(limit, fc.option(limit), byte).map(([length, size, filler
 const step = fc.record({
   message: fc.oneof(valid, mutated, garbage, garbage.map((bytes) => frame(toHex(bytes))), large),
   isToParent: fc.boolean(),
-  target: fc.constantFrom("child", "parent", "udp_parent", "rpc", "stats", "udp", "signal"),
+  target: fc.constantFrom("child", "parent", "udp_parent", "rpc", "stats", "udp", "signal", "public"),
   descriptors: fc.constantFrom(0, 0, 1, 3),
   isChunked: fc.boolean(),
 });
@@ -68,13 +73,25 @@ function serve({ endpoints: { udp_child, parent: { socket, to } } }: ScriptedEnv
   for (const reply of Object.values(REPLIES)) socket.send(reply, { to, fds: [fd] });
 }
 
+async function echoEachConnection(listener: Deno.Listener): Promise<void> {
+  for await (const { readable, writable } of listener) readable.pipeTo(writable).catch(() => {});
+}
+
 Deno.test("hostile input on any socket neither crashes nor blocks a relay, and leaks no descriptor", async () => {
   await using chain = new ScriptedChain();
   const [binary, report] = [chain.stateDir.at("epochd-relay"), chain.stateDir.write("report", "")];
   const flags = ["-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
   await compileRelayWithCustomCompiler("gcc", flags, binary);
   const program = writeExecutableScript(chain.stateDir.at("run"), `#!/bin/sh\nexec ${binary} "$@" 2>>${report}\n`);
-  const envoys = [await chain.add({ program }), await chain.add({ program })] as const;
+  const publicPath = chain.stateDir.at("public");
+  using adminListener = UnixSocket.bind(publicPath, SOCK_STREAM);
+  using kept = UnixSocket.bind(KEPT_NAME, SOCK_STREAM);
+  const options = { program, adminListener: adminListener.fd, keptSockets: [kept.fd] };
+  const envoys = [await chain.add(options), await chain.add(options)] as const;
+  using admins = new DisposableStack();
+  for (const { directory } of envoys) {
+    void echoEachConnection(admins.use(Deno.listen({ transport: "unix", path: `${directory.path}/admin` })));
+  }
   using passed = UnixSocket.create(SOCK_DGRAM);
   const serveAll = () => envoys.forEach((envoy) => serve(envoy, passed.fd));
   const assertNoCrash = () =>
@@ -106,13 +123,15 @@ Deno.test("hostile input on any socket neither crashes nor blocks a relay, and l
     // A LIVE Envoy's requests take other paths, so the first half of the run has no DrainListeners.
     const isFirstHalf = run < RUNS / 2 && performance.now() < startMs + TIME_LIMIT_MS / 2;
     if (target === "child" && isFirstHalf && message[10] === REQUESTS.drainListeners[10]) continue;
+    // A draining relay accepts no admin connection.
+    if (target === "signal" && isFirstHalf && message[0] === "D".charCodeAt(0)) continue;
     const { endpoints, directory } = envoys[isToParent ? 0 : 1];
     let socket: UnixSocket;
     let to: string | undefined;
     if (target === "child" || target === "parent" || target === "udp_parent") ({ socket, to } = endpoints[target]);
     else {
       // Each connection stays open until the next one to the same socket.
-      const path = `${directory.path}/${target}`;
+      const path = target === "public" ? publicPath : `${directory.path}/${target}`;
       connections.get(path)?.[Symbol.dispose]();
       socket = UnixSocket.create(target === "signal" ? SOCK_DGRAM : target === "udp" ? SOCK_SEQPACKET : SOCK_STREAM);
       connections.set(path, socket);

@@ -119,7 +119,7 @@ Deno.test("serve: while epochd is stopped, Envoy serves and its admin interface 
   signalRelays(host.node.baseId, "SIGSTOP");
   await assertAdminKeepsResponding(host, 1);
   supervisor.signal("SIGCONT");
-  // Again in the middle of a handoff, which the relays finish alone.
+  // Again in the middle of a handoff, where both epochs accept connections until epochd can commit.
   supervisor.signal("SIGHUP");
   await until("epoch 2 has a relay", () => listRelays(host.node.baseId).some(({ epoch }) => epoch === 2));
   supervisor.signal("SIGSTOP");

@@ -6,7 +6,6 @@
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { EpochDirectories } from "../../../lib/adapters/relay/epoch_directories.ts";
 import { encodePassListenSocketRequest } from "../../../lib/adapters/relay/protocol.ts";
 import {
   sendRelayRequest,
@@ -14,15 +13,15 @@ import {
   type StatsSupplier,
   supplyStats,
 } from "../../../lib/adapters/relay/relay_client.ts";
-import { Relays } from "../../../lib/adapters/relay/relays.ts";
-import { relayExecutablePath } from "../../../lib/native/relay/location.ts";
-import { SOCK_DGRAM } from "../../../lib/adapters/system/libc.ts";
+import { libc, SOCK_DGRAM, SOCK_STREAM } from "../../../lib/adapters/system/libc.ts";
+import { encodeUnixAddress } from "../../../lib/adapters/system/unix_socket_names.ts";
 import { ensureRelayExecutableBuilt } from "../../../tools/native/relay.ts";
 import { toHex } from "../../support/hex.ts";
 import { cpuTimeMs, readProcessInfo } from "../../support/system/procfs.ts";
 import { pause, until, within } from "../../support/until.ts";
 import {
   assertSameBytes,
+  commitHandoff,
   frame,
   makeStatsReply,
   REPLIES,
@@ -83,27 +82,28 @@ async function inheritSocket(old: ScriptedEnvoy, next: ScriptedEnvoy, request: U
   assert.equal((await next.endpoints.child.expect(REPLIES.listenSocket)).passed, listener.identity);
 }
 
-async function becomeLive(old: ScriptedEnvoy, next: ScriptedEnvoy): Promise<void> {
-  await next.endpoints.child.send(REQUESTS.drainListeners);
-  await old.endpoints.parent.expect(REQUESTS.drainListeners);
-}
-
 const hasMarker = ({ directory }: ScriptedEnvoy, name: string) => existsSync(`${directory.path}/${name}`);
 
-Deno.test("a handoff's requests reach the predecessor, except Terminate", async () => {
+async function becomeLive(envoy: ScriptedEnvoy): Promise<void> {
+  await envoy.endpoints.child.send(REQUESTS.drainListeners);
+  await until("the relay has marked its Envoy as LIVE", () => hasMarker(envoy, "live"));
+}
+
+Deno.test("a predecessor gets only PassListenSocket before the commit, and never Terminate", async () => {
   await using chain = new ScriptedChain();
   const [old, next] = [await chain.add(), await chain.add()];
   const [{ parent }, { child }] = [old.endpoints, next.endpoints];
   let isDetached = false;
   await using _supplier = await startSupplier(next, { onTerminate: () => isDetached = true });
+  Deno.symlinkSync(String(2 ** 31 + 1), `${next.directory.path}/started`);
   await child.send(REQUESTS.shutdownAdmin);
-  await parent.expect(REQUESTS.shutdownAdmin);
-  await parent.send(REPLIES.shutdownAdmin);
-  await child.expect(REPLIES.shutdownAdmin);
+  await child.expect(frame("120a1208" + "088180808008" + "1001"));
   await inheritSocket(old, next, TCP_SOCKET_REQUEST);
-  assert.equal(hasMarker(old, "draining"), false);
-  await becomeLive(old, next);
-  assert.deepEqual([hasMarker(old, "draining"), hasMarker(old, "shares-udp")], [true, false]);
+  await becomeLive(next);
+  // This would find any request that had been passed on.
+  await passRequest(old, REQUESTS.stats, REPLIES.emptyStats);
+  assert.deepEqual([hasMarker(old, "draining"), hasMarker(old, "shares-udp")], [false, false]);
+  await commitHandoff(old, next);
   await child.send(REQUESTS.terminate);
   await until("the relay reports Terminate", () => isDetached);
   // A LIVE Envoy binds a new listener itself.
@@ -133,8 +133,9 @@ Deno.test("with an inherited UDP socket, packets are forwarded without ever bloc
   await using chain = new ScriptedChain();
   const [old, next] = [await chain.add(), await chain.add()];
   await inheritSocket(old, next, encodePassListenSocketRequest("udp://127.0.0.1:443"));
-  await becomeLive(old, next);
+  await becomeLive(next);
   assert.equal(hasMarker(old, "shares-udp"), true);
+  await commitHandoff(old, next);
   const packet = frame("ab".repeat(10_000));
   await old.endpoints.udp_parent.send(packet);
   await next.endpoints.udp_child.expect(packet);
@@ -144,6 +145,42 @@ Deno.test("with an inherited UDP socket, packets are forwarded without ever bloc
   for (let count = 0; count < 10; count++) await next.endpoints.udp_child.expect(packet);
   await next.endpoints.child.send(REQUESTS.terminate);
   await old.endpoints.parent.expect(REQUESTS.terminate);
+});
+
+Deno.test("a successor with a UDP socket cannot terminate its predecessor before the commit", async () => {
+  await using chain = new ScriptedChain();
+  const [old, next] = [await chain.add(), await chain.add()];
+  await inheritSocket(old, next, encodePassListenSocketRequest("udp://127.0.0.1:443"));
+  await becomeLive(next);
+  for (const request of [REQUESTS.terminate, REQUESTS.stats]) await next.endpoints.child.send(request);
+  await next.endpoints.child.expect(REPLIES.emptyStats);
+  await passRequest(old, REQUESTS.stats, REPLIES.emptyStats);
+});
+
+Deno.test("each worker gets its own kept socket, until Envoy is LIVE", async () => {
+  await using chain = new ScriptedChain();
+  const path = chain.stateDir.at("listener");
+  using first = UnixSocket.create(SOCK_STREAM);
+  using second = UnixSocket.create(SOCK_STREAM);
+  const address = encodeUnixAddress(path);
+  for (const { fd } of [first, second]) {
+    assert.equal(libc().bind(fd, address, address.length), 0);
+    Deno.removeSync(path);
+  }
+  const envoy = await chain.add({ keptSockets: [first.fd, second.fd] });
+  const request = async (url: string, worker: number) => {
+    await envoy.endpoints.child.send(encodePassListenSocketRequest(url, worker));
+    return (await envoy.endpoints.child.receive()).passed;
+  };
+  assert.equal(await request(`unix://${path}`, 1), second.identity);
+  assert.equal(await request(`unix://${path}`, 0), first.identity);
+  assert.equal(await request(`unix://${path}`, 2), undefined);
+  assert.equal(await request(`unix://${path}2`, 0), undefined);
+  await becomeLive(envoy);
+  assert.equal(await request(`unix://${path}`, 0), undefined);
+  const fdDir = `/proc/${await envoy.findRelayPid()}/fd`;
+  const held = Array.from(Deno.readDirSync(fdDir), ({ name }) => Deno.readLinkSync(`${fdDir}/${name}`));
+  assert.ok(!held.includes(first.identity) && !held.includes(second.identity));
 });
 
 Deno.test("an Envoy whose predecessor exits gets a reply to every request", async () => {
@@ -165,15 +202,15 @@ Deno.test("an Envoy whose predecessor exits gets a reply to every request", asyn
 
 Deno.test("a predecessor that hangs just before DrainListeners does not block its successor", async () => {
   await using chain = new ScriptedChain();
-  const [old, { endpoints: { child } }] = [await chain.add(), await chain.add()];
+  const [old, next] = [await chain.add(), await chain.add()];
+  const { child } = next.endpoints;
   const unanswered = sendRelayRequest(old.directory, REQUESTS.stats);
   await old.endpoints.parent.expect(REQUESTS.stats);
   for (const request of [REQUESTS.drainListeners, REQUESTS.stats]) await child.send(request);
   await child.expect(REPLIES.emptyStats);
-  assert.equal(hasMarker(old, "draining"), true);
+  await commitHandoff(old, next);
   await old.endpoints.parent.send(REPLIES.emptyStats);
-  await unanswered;
-  await old.endpoints.parent.expect(REQUESTS.drainListeners);
+  assertSameBytes((await unanswered).reply, REPLIES.emptyStats);
 });
 
 Deno.test("a slow epochd delays no stats flush for long, and its late reply serves the next one", async () => {
@@ -255,20 +292,25 @@ Deno.test("a relay with new sockets unblocks an Envoy that waits for the old one
   assert.equal(envoy.endpoints.child.socket.receive(), undefined);
 });
 
-Deno.test("an epoch that never got DrainListeners is drained once a newer one is draining", async () => {
+Deno.test("the file `draining` alone drains an Envoy, and a restarted relay does not repeat that", async () => {
   await using chain = new ScriptedChain();
-  const [skipped, draining, serving] = [await chain.add(), await chain.add(), await chain.add()];
-  await serving.endpoints.child.send(REQUESTS.drainListeners);
-  await draining.endpoints.parent.expect(REQUESTS.drainListeners);
-  const directories = new EpochDirectories(chain.stateDir.path, chain.baseId);
-  const relays = new Relays({ directories, program: relayExecutablePath, onFailure() {} });
-  const observing = relays.observe();
-  await skipped.endpoints.parent.expect(REQUESTS.drainListeners);
-  await draining.endpoints.parent.expect(REQUESTS.stats);
-  await draining.endpoints.parent.send(REPLIES.emptyStats);
-  await observing;
-  assert.deepEqual(relays.listEpochs().map(({ drainingForMs }) => drainingForMs !== undefined), [false, true, true]);
-  assert.equal(serving.endpoints.parent.socket.receive(), undefined);
+  const envoy = await chain.add();
+  Deno.writeTextFileSync(`${envoy.directory.path}/draining`, "");
+  await envoy.endpoints.parent.expect(REQUESTS.shutdownAdmin);
+  await envoy.endpoints.parent.expect(REQUESTS.drainListeners);
+  await passRequest(envoy, REQUESTS.stats, REPLIES.emptyStats);
+  await envoy.killRelay();
+  await passRequest(envoy, REQUESTS.stats, REPLIES.emptyStats);
+});
+
+Deno.test("an uncommitted successor that has lost its supervisor is drained and terminated", async () => {
+  await using chain = new ScriptedChain();
+  await using process = new Deno.Command("sleep", { args: ["600"] }).spawn();
+  const [old, next] = [await chain.add(), await chain.add({ mode: "adopted", pid: process.pid })];
+  await next.endpoints.parent.expect(REQUESTS.shutdownAdmin);
+  await next.endpoints.parent.expect(REQUESTS.drainListeners);
+  assert.match(String((await within("the signal", process.status)).signal), /^SIG(TERM|KILL)$/);
+  await passRequest(old, REQUESTS.stats, REPLIES.emptyStats);
 });
 
 Deno.test("the abstract sockets of a foreign Envoy's relay accept nothing from a third process", async () => {
@@ -317,7 +359,8 @@ Deno.test("an idle relay uses less than 2 MB and no CPU, also after large Stats 
   const [old, next] = [await chain.add(), await chain.add()];
   const stats = makeStatsReply(4_000_000);
   await using _supplier = await startSupplier(next, { onStatsRequest: () => Promise.resolve(stats) });
-  await becomeLive(old, next);
+  await becomeLive(next);
+  await commitHandoff(old, next);
   await passRequest(old, REQUESTS.stats, stats);
   // Nobody has asked for this one.
   await old.endpoints.parent.send(stats);
@@ -337,7 +380,7 @@ Deno.test("an idle relay uses less than 2 MB and no CPU, also after large Stats 
 
 Deno.test("wrong arguments print the usage", async () => {
   const program = await ensureRelayExecutableBuilt();
-  for (const args of [[], ["--help"], ["spawned", "1", "e", "0", ...Array(8).fill("999")]]) {
+  for (const args of [[], ["--help"], ["spawned", "1", "e", "0", "-", ...Array(8).fill("999")]]) {
     const { code, stderr } = await new Deno.Command(program, { args }).output();
     assert.equal(code, 2);
     assert.match(new TextDecoder().decode(stderr), /^epochd-relay: .*Usage: /);

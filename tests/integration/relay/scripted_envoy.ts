@@ -12,6 +12,7 @@ import {
   type SocketRole,
 } from "../../../lib/adapters/relay/epoch_directories.ts";
 import { encodeStatsReply } from "../../../lib/adapters/relay/protocol.ts";
+import { sendRelayCommand } from "../../../lib/adapters/relay/relay_client.ts";
 import { RelayProcess } from "../../../lib/adapters/relay/relay_process.ts";
 import { SOCK_DGRAM } from "../../../lib/adapters/system/libc.ts";
 import { ensureRelayExecutableBuilt } from "../../../tools/native/relay.ts";
@@ -111,8 +112,20 @@ export interface ScriptedEnvoyOptions {
   readonly mode?: "spawned" | "adopted";
   readonly pid?: number;
   readonly isForeign?: boolean;
+  readonly adminListener?: number;
+  readonly keptSockets?: readonly number[];
   /** Runs when the sockets are bound, before the relay starts. */
   readonly beforeStart?: (endpoints: ScriptedEnvoy["endpoints"]) => void;
+}
+
+/** Commits a handoff as epochd does, and waits until the predecessor has been told to drain. */
+export async function commitHandoff(old: ScriptedEnvoy, next: ScriptedEnvoy): Promise<void> {
+  Deno.writeTextFileSync(`${old.directory.path}/draining`, "");
+  sendRelayCommand(old.directory, "drain");
+  sendRelayCommand(next.directory, "commit");
+  await old.endpoints.parent.expect(REQUESTS.shutdownAdmin);
+  await old.endpoints.parent.send(REPLIES.shutdownAdmin);
+  await old.endpoints.parent.expect(REQUESTS.drainListeners);
 }
 
 /** A chain of scripted Envoys, each of which succeeds the one before. */
@@ -144,6 +157,8 @@ export class ScriptedChain implements AsyncDisposable {
       directory,
       baseId,
       program: () => program,
+      getAdminListener: () => options.adminListener,
+      listKeptSockets: () => options.keptSockets ?? [],
       onFailure: (why) => failures.push(why),
     });
     this.#cleanup.defer(() => relay.close());
