@@ -69,7 +69,8 @@ static bool is_admin_busy(void) {
 /* Connects to Envoy before it accepts, so that a client stays queued as long as Envoy cannot take it. */
 static void accept_admin_client(void) {
   int envoy = connect_to_admin();
-  int client = envoy < 0 ? -1 : accept4(admin_listener, NULL, NULL, SOCK_NONBLOCK);
+  /* The marker is read last, so that a connection that was opened after the commit does not reach this Envoy. */
+  int client = envoy < 0 || is_draining() ? -1 : accept4(admin_listener, NULL, NULL, SOCK_NONBLOCK);
   if (client < 0) {
     close_fd(&envoy);
     admin_retry_at_ms = now_ms() + ADMIN_RETRY_MS;

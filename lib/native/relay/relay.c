@@ -299,6 +299,11 @@ static void release_pages(uint8_t *bytes, size_t length, int advice) {
   if (length >= skipped + page) madvise(bytes + skipped, (length - skipped) / page * page, advice);
 }
 
+static bool is_draining(void) {
+  if (!journal->is_draining) journal->is_draining = access("draining", F_OK) == 0;
+  return journal->is_draining;
+}
+
 #include "admin_forwarder.h"
 #include "kept_sockets.h"
 
@@ -547,11 +552,6 @@ static struct {
 static int udp_successor = -1; /* The successor's connection to `udp`. */
 static struct inbox forwarded;
 
-static bool is_draining(void) {
-  if (!journal->is_draining) journal->is_draining = access("draining", F_OK) == 0;
-  return journal->is_draining;
-}
-
 /* The requests that the successor's relay has held back. ShutdownAdmin also stops Envoy's stats flushes. */
 static const uint8_t DRAIN_REQUEST_TYPES[] = {SHUTDOWN_ADMIN, DRAIN_LISTENERS};
 
@@ -755,8 +755,7 @@ static void wait_for_work(void) {
   bool retries = admin_retry_at_ms != 0 || has_unsent_drain_requests();
   poll(watched, count, retries ? ADMIN_RETRY_MS : is_busy ? TICK_MS : IDLE_TICK_MS);
   serve_admin_links(admin);
-  /* The marker is read last, so that no connection that was opened after the commit reaches this Envoy. */
-  if (admin[0].revents != 0 && !is_draining()) accept_admin_client();
+  if (admin[0].revents != 0) accept_admin_client();
 }
 
 /* Continues where the previous relay stopped. */

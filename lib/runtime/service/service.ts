@@ -1,3 +1,4 @@
+import type { Effect } from "../../core/model/effect.ts";
 import type { Epoch } from "../../core/model/epoch.ts";
 import type { EventData } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
@@ -144,16 +145,22 @@ export class Service {
     this.#state = step.state;
     const serving = this.newest?.pid;
     if (serving !== undefined && serving !== before) this.#options.ports.processes.markServing(serving);
+    // Whoever learns that an epoch is LIVE must find it committed, even if this process is killed next.
+    this.#startEffects(step.effects.filter(({ kind }) => kind === "commit"));
     for (const fact of step.facts) record(replaceBinaryIdInFact(fact, this.#options.shownDigest));
-    for (const effect of step.effects) {
-      try {
-        this.#effects.startEffect(effect);
-      } catch (error) {
-        onBug(`effect ${effect.kind}`, error);
-      }
-    }
+    this.#startEffects(step.effects.filter(({ kind }) => kind !== "commit"));
     if (step.state.phase.kind !== "ended") return;
     this.#timers.clearAll();
     this.#resolveEnded(step.state.phase.exitCode);
+  }
+
+  #startEffects(effects: readonly Effect[]): void {
+    for (const effect of effects) {
+      try {
+        this.#effects.startEffect(effect);
+      } catch (error) {
+        this.#options.onBug(`effect ${effect.kind}`, error);
+      }
+    }
   }
 }
