@@ -4,12 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { serverInfo } from "../support/envoy/admin.ts";
+import { adminRequest, serverInfo } from "../support/envoy/admin.ts";
 import { freeBaseId, listHotRestartSockets, readSharedMemoryFlags } from "../support/envoy/base_ids.ts";
 import { envoyPath, spawnEnvoy } from "../support/envoy/envoys.ts";
 import { listRelays } from "../support/envoy/relays.ts";
 import { type EpochdOptions, startEpochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
+import { tempDir } from "../support/tempdir.ts";
 import { until, within } from "../support/until.ts";
 import { startBlackHole } from "../support/xds/xds.ts";
 import {
@@ -81,6 +82,22 @@ for (const [name, start] of Object.entries(SUPERVISORS)) {
     assertNoFailures(await traffic.stop());
   });
 }
+
+Deno.test("a takeover continues the admin socket file and uptime_all_epochs", async () => {
+  await using directory = tempDir();
+  await using fixture = createFixture({ bootstrap: { adminPath: directory.at("admin.sock") } });
+  const readInfo = async () => JSON.parse((await adminRequest(fixture.admin, "/server_info")).body);
+  const baseId = freeBaseId();
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.use(await startForeignEnvoy(fixture, baseId, 0));
+  await until("the foreign Envoy is two seconds old", async () => parseInt((await readInfo()).uptime_all_epochs) >= 2);
+  await using epochd = startTakeover(fixture, baseId);
+  await using _foreignFirst = cleanup.move();
+  await epochd.waitForEvent("epoch_live");
+  await until("the socket file leads to epoch 1", async () => (await serverInfo(fixture.admin)).epoch === 1);
+  const { uptime_all_epochs, uptime_current_epoch } = await readInfo();
+  assert.ok(parseInt(uptime_all_epochs) > parseInt(uptime_current_epoch));
+});
 
 Deno.test("after a failed takeover, the other Envoy still has its admin and can be hot restarted", async () => {
   await using fixture = createFixture();
