@@ -17,7 +17,7 @@ const statsReply = (hex: string) => frame(field("12", field("1a", hex)));
 Deno.test("requests are encoded as Envoy encodes them", () => {
   assert.equal(toHex(encodeStatsRequest()), frame("0a021a00"));
   assert.equal(toHex(encodeDrainListenersRequest()), frame("0a022200"));
-  assert.equal(toHex(encodePassListenSocketRequest("udp:")), frame("0a080a060a047564703a"));
+  assert.equal(toHex(encodePassListenSocketRequest("udp:", 1)), frame("0a0a0a080a047564703a1001"));
 });
 
 Deno.test("a PassListenSocket reply has a socket unless its descriptor is -1", () => {
