@@ -8,7 +8,6 @@
 export type RefusalName =
   | "address_in_use"
   | "address_unavailable"
-  | "admin_unreachable"
   | "base_id_held"
   | "binary_hangs"
   | "binary_missing"

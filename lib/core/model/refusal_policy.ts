@@ -37,7 +37,6 @@ const NOT_ATTEMPTED: RefusalPolicy = { ...FAILED, blamesContent: false, stopsRol
 
 const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   // The bootstrap or the binary is wrong wherever it runs.
-  admin_unreachable: INVALID_CONTENT,
   binary_not_elf: INVALID_CONTENT,
   binary_not_executable: INVALID_CONTENT,
   binary_wrong_architecture: INVALID_CONTENT,

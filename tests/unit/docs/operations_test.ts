@@ -21,7 +21,6 @@ const sections = chapters.flatMap((chapter) => [...chapter.matchAll(EVENT)].map(
 const coreRefusals: Readonly<Record<RefusalName, true>> = {
   address_in_use: true,
   address_unavailable: true,
-  admin_unreachable: true,
   base_id_held: true,
   binary_hangs: true,
   binary_missing: true,
