@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import net from "node:net";
 import { hasOpenssl } from "../support/certificates.ts";
 import { type Epochd, epochdCommand } from "../support/epochd.ts";
-import { until, within } from "../support/until.ts";
+import { pause, until, within } from "../support/until.ts";
 import { createFixture, waitForHandoff } from "../integration/fixture.ts";
 import { openFileCount } from "../support/system/procfs.ts";
 import { sendRequest, startWithApiKeys, startWithMtlsApi } from "./api_fixture.ts";
@@ -91,7 +91,7 @@ function hasAcceptedConnection(socketLinkPath: string): boolean {
 }
 
 /** Connects three clients while epochd has no free file descriptors, then restores its limit. */
-async function connectWhileEpochdIsOutOfDescriptors(epochd: Epochd, port: number): Promise<Disposable> {
+async function connectWhileEpochdIsOutOfDescriptors(epochd: Epochd, port: number, forMs = 0): Promise<Disposable> {
   const setDescriptorLimit = (count: number) => {
     const args = ["--pid", String(epochd.pid), `--nofile=${count}:`];
     assert.ok(new Deno.Command("prlimit", { args, stdout: "null", stderr: "null" }).outputSync().success);
@@ -111,6 +111,7 @@ async function connectWhileEpochdIsOutOfDescriptors(epochd: Epochd, port: number
   early.write("GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n");
   await within("a response on the first connection", answered);
   early.destroy();
+  await pause(forMs);
   setDescriptorLimit(1_024);
   return { [Symbol.dispose]: lost.close };
 }
@@ -118,7 +119,8 @@ async function connectWhileEpochdIsOutOfDescriptors(epochd: Epochd, port: number
 Deno.test("the API port keeps accepting after epochd briefly runs out of file descriptors", async () => {
   await using fixture = createFixture();
   const { epochd, port, keys } = await startWithApiKeys(fixture);
-  using _ = await connectWhileEpochdIsOutOfDescriptors(epochd, port);
+  // Long enough for each of epochd's polls to fail.
+  using _ = await connectWhileEpochdIsOutOfDescriptors(epochd, port, 1_500);
   assert.equal((await within("a response", sendRequest({ port }, "GET /v1/status", { key: keys.read }))).status, 200);
 });
 

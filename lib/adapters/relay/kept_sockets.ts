@@ -100,7 +100,14 @@ export class KeptSockets {
   }
 
   #poll(): void {
-    if (this.#timer === undefined) return;
+    try {
+      if (this.#timer !== undefined) this.#followServingEpoch();
+    } catch {
+      // This process is out of file descriptors. The copies stay as they are until the next poll.
+    }
+  }
+
+  #followServingEpoch(): void {
     const running = this.directories.listRunning();
     const accepting = running.flatMap(({ directory, drainingForMs }) => drainingForMs === undefined && directory || []);
     const serving = accepting.values().map((directory) => this.#readList(directory)).find((one) => one !== undefined);
