@@ -5,6 +5,8 @@
  * @module
  */
 
+import { readOpenFileLimit } from "../base/open_file_limit.ts";
+
 /**
  * The descriptors reserved for epochd's own work: handoff pipes and files, watches, the handoff history and the ready
  * marker.
@@ -23,17 +25,12 @@ const MIN_CONNECTIONS = 4;
  *
  * @param limits The text of /proc/self/limits.
  */
-export function capConnectionsToOpenFileLimit(requested: number, limits: string = readOwnResourceLimits()): number {
+export function capConnectionsToOpenFileLimit(requested: number, limits?: string): number {
   const soft = readOpenFileLimit(limits);
   return Math.min(
     requested,
     Math.max(MIN_CONNECTIONS, Math.floor((soft - RESERVED_DESCRIPTORS) / DESCRIPTORS_PER_CONNECTION)),
   );
-}
-
-/** Returns the soft limit on open files from the text of /proc/self/limits, or Infinity if it has none. */
-export function readOpenFileLimit(limits: string = readOwnResourceLimits()): number {
-  return Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1] ?? Infinity);
 }
 
 /** Limits on the descriptors that one TCP port may hold in addition to its open connections. */
@@ -56,12 +53,4 @@ export interface PortLimits {
 export function computePerPortDescriptorLimits(connections: number): PortLimits {
   const part = (divisor: number) => Math.max(1, Math.floor(connections / divisor));
   return { lingering: part(4), stuck: part(2), stuckOfAddress: part(8), relays: 2 * connections + part(4) };
-}
-
-function readOwnResourceLimits(): string {
-  try {
-    return Deno.readTextFileSync("/proc/self/limits");
-  } catch {
-    return "";
-  }
 }

@@ -18,7 +18,6 @@ import {
   MAIN_ADDRESS,
   MAIN_LISTENER,
   NODE,
-  PLAIN,
   resources,
   ROUTER,
   routes,

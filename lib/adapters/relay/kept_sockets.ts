@@ -14,7 +14,7 @@ import * as z from "zod/mini";
 import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import type { StaticListener } from "../../core/model/sockets.ts";
-import { readOpenFileLimit } from "../../http/descriptors.ts";
+import { readOpenFileLimit } from "../../base/open_file_limit.ts";
 import { libc } from "../system/libc.ts";
 import { type EpochDirectories, type EpochDirectory, hasRelay, isDraining } from "./epoch_directories.ts";
 import { requestListenSocket } from "./relay_client.ts";

@@ -68,9 +68,8 @@ const CASES: readonly (readonly [from: string, to: string, expected: RegExp])[] 
 async function explain(version: EnvoyVersion, name: string, text: string, userArgs: string[] = []): Promise<string> {
   await using dir = tempDir();
   const [bootstrapPath, binaryPath] = [dir.write(name, text), envoyPath(version)];
-  const admin = { kind: "unix", path: "/none" } as const;
   const { refusal } = await new EnvoyChecks({ validateTimeoutMs: 120_000 }).validate(
-    { key: "", bootstrapDigest: "", binaryDigest: "", bootstrapPath, binaryPath, admin },
+    { bootstrapDigest: "", binaryDigest: "", bootstrapPath, binaryPath },
     { baseId: 0, concurrency: 1, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, userArgs },
     "",
     new AbortController().signal,

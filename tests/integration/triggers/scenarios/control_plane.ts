@@ -8,7 +8,6 @@
 import assert from "node:assert/strict";
 import { fetchStats } from "../../../support/envoy/admin.ts";
 import { ENVOY_VERSIONS, envoyPath } from "../../../support/envoy/envoys.ts";
-import { fetchOnce } from "../../../support/traffic/http_client.ts";
 import { freePort } from "../../../support/ports.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";

@@ -21,7 +21,7 @@ a {
 `;
   deepStrictEqual(parsePrintedMessage(text), {
     a: [
-      { constructor: 0, on: true, state: "STATE_BOUND", wrapper: {} },
+      { constructor: 0, on: true, state: "STATE_BOUND", wrapper: {} } as unknown,
       { typed_config: { "@type": "type.googleapis.com/x.Y", n: [-1, "18446744073709551615", 3] } },
     ],
   });

@@ -63,7 +63,8 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
   deepStrictEqual(await within("the child to exit", child.exit), { code: 0 });
   const lines = Deno.readTextFileSync(out).trimEnd().split("\n");
   deepStrictEqual(lines.slice(0, 4), ["-c", "/state/b.yaml", "--restart-epoch", "5"]);
-  deepStrictEqual(lines.slice(-4), ["-l", "debug", "5", Deno.env.get("HOME")]);
+  const privateAdmin = JSON.stringify({ admin: { address: { pipe: { path: "/state/sockets/admin", mode: 0o600 } } } });
+  deepStrictEqual(lines.slice(-6), ["-l", "debug", "--config-yaml", privateAdmin, "5", Deno.env.get("HOME")]);
 });
 
 Deno.test("a new Envoy has the highest OOM score until it serves", async () => {
@@ -168,7 +169,7 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
     const request = { epoch: 1, plan: makeEnvoyLaunchPlan(path), sameBinaryAsPid: running.pid };
     const again = spawnOrThrow(request, false);
     // The spawned binary is still sleep, which exits 1 because it rejects Envoy's flags.
-    deepStrictEqual(await within("the child to exit", again.exit), { code: 1 });
+    deepStrictEqual(await within("the child to exit", again.exit), { code: 1, why: "see Envoy's log" });
     const gone = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true }).spawn(request);
     strictEqual(gone.kind === "failed" && gone.refusal.name, "binary_missing");
   } finally {
