@@ -5,12 +5,20 @@
  */
 
 import { rmSync } from "node:fs";
-import { createOsError, errno, libc, SOCK_CLOEXEC, SOCK_DGRAM, SOCK_NONBLOCK, SOCK_STREAM } from "./libc.ts";
+import {
+  createOsError,
+  errno,
+  libc,
+  SOCK_CLOEXEC,
+  SOCK_DGRAM,
+  SOCK_NONBLOCK,
+  SOCK_STREAM,
+  waitUntilReadable,
+} from "./libc.ts";
 import { AF_UNIX, encodeUnixAddress, openShortName } from "./unix_socket_names.ts";
 
 const EINTR = 4;
 const EAGAIN = 11;
-const POLLIN = 1;
 const SOL_SOCKET = 1;
 const SO_RCVTIMEO = 20;
 const MSG_CTRUNC = 8;
@@ -41,7 +49,7 @@ export async function requestDescriptor(
   using cleanup = new DisposableStack();
   const fd = cleanup.adopt(openSocket(SOCK_STREAM | SOCK_NONBLOCK), libc().close);
   connectAndSend(fd, path, request);
-  while (await libc().poll(Int32Array.of(fd, POLLIN), 1, POLL_TIMEOUT_MS) <= 0) signal.throwIfAborted();
+  while (!await waitUntilReadable(fd, POLL_TIMEOUT_MS)) signal.throwIfAborted();
   return receive(fd);
 }
 

@@ -7,7 +7,7 @@
  */
 
 import { join } from "node:path";
-import { errno, libc } from "./libc.ts";
+import { errno, libc, waitUntilReadable } from "./libc.ts";
 
 /** How a file changed: another file was renamed over it, or it was created or modified in place. */
 export type FileChange = "moved" | "written";
@@ -23,7 +23,6 @@ export type ChangeListener = (path: string | undefined, change?: FileChange) => 
  * closed.
  */
 const POLL_TIMEOUT_MS = 10_000;
-const POLLIN = 1;
 const MAX_READS_PER_WAKEUP = 4;
 
 // Constants from inotify.h.
@@ -141,10 +140,8 @@ class Inotify {
 
   async #runPollLoop(): Promise<void> {
     this.#isListening = true;
-    // A `struct pollfd`. It must stay allocated while poll(2) uses it on another thread.
-    const wanted = new Int32Array([this.#fd, POLLIN]);
     while (!this.#isClosed) {
-      await this.#libc.poll(wanted, 1, POLL_TIMEOUT_MS);
+      await waitUntilReadable(this.#fd, POLL_TIMEOUT_MS);
       if (!this.#isClosed) this.dispatchPendingEvents();
     }
     this.#libc.close(this.#fd);

@@ -69,6 +69,25 @@ function describeErrno(errno: number): string {
   return texts[errno] ?? "System call failed";
 }
 
+/** The `struct pollfd` of each poll(2) in progress. */
+const pendingPolls = new Set<Int32Array>();
+
+/**
+ * Waits on another thread until a descriptor is readable or closed. Resolves to false after `timeoutMs` or a signal.
+ *
+ * Deno (2.6.10) does not keep the argument of a non-blocking call alive, and the kernel would write to freed memory.
+ */
+export async function waitUntilReadable(fd: number, timeoutMs: number): Promise<boolean> {
+  const POLLIN = 1;
+  const request = Int32Array.of(fd, POLLIN);
+  pendingPolls.add(request);
+  try {
+    return await libc().poll(request, 1, timeoutMs) > 0;
+  } finally {
+    pendingPolls.delete(request);
+  }
+}
+
 const encoder = new TextEncoder();
 
 /** Encodes a string as NUL-terminated UTF-8. */
