@@ -11,9 +11,10 @@ import type { Epochd } from "../support/epochd.ts";
 import { freePort } from "../support/ports.ts";
 import { openFileCount } from "../support/system/procfs.ts";
 import { tempDir } from "../support/tempdir.ts";
+import { holdStream } from "../support/traffic/held_stream.ts";
 import { HttpConnection, type Target } from "../support/traffic/http_client.ts";
 import { pause, until, within } from "../support/until.ts";
-import { createFixture, findEvents, type Fixture } from "./fixture.ts";
+import { assertStreamCompletes, createFixture, findEvents, type Fixture } from "./fixture.ts";
 
 /** Sends requests on new connections until it is stopped, and collects every failure. */
 function startAdminLoad(admin: Target) {
@@ -69,6 +70,31 @@ for (const kind of ["TCP", "unix"]) {
     assert.ok(all > current && all < 3_600, `${all} s in all epochs, ${current} s in this one`);
   });
 }
+
+Deno.test("keep-alive admin clients leave a draining epoch, without a failed request", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
+  const readEpoch = async (connection: HttpConnection) => {
+    const { body } = await connection.request({ path: "/server_info", timeoutMs: 60_000 });
+    return JSON.parse(body).command_line_options.restart_epoch;
+  };
+  const stream = holdStream({ target: fixture.listener });
+  await stream.opened;
+  using idle = await HttpConnection.open(fixture.admin);
+  using busy = await HttpConnection.open(fixture.admin);
+  assert.deepEqual([await readEpoch(idle), await readEpoch(busy)], [0, 0]);
+
+  epochd.signal("SIGHUP");
+  const failures: unknown[] = [];
+  await until("the busy connection has been told to close", async () => {
+    if (busy.reusable) await readEpoch(busy).catch((error) => failures.push(error));
+    return !busy.reusable;
+  });
+  assert.deepEqual(failures, []);
+  await until("the idle connection has been closed", () => !idle.reusable);
+  assert.equal((await serverInfo(fixture.admin)).epoch, 1);
+  await assertStreamCompletes(stream);
+});
 
 /** Makes /stats several megabytes long. */
 function addClusters({ static_resources: { clusters } }: Json): void {

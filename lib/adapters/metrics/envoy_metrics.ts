@@ -3,7 +3,7 @@
  * restart. Nothing is done until the first scrape.
  *
  * At the commit the predecessor closes its admin socket. It still responds on connections that it has already accepted,
- * but closes each one after a response (1.38.3 to 1.40.0). epochd therefore keeps two connections to the scraped epoch:
+ * but may close each one after a response. epochd therefore keeps two connections to the scraped epoch:
  * one for regular scrapes, and a spare to read the final counter values.
  *
  * @module

@@ -3,6 +3,9 @@
  * working directory (docs/adr/0027-private-admin.md). Part of relay.c.
  *
  * It has no buffers: it peeks at the data, and consumes as much as the other side has taken.
+ *
+ * A draining Envoy 1.40 leaves its admin connections open, so a scraper would read its frozen statistics until it exits.
+ * After the commit this forwarder therefore closes each connection when it is idle, or after its next response.
  */
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -20,8 +23,9 @@ struct admin_link {
   int fds[2];
   bool is_blocked[2]; /* This side has sent more than the other one takes. */
   bool has_client_closed;
-  bool has_response; /* Envoy has sent something, so it has accepted this connection. */
-  bool is_waiting;   /* The client was the last to send. */
+  bool has_response;       /* Envoy has sent something, so it has accepted this connection. */
+  bool is_waiting;         /* The client was the last to send. */
+  bool has_response_ended; /* Envoy was the last to send, and that was the end of a chunked response. */
   int64_t opened_at_ms, active_at_ms;
 };
 
@@ -66,6 +70,10 @@ static bool is_admin_busy(void) {
   return false;
 }
 
+static bool is_admin_link_idle(const struct admin_link *link) {
+  return link->has_response_ended && now_ms() - link->active_at_ms >= ADMIN_IDLE_MS;
+}
+
 /* Connects to Envoy before it accepts, so that a client stays queued as long as Envoy cannot take it. */
 static void accept_admin_client(void) {
   int envoy = connect_to_admin();
@@ -78,11 +86,23 @@ static void accept_admin_client(void) {
   }
   int on = 1;
   setsockopt(client, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  /* Otherwise an out-of-band byte makes a unix socket readable for ever. */
+  /* Otherwise an out-of-band byte makes a unix socket permanently readable. */
   setsockopt(client, SOL_SOCKET, SO_OOBINLINE, &on, sizeof on);
   int64_t now = now_ms();
   admin_links[admin_link_count++] =
       (struct admin_link){.fds = {[CLIENT] = client, [ENVOY] = envoy}, .opened_at_ms = now, .active_at_ms = now};
+}
+
+static bool ends_with(const uint8_t *bytes, size_t size, const char *suffix) {
+  size_t length = strlen(suffix);
+  return size >= length && memcmp(bytes + size - length, suffix, length) == 0;
+}
+
+/* Returns the length of the HTTP/1.1 request line that the bytes start with, or 0. */
+static size_t measure_request_line(const uint8_t *bytes, size_t size) {
+  const uint8_t *newline = memchr(bytes, '\n', size);
+  size_t length = newline == NULL ? 0 : (size_t)(newline - bytes) + 1;
+  return ends_with(bytes, length, " HTTP/1.1\r\n") ? length : 0;
 }
 
 /* Passes on what one side has sent. Returns false when the link is finished. */
@@ -92,10 +112,15 @@ static bool pump_admin_link(struct admin_link *link, enum side from) {
   ssize_t count = recv(link->fds[from], bytes, sizeof bytes, MSG_PEEK);
   if (count < 0) return errno == EAGAIN;
   if (count == 0 && from == ENVOY) return false;
-  ssize_t sent = count == 0 ? 0 : send(link->fds[!from], bytes, (size_t)count, 0);
+  bool is_last_request = from == CLIENT && !link->is_waiting && is_draining();
+  ssize_t line = is_last_request ? (ssize_t)measure_request_line(bytes, (size_t)count) : 0;
+  ssize_t sent = count == 0 ? 0 : send(link->fds[!from], bytes, (size_t)(line > 0 ? line : count), 0);
   link->is_blocked[from] = sent < 0 && errno == EAGAIN;
   if (sent > 0) {
+    static const char CLOSE_HEADER[] = "connection: close\r\n";
+    if (sent == line && send(link->fds[ENVOY], CLOSE_HEADER, strlen(CLOSE_HEADER), 0) < 0) return false;
     link->is_waiting = from == CLIENT;
+    link->has_response_ended = from == ENVOY && ends_with(bytes, (size_t)sent, "\r\n0\r\n\r\n");
     link->has_response |= from == ENVOY;
     link->active_at_ms = now_ms();
     return recv(link->fds[from], bytes, (size_t)sent, 0) == sent;
@@ -130,8 +155,9 @@ static void serve_admin_links(const struct pollfd *watched) {
   }
   for (size_t i = admin_link_count; i-- > 0;) {
     struct admin_link *link = &admin_links[i];
-    if ((watched[1 + 2 * i].revents | watched[2 + 2 * i].revents) == 0) continue;
-    if (pump_admin_link(link, CLIENT) && pump_admin_link(link, ENVOY)) continue;
+    bool is_ready = (watched[1 + 2 * i].revents | watched[2 + 2 * i].revents) != 0;
+    if (is_ready && pump_admin_link(link, CLIENT) && pump_admin_link(link, ENVOY)) continue;
+    if (!is_ready && !(journal->is_draining && is_admin_link_idle(link))) continue;
     close(link->fds[CLIENT]);
     close(link->fds[ENVOY]);
     *link = admin_links[--admin_link_count];
