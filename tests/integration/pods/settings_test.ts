@@ -61,23 +61,16 @@ Deno.test("the old pod terminates its draining Envoy in time for its own grace p
   assert.equal(await a.stop(), 0);
 });
 
-Deno.test("an old Envoy that still reports LIVE on a kept-alive admin connection is not mistaken for the serving epoch", async () => {
+Deno.test("a draining epoch loses its idle admin connections, and a third pod takes over from its successor", async () => {
   await using node = createNodeFixture();
   const a = node.startPod("a");
   await a.waitForReady();
   await node.openStream();
   using pooled = await HttpConnection.open({ port: node.adminPort });
-  const fetchServerInfo = async () => JSON.parse((await pooled.request({ path: "/server_info" })).body);
-  assert.equal((await fetchServerInfo()).state, "LIVE");
+  assert.equal(JSON.parse((await pooled.request({ path: "/server_info" })).body).state, "LIVE");
   const b = node.startPod("b");
   await b.waitForLive(1);
-  const { state, command_line_options: { restart_epoch: epoch = 0 } } = await fetchServerInfo();
-  assert.deepEqual(
-    { state, epoch },
-    { state: "LIVE", epoch: 0 },
-    "the old Envoy must still respond on the existing connection",
-  );
-  // Although the old Envoy still reports LIVE on that connection, a third pod must take over from epoch 1.
+  await until("the idle admin connection has been closed", () => !pooled.reusable);
   const c = node.startPod("c");
   await c.waitForLive(2);
   assert.deepEqual(c.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[1, "admin"]]);
