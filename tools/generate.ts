@@ -34,6 +34,7 @@ const generated: readonly GeneratedFile[] = [
     path: "docs/observability.md",
     generate: (current) => replaceBetweenMarkers(current, "protections", generateHiddenStatsTable()),
   },
+  { path: "docs/rollback.md", generate: (current) => replaceBetweenMarkers(current, "simulation", readSimulation()) },
   { path: "lib/base/version.ts", generate: updateVersionModule },
   { path: "charts/epochd/Chart.yaml", generate: updateChartVersion },
   { path: "deploy/kustomize/epochd/workload.yaml", generate: updateImageTags },
@@ -54,6 +55,12 @@ const generated: readonly GeneratedFile[] = [
   { path: "charts/epochd/files/envoyfleet.yaml", generate: generateCrd },
   { path: "charts/epochd/files/dashboard.json", generate: generateDashboard },
 ];
+
+/** Returns the report of the error check's simulation without its title, with its headings one level lower. */
+function readSimulation(): string {
+  const report = Deno.readTextFileSync(join(projectDir, "bench/error_check.md"));
+  return report.replace(/^# .*\n+/, "").replaceAll(/^#/gm, "##");
+}
 
 function updateVersionModule(current: string): string {
   return current.replace(/^export const version = .*$/m, `export const version = "${config.version}";`);

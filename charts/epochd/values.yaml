@@ -42,6 +42,10 @@ settings:
   # drain on every node.
   # parent_shutdown_time: 54s
   max_draining_epochs: 3
+  # How long each change is on probation. The operator waits this long on every node before it moves on.
+  # probation: 60s
+  # What rolls a change back during its probation: never, crash, or errors, which includes crash (see docs/rollback.md).
+  # rollback_on: never
 
 # Raise this to let long streams survive a hot restart. A pod still stops within drain_time.
 terminationGracePeriodSeconds: 60

@@ -10,6 +10,8 @@ import type { TelemetrySource } from "../observe/telemetry_source.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
 import type { Control } from "../runtime/control.ts";
+import type { RevisionHistory } from "../runtime/rollback/revision_history.ts";
+import type { Rollback } from "../runtime/rollback/rollback.ts";
 import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
 import { checkHostHeader } from "./auth/browser_guard.ts";
 import { type Identify, identifySocketClient } from "./auth/client_identity.ts";
@@ -46,6 +48,8 @@ export interface ApiOptions {
   readonly configuration: Configuration;
   readonly telemetry: TelemetrySource;
   readonly binaries: Binaries;
+  readonly revisions: RevisionHistory;
+  readonly rollback: Rollback;
   readonly log: Pick<Log, "supervisor">;
   readonly upgrade?: UpgradeControl;
   readonly limits?: Partial<ApiLimits>;
@@ -70,13 +74,14 @@ export interface RunningApi {
 
 /** Starts the API. A failure to listen is only logged, because it must not keep Envoy from serving. */
 export async function startApi(
-  { path, control, configuration, telemetry, binaries, log: logger, limits: overrides, takeover, upgrade }: ApiOptions,
+  { path, log: logger, limits: overrides, takeover, ...backends }: ApiOptions,
 ): Promise<RunningApi> {
   const limits = { ...defaultLimits, ...overrides };
   const connections = capConnectionsToOpenFileLimit(limits.connections);
   const log: Log["supervisor"] = (fact) => logger.supervisor(fact);
   const denials = new DenialLog(log);
-  const context = { control, configuration, telemetry, binaries, limits, log, denials, upgrade };
+  const { configuration, telemetry } = backends;
+  const context = { ...backends, limits, log, denials };
   const app = createRouter(context, (error) => {
     log({ kind: "bug", problem: `API: ${error.stack ?? error.message}` });
   });

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { join } from "node:path";
 import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
 import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
@@ -15,6 +16,7 @@ import { ApprovalFile } from "../adapters/gate/approval_file.ts";
 import { FleetLock } from "../adapters/gate/fleet_lock.ts";
 import { type GateBackend, RecordedGate } from "../adapters/gate/recorded_gate.ts";
 import { BinaryDigests, fingerprintExecutable } from "../adapters/files/binary_digests.ts";
+import { BinaryFinder } from "../adapters/files/binary_finder.ts";
 import type { EpochFlags } from "../adapters/envoy/argv.ts";
 import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
@@ -27,7 +29,8 @@ import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
-import { RefusedBootstrapsFile } from "../adapters/files/refused_file.ts";
+import { LastGoodBinary } from "../adapters/files/last_good_binary.ts";
+import { LastGoodFile, type Startup } from "../adapters/files/last_good_file.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { Snapshots } from "../adapters/envoy/snapshots.ts";
@@ -42,6 +45,7 @@ import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { ConnectionCount } from "../observe/telemetry_source.ts";
 import type { ServicePorts } from "../runtime/service/effect_runner.ts";
 import type { Epoch } from "../core/model/epoch.ts";
+import type { BinaryReference } from "../core/model/probation.ts";
 import type { WatchedFile } from "../core/model/event.ts";
 import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 import { type StaticAddress, toListenerUrl } from "../adapters/bootstrap/static_addresses.ts";
@@ -54,14 +58,20 @@ export interface ServiceAdapters {
    * configured.
    */
   readonly gate: RecordedGate | undefined;
-  readonly refused: RefusedBootstrapsFile;
+  readonly lastGood: LastGoodFile;
+  /** Decides what the first epoch runs, and counts the attempt. */
+  loadStartup(): Promise<Startup>;
   readonly marker: FileReadyMarker | undefined;
   /** The binary store. Undefined unless `binary_dir` is set. */
   readonly binaryStore: FileBinaryStore | undefined;
-  /** Whether an Envoy has hot restart sockets on the base id; false if that cannot be read. */
-  isBaseIdInUse(): Promise<boolean>;
   /** Returns a preflight that checks `executable` instead of the configured binary, with the current settings. */
   preflightForBinary(executable: string): Preflight;
+  /**
+   * Resolves a binary from the history to the target of a rollback, or to undefined if it cannot be run any more.
+   *
+   * @param path The path from which it has run (`Plan.binaryPath`).
+   */
+  findBinary(sha256: string, path: string): Promise<BinaryReference | undefined>;
   /** Counts the connections of the serving Envoy and of the draining ones. */
   countConnections(epoch: Epoch, draining: readonly DrainingStatus[]): Promise<ConnectionCount | undefined>;
   readonly stats: EnvoyStats;
@@ -79,6 +89,10 @@ export interface ServiceAdapters {
   createWatcher(subject: WatchedFile): WatchedContent;
   /** Returns a preflight for a proposed configuration, without applying that configuration. */
   preflightForConfig(config: ServiceConfig): Preflight;
+  /** Returns undefined if the snapshot is missing or damaged. */
+  readSnapshot(name: string): Promise<Uint8Array | undefined>;
+  /** Returns the internal ID of the binary at `path`, or undefined if that is unusable. */
+  identifyBinary(path: string): Promise<string | undefined>;
   /** Applies new settings to all later preflights and file watchers. */
   applyConfig(config: ServiceConfig): void;
 }
@@ -102,6 +116,7 @@ export interface SupervisorIdentity {
  * @param chosenConcurrency The number of Envoy workers. A hot restart from another supervisor's Envoy keeps that
  * Envoy's number instead.
  * @param checks Shared by all services, so that each binary is checked only once.
+ * @param listRevisionBootstraps Returns the digests of the bootstraps in the history, whose snapshots are kept.
  */
 export function createServiceAdapters(
   initialConfig: ServiceConfig,
@@ -109,6 +124,7 @@ export function createServiceAdapters(
   self: SupervisorIdentity,
   emit: (fact: SupervisorFact) => void,
   checks: EnvoyChecks,
+  listRevisionBootstraps: () => Promise<readonly string[]>,
 ): ServiceAdapters {
   let config = initialConfig;
   // Settings copied from another supervisor's Envoy when hot restarting from it. They override the configured ones.
@@ -126,12 +142,21 @@ export function createServiceAdapters(
   const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
   // No part of a bootstrap that came through a pipe may reach the state directory, which may be on a disk.
   const bootstrapDir = getPipedBootstrapDir(config.envoyConfig) ?? config.stateDir;
-  const snapshots = new Snapshots(bootstrapDir, { isShared: config.crossPod });
+  const snapshots = new Snapshots(bootstrapDir, { isShared: config.crossPod, listRetained: listRevisionBootstraps });
   const slots = config.binaryDir === undefined ? undefined : new FileBinaryStore(config.binaryDir, () => ({
     publicKeys: config.binaryPublicKeys,
     maxBytes: MAX_BINARY_BYTES,
     installed: config.envoyPath,
   }));
+  const finder: BinaryFinder = new BinaryFinder({
+    binaries,
+    store: slots,
+    findKept: (digest) => processes.findKeptBinary(digest),
+  });
+  const copyPath = join(
+    config.stateDir,
+    config.slot === undefined ? "last_good_envoy" : `last_good_envoy_${config.slot}`,
+  );
   // The last bootstrap for which `bootstrap_unparsed` was logged.
   let unparsedDigest: string | undefined;
   const isInherited = ({ of, socket }: StaticAddress) =>
@@ -151,6 +176,9 @@ export function createServiceAdapters(
       executable: slots === undefined || executable !== undefined
         ? undefined
         : () => slots.resolveExecutable(settings.envoyPath),
+      findExecutable: (binary) => finder.findExecutable(binary),
+      isBinaryStored: (path) => slots?.getStoredDigest(path) !== undefined,
+      onSubstituteUnavailable: (path, problem) => emit({ kind: "last_good_unavailable", path, problem }),
       bootstrapPath: settings.envoyConfig,
       flags,
       addedAdminPath: getAddedAdminPath(settings.stateDir, settings.baseId),
@@ -202,6 +230,7 @@ export function createServiceAdapters(
   const processes = new EnvoyProcesses({
     getFlags: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
+    copyPath,
     restoreBootstrap: (path) => snapshots.rewriteIfMissingOrModified(path),
     relays,
     starter,
@@ -217,12 +246,23 @@ export function createServiceAdapters(
       emit({ kind: "admin_path_blocked", baseId: config.baseId, path, loss: describeBlockedPathLoss(path) }),
     pids: () => processes.living,
   });
-  const stats = new EnvoyStats(admin, () => config);
+  const stats = new EnvoyStats(admin, () => config, (pid) => relays.getMergedCounters(pid));
   const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
   const { gateBootstrap } = config;
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
-  const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend, snapshotFleetBootstrap);
-  const refused = new RefusedBootstrapsFile(config.stateDir);
+  const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend);
+  const lastGood = new LastGoodFile(
+    config.stateDir,
+    new LastGoodBinary({ copyPath, binaries, finder, emit }),
+    config.slot,
+  );
+  const loadStartup = async () => {
+    // If the base ID is in use, this start will be refused, and the state directory may belong to the running supervisor.
+    const isCounted = config.crossPod || await segment.listSockets().then(({ length }) => length === 0, () => true);
+    const gated = gate && { snapshotFleetBootstrap, hasSlots: config.slot !== undefined };
+    const { envoyConfig: bootstrapPath, envoyPath } = config;
+    return await lastGood.loadAtStartup({ bootstrapPath, envoyPath, gate: gated, isCounted });
+  };
   const pods = config.crossPod
     ? new SharedPodState({
       stateDir: config.stateDir,
@@ -258,16 +298,17 @@ export function createServiceAdapters(
       successorCheck: new AdminSuccessorCheck(admin),
       marker,
       gate,
-      refused,
+      lastGood,
       pods,
       adopt,
     },
     marker,
     gate,
-    refused,
+    lastGood,
+    loadStartup,
     binaryStore: slots,
-    isBaseIdInUse: () => segment.listSockets().then(({ length }) => length > 0, () => false),
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
+    findBinary: (sha256, path) => finder.findBySha256(sha256, path),
     countConnections: ({ admin, pid }, draining) => queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
     stats,
     envoyMetrics,
@@ -279,6 +320,11 @@ export function createServiceAdapters(
         fallback: subject === "binary" && slots !== undefined ? config.envoyPath : undefined,
       }),
     preflightForConfig: (requested) => createGeneration(requested).preflight,
+    readSnapshot: async (name) => (await snapshots.read(name))?.bytes,
+    identifyBinary: async (path) => {
+      const binary = await binaries.checkExecutableAndGetDigest(path);
+      return binary.kind === "usable" ? binary.digest : undefined;
+    },
     applyConfig(next) {
       config = next;
       preflight.applyConfig(createGeneration(next));

@@ -65,12 +65,9 @@ export class ServiceBinaries implements Binaries {
     return await this.#withBinarySwitch(name, (change) => change.storeUploadAndSwitchToIt(upload, options));
   }
 
-  async rollBack(
-    name: string,
-    targetDigest: string | undefined,
-    options: BinarySwitchRequestOptions,
-  ): Promise<SwitchResult | undefined> {
-    return await this.#withBinarySwitch(name, (change) => change.rollBack(targetDigest, options));
+  /** Returns undefined if the service has no binary store. */
+  findSwitcher(name: string): EnvoyBinarySwitcher | undefined {
+    return this.#switches.get(name)?.change;
   }
 
   async list(name: string) {
@@ -123,6 +120,8 @@ async function preflightEnvoyBinary(
     provenKeys: [],
     joining: false,
     hotRestartVersion,
+    ...service.substitutes,
+    binary: undefined,
   }, clientDisconnected);
   await adapters.closeBinaries();
   return outcome.kind === "refused" ? outcome.refusal : { version: extractEnvoyReleaseNumber(version) };

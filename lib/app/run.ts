@@ -6,7 +6,7 @@
  */
 
 import { checkSocketCanBeCreated } from "../api/listeners/socket_path.ts";
-import type { RunningApi } from "../api/server.ts";
+import type { ApiOptions, RunningApi } from "../api/server.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
 import {
@@ -15,9 +15,9 @@ import {
   waitForPredecessorsToExit,
 } from "../adapters/peers/predecessor_supervisors.ts";
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
+import { RevisionsFile } from "../adapters/files/revisions_file.ts";
 import { readBootId } from "../adapters/processes/proc_stat.ts";
 import type { ChosenBaseId } from "../cli/run_options.ts";
-import { ConfigHistory } from "../config/file/history.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";
 import { serializeConfig } from "../config/fields/serialize.ts";
@@ -27,11 +27,10 @@ import { isStreamed, type SupervisorFact } from "../observe/log/supervisor_fact.
 import { readOtelSettings } from "../observe/tracing/otel_settings.ts";
 import { Telemetry } from "../observe/telemetry.ts";
 import { runtime, version } from "../base/version.ts";
-import type { Binaries } from "../runtime/binaries/binaries.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";
 import { Supervisor } from "../runtime/supervisor.ts";
-import type { UpgradeControl } from "../runtime/upgrade/upgrade_status.ts";
 import { watchAndReloadConfigFile } from "./config_watch.ts";
+import { connectRollback, resolveStartupConfig, type StartupConfig } from "./rollback_wiring.ts";
 import { Services } from "./services.ts";
 import { Supersession } from "./supersession.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
@@ -66,7 +65,8 @@ type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
  * @param chosen The base ID that epochd selected, if any.
  */
 export async function runSupervisor(loaded: ValidConfig, chosen?: ChosenBaseId): Promise<number> {
-  const { config } = loaded;
+  const startup = await resolveStartupConfig(loaded);
+  const { config } = startup.loaded;
   const logFile = config.log.file === undefined ? undefined : new LogFile(config.log.file, findLogPathOwnerProblem);
   const logFileProblem = logFile?.open();
   const stderr = openLog(toLogOptions({ ...config.log, file: undefined }));
@@ -85,8 +85,9 @@ export async function runSupervisor(loaded: ValidConfig, chosen?: ChosenBaseId):
   if (config.configPath !== undefined) {
     log.supervisor({ kind: "config_loaded", path: config.configPath, services: names });
   }
+  if (startup.warning !== undefined) log.supervisor(startup.warning);
   if (chosen !== undefined) log.supervisor({ kind: "base_id_chosen", ...chosen });
-  const code = await superviseServices(loaded, log, () => logFile?.reopen());
+  const code = await superviseServices(startup, log, () => logFile?.reopen());
   log.supervisor({ kind: "supervisor_exited", exitCode: code });
   await log.flush(FLUSH_TIMEOUT_MS);
   return code;
@@ -114,7 +115,8 @@ function toLogOptions({ file, format, level }: LogConfig) {
   return { ...resolveLineOptions(format, file === undefined && Deno.stderr.isTerminal(), noColour), level };
 }
 
-async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
+async function superviseServices(startup: StartupConfig, log: ObservableLog, reopenLog: () => void): Promise<number> {
+  const { loaded, file, stateDir } = startup;
   const { config } = loaded;
   const bug = (where: string, error: unknown) => {
     const what = error instanceof Error ? error.stack ?? error.message : String(error);
@@ -129,13 +131,19 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     onBug: bug,
     isUpgradeSuccessor: succeeds,
   });
-  const runningServices = new Services(supervisor, log, {
-    instance: crypto.randomUUID(),
-    pod: Deno.env.get("POD_NAME") ?? Deno.hostname(),
-    node: Deno.hostname(),
-    bootId: await readBootId() ?? "unknown",
-    version,
-  }, succeeds);
+  const runningServices = new Services(
+    supervisor,
+    log,
+    {
+      instance: crypto.randomUUID(),
+      pod: Deno.env.get("POD_NAME") ?? Deno.hostname(),
+      node: Deno.hostname(),
+      bootId: await readBootId() ?? "unknown",
+      version,
+    },
+    new RevisionsFile(stateDir),
+    succeeds,
+  );
   const apiSocketProblem = config.apiOptional ? undefined : checkSocketCanBeCreated(config.apiSocket);
   if (apiSocketProblem !== undefined) {
     const problem = `API socket ${config.apiSocket}: ${apiSocketProblem}; --api-optional starts without the API`;
@@ -160,15 +168,18 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     onTraceError: (problem) => log.supervisor({ kind: "traces_failed", problem }),
     otel: readOtelSettings((name) => Deno.env.get(name)),
   });
-  const configuration = new Configuration({
+  const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
-    history: new ConfigHistory(Object.values(config.services)[0]!.stateDir),
+    file,
+    stateDir,
+    onApplied: (change) => revisions.onSettingsChanged(change),
     log: (fact) => log.supervisor(fact),
     applyLogConfig: (next) => log.configure(toLogOptions(next)),
     applyApiConfig: (next): void => supersession.api?.updateClientCertificateRoles(next),
     isStopping: () => supervisor.status().stopping,
   }, serializeConfig(loaded.fields));
+  const { revisions, rollback } = connectRollback(runningServices, configuration, observatory, bug);
   const upgrade = createSelfUpgradeController(
     supervisor,
     runningServices,
@@ -215,7 +226,18 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
     upgrade,
     serviceWatches: runningServices,
     startApi: () =>
-      serveApi(supervisor, configuration, observatory, runningServices.binaries, upgrade, log, apiTakeover),
+      serveApi({
+        path: configuration.running.config.apiSocket,
+        control: supervisor,
+        configuration,
+        telemetry: observatory,
+        binaries: runningServices.binaries,
+        revisions,
+        rollback,
+        upgrade,
+        log,
+        takeover: apiTakeover,
+      }),
     watchConfig: () =>
       configPath === undefined || !loaded.watchesFile
         ? () => {}
@@ -237,7 +259,6 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
   const deferredStartup = waitForFirstSpawn(supervisor, ended).then(async () => {
     if (hasStopped) return;
     await supersession.start();
-    await configuration.recordInitialConfig();
   });
   try {
     const code = await Promise.race([ended, released.promise]);
@@ -254,6 +275,7 @@ async function superviseServices(loaded: ValidConfig, log: ObservableLog, reopen
       deferredStartup,
       runningServices.releaseWatchesAndReadyMarkers(),
       observatory.close(),
+      rollback.whenFinished().then(() => revisions.list()),
     ];
     await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_TIMEOUT_MS))]);
   }
@@ -323,28 +345,11 @@ function createSignalHandlers(
   };
 }
 
-async function serveApi(
-  supervisor: Supervisor,
-  configuration: Configuration,
-  telemetry: Telemetry,
-  binaries: Binaries,
-  upgrade: UpgradeControl,
-  log: Log,
-  readyToTakeOverSocket: Promise<void> | undefined,
-): Promise<RunningApi | undefined> {
-  const { apiSocket: path } = configuration.running.config;
+async function serveApi(options: ApiOptions): Promise<RunningApi | undefined> {
+  const { path, log } = options;
   try {
     const { startApi } = await import("../api/server.ts");
-    return await startApi({
-      path,
-      control: supervisor,
-      configuration,
-      telemetry,
-      binaries,
-      upgrade,
-      log,
-      takeover: readyToTakeOverSocket,
-    });
+    return await startApi(options);
   } catch (error) {
     // Keep serving without the API. epochd still reacts to signals and file changes.
     log.supervisor({ kind: "api_failed", path, problem: describeError(error) });

@@ -8,7 +8,7 @@ import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
-import type { Epoch } from "../core/model/epoch.ts";
+import { type Epoch, snapshotName } from "../core/model/epoch.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
@@ -21,8 +21,9 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
-import type { RefusedAtStartup } from "../adapters/files/refused_file.ts";
-import type { InitialGateState } from "../adapters/gate/recorded_gate.ts";
+import type { Startup } from "../adapters/files/last_good_file.ts";
+import type { RevisionStore } from "../runtime/rollback/ports.ts";
+import { getBootstrapDigest } from "../runtime/rollback/revision.ts";
 
 interface ServiceEntry {
   config: ServiceConfig;
@@ -51,6 +52,7 @@ export class Services implements RunningServices {
     readonly supervisor: Supervisor,
     readonly log: Log,
     readonly self: SupervisorIdentity,
+    readonly revisions: RevisionStore,
     readonly succeeds = false,
   ) {
     this.binaries = new ServiceBinaries(supervisor, (fact) => log.supervisor(fact));
@@ -85,16 +87,13 @@ export class Services implements RunningServices {
     const ports = { ...adapters.ports, links };
     const service = this.supervisor.add({ name, ports, settings: toCoreSettings(config), shownDigest });
     this.#subscribeToEpochChanges(name, service, adapters);
-    // If the base ID is in use, this start will be refused. Do not record it as a start attempt, because the state
-    // directory may belong to the running supervisor.
-    const isCounted = config.crossPod || !await adapters.isBaseIdInUse();
-    const { refused, instead } = await adapters.refused.loadAtStartup(config.envoyConfig, { isCounted });
-    if (instead !== undefined) this.#logFallbackBootstrap(name, instead);
-    service.submit({ kind: "refused_found", refused, first: instead?.first });
-    const begun = await adapters.gate?.loadAtStartup(config.slot !== undefined, { isCounted });
-    if (begun !== undefined) {
-      this.#logInitialBootstrap(name, begun);
-      service.submit({ kind: "gate_found", record: begun.record });
+    const startup = await adapters.loadStartup();
+    this.#logFirstBootstrap(name, startup);
+    this.#logFirstBinary(name, config.envoyPath, startup, shownDigest);
+    const { rolledBack, first } = startup;
+    service.submit({ kind: "last_good_found", rolledBack, firstStart: { snapshot: first?.snapshot } });
+    if (adapters.gate !== undefined) {
+      service.submit({ kind: "gate_found", record: await adapters.gate.loadAtStartup() });
     }
     const watches = new Watches(config, service, adapters, (fact) => this.log.supervisor(fact));
     const queryEnvoy: QueryEnvoy = async (query) =>
@@ -116,14 +115,13 @@ export class Services implements RunningServices {
     return undefined;
   }
 
-  #logFallbackBootstrap(service: string, { first, configured }: NonNullable<RefusedAtStartup["instead"]>): void {
-    const { digest, refusal: { detail: why } } = configured;
-    this.log.supervisor({ kind: "last_good_bootstrap_used", service, bootstrap: first, refused: digest, why });
-  }
-
-  #logInitialBootstrap(service: string, { first, problem }: InitialGateState): void {
+  #logFirstBootstrap(service: string, { rolledBack: { bootstrap }, first, problem }: Startup): void {
     if (first === undefined) return;
     const { givenUp, from, snapshot } = first;
+    if (bootstrap !== undefined && snapshot !== undefined) {
+      const { digest: refused, refusal: { detail: why } } = bootstrap;
+      this.log.supervisor({ kind: "last_good_bootstrap_used", service, bootstrap: snapshot, refused, why });
+    }
     if (givenUp !== undefined) {
       this.log.supervisor({ kind: "approved_bootstrap_abandoned", service, bootstrap: givenUp });
     }
@@ -131,6 +129,19 @@ export class Services implements RunningServices {
     if (from !== "configured" || givenUp !== undefined) return;
     const why = problem ?? "no --gate-bootstrap is set";
     this.log.supervisor({ kind: "started_unapproved", service, why });
+  }
+
+  #logFirstBinary(service: string, path: string, startup: Startup, shownDigest: (digest: string) => string): void {
+    const { rolledBack: { binary: file }, binaryProblem: problem } = startup;
+    if (problem !== undefined) this.log.supervisor({ kind: "last_good_unavailable", path, problem });
+    if (file?.lastGood === undefined) return;
+    const binary = shownDigest(file.lastGood.digest);
+    this.log.supervisor({ kind: "last_good_binary_used", service, path, binary, why: file.refusal.detail });
+  }
+
+  /** Returns why the next supervisor would run a binary that was rolled back, or undefined if it would not. */
+  async explainUnsavedBinary(name: string): Promise<string | undefined> {
+    return await this.#entries.get(name)?.adapters.lastGood.flush();
   }
 
   /**
@@ -161,6 +172,7 @@ export class Services implements RunningServices {
       }
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
+        void adapters.lastGood.onEpochLive(snapshotName(service.newest.plan));
         envoyMetrics.onEpochLive(service.newest);
         this.#entries.get(name)?.scrapes.onEpochLive();
         void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
@@ -217,7 +229,9 @@ export class Services implements RunningServices {
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
     await Promise.all([
-      ...all.flatMap(({ adapters: { marker, gate } }) => [marker?.remove(), gate?.releaseLockAtShutdown()]),
+      ...all.flatMap((
+        { adapters: { marker, gate, lastGood } },
+      ) => [marker?.remove(), gate?.releaseLockAtShutdown(), lastGood.flush()]),
       this.binaries.unregisterAllServices(),
     ]);
   }
@@ -237,6 +251,7 @@ export class Services implements RunningServices {
       provenKeys: [],
       joining: false,
       hotRestartVersion: newest?.hotRestartVersion,
+      ...entry?.service.substitutes,
     }, signal);
     if (full.kind === "refused") return full.refusal;
     // A new service also needs a free base ID, unless it hot restarts from another pod's Envoy.
@@ -266,6 +281,11 @@ export class Services implements RunningServices {
 
   countRelayFailures(name: string): number {
     return this.#relayFailures.get(name) ?? 0;
+  }
+
+  /** Returns undefined if there is no such service. */
+  findService(name: string): Readonly<Pick<ServiceEntry, "config" | "service" | "adapters">> | undefined {
+    return this.#entries.get(name);
   }
 
   getStateDir(name: string): string | undefined {
@@ -319,6 +339,8 @@ export class Services implements RunningServices {
         this.log.supervisor(fact);
       },
       this.#checks,
+      async () =>
+        (await this.revisions.read()).flatMap(({ services }) => Object.values(services).map(getBootstrapDigest)),
     );
   }
 

@@ -10,10 +10,10 @@ import { runningExecutable } from "../install/executable_upgrade.ts";
 import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../runtime/binaries/binaries.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
-import type { RunningServices } from "../runtime/configuration/running_services.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
 import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
+import type { Services } from "./services.ts";
 
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const STATUS_TIMEOUT_MS = 2_000;
@@ -30,7 +30,7 @@ export function isAwaitingHandover(apiSocket: string): boolean {
 /** Creates the controller for `epochd upgrade`, connected to this process's services, configuration and API socket. */
 export function createSelfUpgradeController(
   supervisor: Supervisor,
-  runningServices: RunningServices,
+  runningServices: Services,
   binaries: Binaries,
   configuration: Configuration,
   emit: (fact: SupervisorFact) => void,
@@ -65,8 +65,8 @@ export function createSelfUpgradeController(
 }
 
 /**
- * Refuses an epochd upgrade while a newly pushed Envoy binary is still being monitored for automatic rollback. The new
- * supervisor would take the uncommitted switch for a crash and roll the binary back.
+ * Refuses an epochd upgrade while a newly pushed Envoy binary is on probation. The new supervisor would take
+ * the uncommitted switch for a crash and roll the binary back.
  */
 async function refuseIfBinarySwitchPending(
   binaries: Binaries,
@@ -74,8 +74,8 @@ async function refuseIfBinarySwitchPending(
 ): Promise<UpgradeRefusal | undefined> {
   for (const service of services) {
     const listed = await binaries.list(service);
-    if (listed?.kind !== "listed" || listed.list.trial === undefined) continue;
-    const detail = `service ${service} has a binary on trial: wait until the trial is over (see epochd binaries)`;
+    if (listed?.kind !== "listed" || listed.list.probation === undefined) continue;
+    const detail = `service ${service} has a binary on probation: wait until that is over (see epochd binaries)`;
     return { name: "busy", detail };
   }
   return undefined;
@@ -86,7 +86,7 @@ async function refuseIfBinarySwitchPending(
  * before anything changes.
  */
 async function precheckSuccessorConfig(
-  runningServices: RunningServices,
+  runningServices: Services,
   configuration: Configuration,
 ): Promise<UpgradeRefusal | undefined> {
   const outcome = await configuration.rereadFileAndRestartAllServices({
@@ -103,6 +103,12 @@ async function precheckSuccessorConfig(
   }
   for (const [name, config] of Object.entries(configuration.running.config.services)) {
     if (runningServices.getServiceState(name) !== "running") continue;
+    const unsaved = await runningServices.explainUnsavedBinary(name);
+    if (unsaved !== undefined) {
+      const detail = `service ${name} would start ${config.envoyPath}, which was rolled back, because the last good ` +
+        `binary could not be saved (${unsaved}): replace that file first`;
+      return { name: "preflight_refused", detail };
+    }
     const refusal = await runningServices.preflight(name, config);
     if (refusal !== undefined) {
       return {

@@ -7,7 +7,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import type { ApiResult, ConfigChangeParams, ConfigChangeResponse } from "../api/client/client.ts";
 import type { WaitFlagValue } from "../api/routes/outcome.ts";
-import { formatConfigChange } from "./output/change_text.ts";
+import { formatConfigChange, hasUnknownProbation } from "./output/change_text.ts";
 import { exitCode } from "./exit_code.ts";
 import { reportFailure } from "./output/failure.ts";
 import type { Terminal } from "./output/terminal.ts";
@@ -35,7 +35,7 @@ export function addConfigChangeOptions(command: Command, withPersist: boolean): 
   }
   return command.addOption(reasonOption()).option(
     "--force",
-    "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
+    "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
   ).option(
     "--json",
     "print the result as JSON",
@@ -60,18 +60,18 @@ export function printConfigChangeResult(
 ): number {
   if (response.kind !== "ok") return reportFailure(response, terminal, json);
   terminal.out(json ? `${JSON.stringify(response.value)}\n` : formatConfigChange(response.value, terminal));
-  return exitCode.ok;
+  return hasUnknownProbation(response.value) ? exitCode.refused : exitCode.ok;
 }
 
 /** Returns the --wait option, with `text` as its help. */
 export function waitOption(
   text =
-    "wait until the new epoch is serving (live, the default), the old epoch has exited (drained), or the --verdict-window check is complete (verdict)",
+    "wait until the new epoch is serving (live, the default), the old epoch has exited (drained), or the probation is over (probation)",
 ): Option {
   return new Option("--wait [UNTIL]", text).argParser(parseWaitTarget);
 }
 
 function parseWaitTarget(value: string): WaitFlagValue {
-  if (value === "live" || value === "drained" || value === "verdict") return value;
-  throw new InvalidArgumentError("Expected live, drained or verdict.");
+  if (value === "live" || value === "drained" || value === "probation") return value;
+  throw new InvalidArgumentError("Expected live, drained or probation.");
 }

@@ -53,7 +53,7 @@ export async function addCommands(
     .addOption(new Option("--all", "restart all services in parallel").conflicts("service"))
     .option(
       "--force",
-      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
+      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
     )
     .option(
       "--drained",
@@ -94,13 +94,13 @@ export async function addCommands(
   }
 
   const reload = program.command("reload").description("reload epochd.yaml and hot restart every service");
-  const rollback = program.command("rollback").description(
-    "roll back to an earlier configuration, or with --binary to an earlier Envoy binary",
-  );
-  if (isCommandNeeded("reload") || isCommandNeeded("rollback")) {
-    const { defineReloadCommand, defineRollbackCommand } = await import("./commands/reload_command.ts");
-    defineReloadCommand(reload, terminal, setExitCode);
-    defineRollbackCommand(rollback, terminal, setExitCode);
+  if (isCommandNeeded("reload")) {
+    (await import("./commands/reload_command.ts")).defineReloadCommand(reload, terminal, setExitCode);
+  }
+
+  const rollback = program.command("rollback").description("undo the last change, or restore an entry of the history");
+  if (isCommandNeeded("rollback")) {
+    (await import("./commands/rollback_command.ts")).defineRollbackCommand(rollback, terminal, setExitCode);
   }
 
   addBinaryCommands(program, terminal, setExitCode);
@@ -166,9 +166,9 @@ Examples:
   epochd restart                  request a hot restart and return immediately
   epochd restart --wait           wait until the new epoch is serving
   epochd restart --wait=drained   wait until the old epoch has exited, which can take parent_shutdown_time
-  epochd restart --wait=verdict   wait until the new epoch's error rate is checked (--verdict-window)
+  epochd restart --wait=probation wait until the new epoch's probation is over
   epochd restart --service edge --json
   epochd restart --all --wait     restart every service and wait until all new epochs are serving
   epochd restart --drained --dry-run    print how many connections a drained restart would close
 
-Exit codes: 0 success, 1 refused, a bad verdict or no supervisor, 2 usage error.`;
+Exit codes: 0 success, 1 refused, a probation that did not pass or no supervisor, 2 usage error.`;

@@ -34,7 +34,7 @@ export interface TreeCommand {
 const shells = ["bash", "zsh", "fish"];
 /** Valid values of the options that use a custom parser, which commander therefore cannot list. */
 const CUSTOM_CHOICES: Readonly<Record<string, readonly string[]>> = {
-  "--wait": ["live", "drained", "verdict"],
+  "--wait": ["live", "drained", "probation"],
   "--role": ["read", "operate", "admin"],
 };
 

@@ -16,7 +16,7 @@ export function isInPod(): boolean {
 
 /** Converts a service's configuration into the core's settings. Settings that are not named here pass through. */
 export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settings {
-  const { crashBudget, rollback, slot } = config;
+  const { crashBudget, slot } = config;
   return {
     ...config,
     debounceMaxMs: DEBOUNCE_MAX_MS,
@@ -24,14 +24,7 @@ export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settin
     retryBackoffMs: RETRY_BACKOFF_MS,
     crashBudget: crashBudget.restarts,
     crashWindowMs: crashBudget.windowMs,
-    rollbackWithinMs: rollback.kind === "off" ? 0 : rollback.withinMs,
-    binaryTrialMs: config.binaryDir === undefined ? 0 : config.binaryTrialMs,
-    verdict: config.verdictWindowMs === 0 ? undefined : {
-      windowMs: config.verdictWindowMs,
-      minRequests: config.verdictMinRequests,
-      maxErrorRatio: config.verdictMaxErrorRatio.percent / 100,
-      slowRequestMs: config.verdictSlowRequestMs,
-    },
+    maxErrorIncrease: config.maxErrorIncrease.percent / 100,
     whenSuperseded: config.whenSuperseded ?? (inPod ? "wait" : "exit"),
     slot: slot === undefined ? undefined : { name: slot, failover: config.slotFailover === "on" },
   };

@@ -53,6 +53,8 @@ export interface ConfigOrigin {
   readonly searchPath: string;
   /** The service to which per-service flags apply. Undefined if epochd.yaml defined several services at startup. */
   readonly flagService?: string;
+  /** Set for a rollback, which runs its own copies of the bootstrap and the binary. */
+  readonly allowsMissingFiles?: boolean;
 }
 
 export type CheckedConfig =
@@ -202,7 +204,7 @@ const MAX_KEY_DEPTH = 3;
 function checkAndBuildConfig(
   fields: ConfigFields,
   nameOf: SourceNamer,
-  { searchPath, configPath }: ConfigOrigin,
+  { searchPath, configPath, allowsMissingFiles }: ConfigOrigin,
   pinned: ReadonlyMap<string, string>,
 ): CheckedConfig {
   const api = resolveApiPaths(fields.api);
@@ -230,6 +232,7 @@ function checkAndBuildConfig(
     const found = findExecutable(service.envoy_path, searchPath);
     const envoyPath = found === undefined ? undefined : resolveFromStartDirectory(found);
     services[name] = toServiceConfig(name, resolveServicePaths(service, envoyPath));
+    if (allowsMissingFiles) continue;
     problems.push(
       ...checkBootstrapAndBinaryPaths(
         resolveFromStartDirectory(service.envoy_config),

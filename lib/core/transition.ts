@@ -20,11 +20,8 @@ import {
 import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
-import {
-  closeObsoleteErrorRateCheck,
-  issueVerdictIfDue,
-  withdrawVerdictIfRollbackDidNotHelp,
-} from "./probation/judgement.ts";
+import { checkErrors, endProbationIfNotServing, onProbationElapsed } from "./probation/probation.ts";
+import { liftRollbackIfApprovedAgain } from "./probation/last_good.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import {
@@ -39,12 +36,10 @@ import { beginFirstStart, handleEventInStartingPhase, handleRestartBackoff } fro
 import { handleEventDuringHandoff } from "./handoff/replacing.ts";
 import { forwardPendingLogReopenSignal, handleServing } from "./serving/serving.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
-import { onRolledBackBootstrapsLoaded } from "./probation/refused_plans.ts";
-import { commitOrRevertBinarySymlinks, onLinksWritten } from "./probation/trial.ts";
+import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
 import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
 import {
-  endCrashWatchAndSaveApprovedBootstrap,
   forceReleaseFleetLock,
   onFleetLockReleased,
   onGateBackoffElapsed,
@@ -64,7 +59,6 @@ import {
   onDebounceElapsed,
   onReferencedFileChanged,
   queueTrigger,
-  recheckWatchedFiles,
   recordBackgroundCheckFailure,
 } from "./triggers/triggers.ts";
 import { updateKeptSockets } from "./lifecycle/kept_sockets.ts";
@@ -78,10 +72,9 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // `serving` phase, which `startQueuedHandoffIfUnblocked` may leave again in the same step.
   dropTakeoverRequestIfAlreadyServing,
   exitSupersededOnceDrained,
+  endProbationIfNotServing,
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
-  commitOrRevertBinarySymlinks,
-  // An error rate check that was just disabled must not start a rollback, or keep holding the fleet lock.
-  closeObsoleteErrorRateCheck,
+  settleBinarySymlinks,
 
   // The last step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoffIfUnblocked,
@@ -133,12 +126,12 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onWatchRemoved(b, event.subject);
     case "slot_named":
       return onSlotFileChanged(b, event.slot);
-    case "refused_found":
-      return onRolledBackBootstrapsLoaded(b, event.refused, event.first);
+    case "last_good_found":
+      return b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
     case "gate_found":
       return onGateRecordLoaded(b, event.record);
     case "gate_response":
-      return onGateResponse(b, event.response);
+      return onGateResponse(b, liftRollbackIfApprovedAgain(b, event.response));
     case "fleet_lock_released":
       return onFleetLockReleased(b, event.problem);
     case "force_release_fleet_lock":
@@ -165,7 +158,7 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     case "binary_not_kept":
       return b.report({ kind: "binary_not_kept", problem: event.problem });
     case "links_written":
-      return onLinksWritten(b);
+      return onLinksWritten(b, event.hasPendingSwitch === true);
     case "published":
       return onPeerFilesWriteResult(b, event.problem);
     case "timer":
@@ -181,8 +174,7 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return continueShutdownOnceDrained(b);
     case "traffic":
       onTrafficSample(b, event);
-      if (withdrawVerdictIfRollbackDidNotHelp(b)) recheckWatchedFiles(b);
-      return issueVerdictIfDue(b);
+      return checkErrors(b, event.attempt, event.traffic);
     default:
       return dispatchToPhase(b, event);
   }
@@ -197,16 +189,14 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
       return clearQueuedTriggersWaitReason(b);
     case "gate":
       return onGateBackoffElapsed(b);
-    case "proving":
-      return endCrashWatchAndSaveApprovedBootstrap(b, doWatchedFilesMatchCurrentPlan(b.state));
+    case "probation":
+      return onProbationElapsed(b, doWatchedFilesMatchCurrentPlan(b.state));
     case "marker":
       return refreshReadyMarker(b);
     case "heartbeat":
       return publishEpochToPeers(b);
     case "retry":
       return queueRetry(b);
-    case "trial":
-      return b.set({ trial: undefined });
     case "drain_poll":
       return pollDrainingEpochs(b);
     case "traffic":

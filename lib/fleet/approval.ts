@@ -20,8 +20,13 @@ export function getRetryToken(approval: string): string | undefined {
   return approval.split("@")[1];
 }
 
+/** Returns the `DIGEST` of an approval. */
+export function getApprovedDigest(approval: string): string {
+  return approval.split("@", 1)[0]!;
+}
+
 export function isApprovalFor(approval: string, digest: string): boolean {
-  return approval.split("@", 1)[0] === digest;
+  return getApprovedDigest(approval) === digest;
 }
 
 /**

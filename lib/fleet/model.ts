@@ -17,11 +17,7 @@ export interface FleetSpec {
   readonly canary: NodeCount | { readonly kind: "named"; readonly nodes: readonly string[] };
   /** How many nodes change concurrently after the canary nodes have passed. */
   readonly wave: NodeCount;
-  /** How long a node must serve with a change before it counts as updated. */
-  readonly holdMs: number;
-  /**
-   * Timeout for updating one node, including `holdMs` and the time in which epochd checks the new Envoy's error rates.
-   */
+  /** Timeout for updating one node, including its probation and drain. */
   readonly deadlineMs: number;
   readonly paused: boolean;
   /** Roll back the nodes in progress and start no others. */
@@ -53,9 +49,17 @@ export interface Goal {
 export const ASPECTS = ["template", "bootstrap", "images"] as const;
 export type Aspect = typeof ASPECTS[number];
 
-export type TrafficVerdict =
-  | { readonly kind: "off" | "pending" | "good" }
-  | { readonly kind: "bad" | "none"; readonly detail: string };
+/** The probation of the newest change in one container. */
+export interface NodeProbation {
+  /**
+   * `rolled_back`: it failed, and the last good plan serves again. `none`: the serving epoch had no probation, as after
+   * `epochd rollback`.
+   */
+  readonly outcome: "none" | "running" | "passed" | "failed" | "unknown" | "rolled_back";
+  readonly why: string;
+  /** Set if no handoff started the epoch, so that it has not replaced anything. */
+  readonly isFirstStart?: true;
+}
 
 /** The status that epochd reports for one of a pod's Envoy containers (slots). */
 export type SlotStatus =
@@ -70,7 +74,7 @@ export type SlotStatus =
     readonly isOtherSlotDraining?: true;
     readonly bootstrap: string;
     readonly liveForMs: number;
-    readonly verdict: TrafficVerdict;
+    readonly probation: NodeProbation;
     readonly refusals: readonly RefusedChange[];
   }
   | {
@@ -78,6 +82,8 @@ export type SlotStatus =
     readonly able: "yes" | "no" | "unknown";
     /** Set while epochs that this container started are still draining. */
     readonly isDraining?: true;
+    /** Why the last probation in this container failed, if it did. */
+    readonly probationFailure?: string;
     readonly refusals: readonly RefusedChange[];
   }
   /** epochd is starting, shutting down or handing over to the pod's other Envoy container. */
@@ -88,8 +94,8 @@ export type SlotStatus =
 export interface RefusedChange {
   readonly detail: string;
   readonly bootstrap?: string;
-  /** True if the bootstrap went live and was then rolled back because its traffic showed errors. */
-  readonly isVerdict?: boolean;
+  /** True if the bootstrap served and was then rolled back. */
+  readonly isRolledBack?: boolean;
   /** The retry token (`MARK` in `DIGEST@MARK`) of the approval under which epochd tried the bootstrap. */
   readonly mark?: string;
 }
@@ -142,9 +148,9 @@ export type FailureReason =
   | "BootstrapRefused"
   | "DeadlineExceeded"
   | "ImageNotPulled"
-  | "NoVerdict"
-  | "SlotUnable"
-  | "VerdictBad";
+  | "ProbationFailed"
+  | "ProbationUnknown"
+  | "SlotUnable";
 
 export interface Failure {
   readonly pod: string;

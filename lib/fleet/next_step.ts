@@ -16,14 +16,15 @@ import {
   type Rollout,
 } from "./rollout.ts";
 import { type Fleet, type FleetSpec, type Images, type NodeCount, type Pod, SLOTS, type Step } from "./model.ts";
-import { isApprovalFor, uniqueApprovals } from "./approval.ts";
+import { getApprovedDigest, isApprovalFor, uniqueApprovals } from "./approval.ts";
 import { computeNextActionForPod, findServingContainer, isUnreachable } from "./progress.ts";
 
 /** Returns the single next step for the fleet, which is a `wait` if there is nothing to do. */
 export function nextStep(fleet: Fleet): Step {
   if (fleet.pods.length === 0) return waitStep("pods");
   const rollout = findActiveRollout(fleet);
-  return planApprovalOfLastGoodBootstrap(fleet) ?? planPublishingBootstrapForNewPods(fleet) ??
+  return planApprovalOfLastGoodBootstrap(fleet) ?? planRevokingAbandonedApprovals(fleet) ??
+    planPublishingBootstrapForNewPods(fleet) ??
     (rollout === undefined ? nextIdleStep(fleet) : nextRolloutStep(rollout, fleet));
 }
 
@@ -58,6 +59,27 @@ function planApprovalOfLastGoodBootstrap({ persisted: { proven: { bootstrap } },
   const pod = pods.find(({ terminating, approvals }) => !terminating && !isApproved(approvals, bootstrap));
   return pod &&
     buildPodChangeStep(pod, { kind: "approve", digests: uniqueApprovals(...pod.approvals ?? [], bootstrap) });
+}
+
+/**
+ * Revokes a pod's approval of a bootstrap that is no longer wanted, and that has failed or not finished its probation.
+ * epochd forgets a rollback when the file changes, so it would apply that bootstrap out of turn if the edit came back.
+ */
+function planRevokingAbandonedApprovals({ goal, persisted: { proven, failures }, pods }: Fleet): Step | undefined {
+  const failed = new Set(failures.map(({ target }) => target));
+  for (const pod of pods) {
+    const { approvals = [], changeMarkers: { bootstrap: marker } } = pod;
+    const digests = approvals.filter((approval) => {
+      const bootstrap = getApprovedDigest(approval);
+      const target = formatRolloutTargetId("bootstrap", { bootstrap })!;
+      const isSuspect = failed.has(target) || (marker?.target === target && !marker.arrived);
+      return !isSuspect || bootstrap === goal.bootstrap || bootstrap === proven.bootstrap;
+    });
+    if (digests.length < approvals.length && !pod.terminating) {
+      return buildPodChangeStep(pod, { kind: "approve", digests });
+    }
+  }
+  return undefined;
 }
 
 function isApproved(approvals: Pod["approvals"], bootstrap: string): boolean {
@@ -114,7 +136,7 @@ function nextStepForUpdatingPod({ podStates, aspect, target }: Rollout, spec: Fl
 
 /**
  * Returns the next step that rolls back an unfinished or failed pod, by restoring its old image or revoking its
- * bootstrap approval. epochd itself rolls back a bootstrap that is already serving. The annotation that records the
+ * bootstrap approval. epochd itself rolls back a change whose probation has failed. The annotation that records the
  * pod's change is removed last, so that its change starts over after a resume.
  */
 function nextRollbackStep(
@@ -126,7 +148,7 @@ function nextRollbackStep(
     let isBack = false;
     if (aspect === "images") {
       const before = { images: getRollbackImages(pod, goal.images!, proven.images) };
-      const progress = computeNextActionForPod(pod, "images", before, undefined, []);
+      const progress = computeNextActionForPod(pod, "images", before, "none", []);
       if (progress.kind === "act") return buildPodChangeStep(pod, progress.action);
       isBack = progress.kind === "there";
     }

@@ -9,6 +9,7 @@ import {
   type FailureReason,
   type Goal,
   type Images,
+  type NodeProbation,
   otherSlot,
   type Pod,
   type PodAction,
@@ -26,12 +27,10 @@ export type Progress =
   | { readonly kind: "failed"; readonly reason: FailureReason; readonly message: string };
 
 /**
- * The checks that a node must pass before it counts as updated. A rollback to the last fully rolled-out version has
- * none.
+ * Which probations a node must pass before it counts as updated. `none` is for a rollback to the last fully rolled-out
+ * version, and `handoffs` for a new fleet, whose first Envoys replace nothing and may have no traffic yet.
  */
-export interface CanaryChecks {
-  readonly holdMs: number;
-}
+export type RequiredProbations = "all" | "handoffs" | "none";
 
 export const AT_TARGET: Progress = { kind: "there" };
 
@@ -43,16 +42,16 @@ export function computeNextActionForPod(
   pod: Pod,
   aspect: Aspect,
   goal: Goal,
-  checks: CanaryChecks | undefined,
+  required: RequiredProbations,
   approvals: readonly string[],
 ): Progress {
   if (aspect === "images") {
-    return goal.images === undefined ? AT_TARGET : computeNextImageAction(pod, goal.images, checks);
+    return goal.images === undefined ? AT_TARGET : computeNextImageAction(pod, goal.images, required);
   }
   if (aspect === "bootstrap") {
     return goal.bootstrap === undefined
       ? AT_TARGET
-      : computeNextBootstrapAction(pod, goal.bootstrap, checks, approvals);
+      : computeNextBootstrapAction(pod, goal.bootstrap, required, approvals);
   }
   if (goal.template === undefined) return AT_TARGET;
   if (pod.differences.length > 0) return { kind: "act", action: { kind: "delete" } };
@@ -72,19 +71,23 @@ export function isUnreachable({ slotStatuses }: Pod): boolean {
 function computeNextBootstrapAction(
   pod: Pod,
   digest: string,
-  checks: CanaryChecks | undefined,
+  required: RequiredProbations,
   approvals: readonly string[],
 ): Progress {
   const slot = findServingContainer(pod);
   const status = slot === undefined ? undefined : pod.slotStatuses[slot];
-  if (status?.kind === "serves" && status.bootstrap === digest) return evaluateCanaryChecks(status, checks);
+  if (status?.kind === "serves" && status.bootstrap === digest) return evaluateProbation(status.probation, required);
   const [approval = digest] = approvals;
   const mark = getRetryToken(approval);
   const refused = SLOTS.flatMap((slot) => getRefusals(pod.slotStatuses[slot]))
     // Ignore a rollback from before the last resume, so that the bootstrap is retried.
-    .find((one) => one.bootstrap === digest && !(one.isVerdict && mark !== undefined && one.mark !== mark));
+    .find((one) => one.bootstrap === digest && !(one.isRolledBack && mark !== undefined && one.mark !== mark));
   if (refused !== undefined) {
-    return { kind: "failed", reason: refused.isVerdict ? "VerdictBad" : "BootstrapRefused", message: refused.detail };
+    return {
+      kind: "failed",
+      reason: refused.isRolledBack ? "ProbationFailed" : "BootstrapRefused",
+      message: refused.detail,
+    };
   }
   const isApproved = pod.approvals?.some((entry) =>
     mark === undefined ? isApprovalFor(entry, digest) : entry === approval
@@ -93,7 +96,7 @@ function computeNextBootstrapAction(
   return { kind: "wait", for: "epochd to load the bootstrap" };
 }
 
-function computeNextImageAction(pod: Pod, goal: Images, checks: CanaryChecks | undefined): Progress {
+function computeNextImageAction(pod: Pod, goal: Images, required: RequiredProbations): Progress {
   const { images } = pod;
   if (images === undefined) return AT_TARGET;
   const serving = findServingContainer(pod);
@@ -106,21 +109,33 @@ function computeNextImageAction(pod: Pod, goal: Images, checks: CanaryChecks | u
   const other = otherSlot(serving);
   if (images[serving] === goal[serving]) {
     const status = pod.slotStatuses[serving]!;
-    const verdict = status.kind === "serves" ? evaluateCanaryChecks(status, checks) : AT_TARGET;
-    if (verdict.kind !== "there") return verdict;
+    const probation = status.kind === "serves" ? evaluateProbation(status.probation, required) : AT_TARGET;
+    if (probation.kind !== "there") return probation;
   }
   if (images[other] !== goal[other]) {
+    // epochd acts on each value of the annotation once. After a rollback or a failover it still names the standby.
+    if (pod.activeSlot === other) return { kind: "act", action: { kind: "activate", slot: serving } };
     const next = planImagePullOrSwap(pod, other, goal[other]);
     // kubelet restarts a container whose image changes, which would cut the connections of its draining epochs.
     const wouldCut = next.kind === "act" && next.action.kind === "set_image" && isSlotDraining(pod, other);
     return wouldCut ? { kind: "wait", for: `the epochs of slot ${other} to drain` } : next;
   }
+  const failure = images[serving] === goal[serving] || required === "none"
+    ? undefined
+    : getProbationFailure(pod, other);
+  if (failure !== undefined) return { kind: "failed", reason: "ProbationFailed", message: failure };
   const standby = checkStandbyContainerCanTakeOver(pod, other);
   if (standby !== undefined) return standby;
   if (images[serving] === goal[serving]) return AT_TARGET;
   return pod.activeSlot === other
     ? { kind: "wait", for: `slot ${other} to take over` }
     : { kind: "act", action: { kind: "activate", slot: other } };
+}
+
+/** Returns why the standby container's takeover was rolled back, if it was. A new image restarts it, which clears that. */
+function getProbationFailure({ slotStatuses }: Pod, standby: Slot): string | undefined {
+  const status = slotStatuses[standby];
+  return status?.kind === "standby_began" ? status.probationFailure : undefined;
 }
 
 /** Whether a container that does not serve still runs epochs. The serving one knows that even if it is unreachable. */
@@ -162,20 +177,23 @@ function checkStandbyContainerCanTakeOver({ slotStatuses }: Pod, slot: Slot): Pr
   return { kind: "failed", reason: "SlotUnable", message: `slot ${slot} cannot take over: ${detail}` };
 }
 
-/**
- * Returns whether an updated container has passed, failed or is still in its canary checks: its error rate must be
- * acceptable, and it must have served for `holdMs`.
- */
-function evaluateCanaryChecks(
-  { verdict, liveForMs }: Extract<SlotStatus, { kind: "serves" }>,
-  checks: CanaryChecks | undefined,
-): Progress {
-  if (checks === undefined) return AT_TARGET;
-  if (verdict.kind === "bad") return { kind: "failed", reason: "VerdictBad", message: verdict.detail };
-  if (verdict.kind === "pending") return { kind: "wait", for: "the verdict" };
-  if (liveForMs < checks.holdMs) return { kind: "wait", for: "the hold period to end" };
-  if (verdict.kind === "none") return { kind: "wait", for: `a verdict: ${verdict.detail}`, atDeadline: "NoVerdict" };
-  return AT_TARGET;
+/** Returns whether a container that serves the target has passed its probation, has failed it, or must be waited for. */
+function evaluateProbation({ outcome, why, isFirstStart }: NodeProbation, required: RequiredProbations): Progress {
+  if (required === "none" || (required === "handoffs" && (isFirstStart || outcome === "none"))) return AT_TARGET;
+  switch (outcome) {
+    case "passed":
+      return AT_TARGET;
+    case "rolled_back":
+      // A later change has failed, and the target is what it was rolled back to.
+      return AT_TARGET;
+    case "running":
+      return { kind: "wait", for: "the probation to end" };
+    case "failed":
+      return { kind: "failed", reason: "ProbationFailed", message: why };
+    case "unknown":
+    case "none":
+      return { kind: "wait", for: `a probation that passes: ${why}`, atDeadline: "ProbationUnknown" };
+  }
 }
 
 function getRefusals(status: SlotStatus | undefined) {

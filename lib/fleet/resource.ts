@@ -28,10 +28,7 @@ export const specSchema = z.object({
     "names of the nodes that get a change first; overrides canary",
   ),
   wave: nodeCount("how many nodes change concurrently after the canary nodes").default("25%"),
-  hold: duration("how long a node must serve with a change before it counts as updated").default("1m"),
-  deadline: duration(
-    "timeout for updating one node, including hold, verdict and drain; the rollout stops if it expires",
-  )
+  deadline: duration("timeout for updating one node, including probation and drain; the rollout stops if it expires")
     .default("15m"),
   paused: z.boolean().default(false).describe("start no more nodes; nodes in progress finish"),
   abort: z.boolean().default(false).describe("start no more nodes; nodes in progress roll back"),
@@ -47,7 +44,6 @@ export const specSchema = z.object({
 /** CEL validation rules for the CRD, each with the error message that the API server returns. */
 export const specRules: readonly { readonly rule: string; readonly message: string }[] = [
   { rule: "!(self.abort && self.undo)", message: "abort and undo are mutually exclusive: undo rolls back all nodes" },
-  { rule: "duration(self.hold) < duration(self.deadline)", message: "deadline must be longer than hold" },
   { rule: "self.workload == oldSelf.workload", message: "workload is immutable: create another EnvoyFleet" },
 ];
 
@@ -69,7 +65,7 @@ export function parseFleetSpec(value: unknown): ParsedSpec {
     const [issue] = read.error.issues;
     return { kind: "refused", problem: `spec.${issue!.path.join(".")}: ${issue!.message}` };
   }
-  const { workload, canary, canaryNodes, wave, hold, deadline, resumedAt, ...flags } = read.data;
+  const { workload, canary, canaryNodes, wave, deadline, resumedAt, ...flags } = read.data;
   const named = canaryNodes !== undefined && canaryNodes.length > 0;
   return {
     kind: "read",
@@ -78,7 +74,6 @@ export function parseFleetSpec(value: unknown): ParsedSpec {
       ...flags,
       canary: named ? { kind: "named", nodes: canaryNodes } : parseNodeCount(canary),
       wave: parseNodeCount(wave),
-      holdMs: parseDurationMs(hold)!,
       deadlineMs: parseDurationMs(deadline)!,
       resumedAtMs: resumedAt === undefined ? 0 : Date.parse(resumedAt),
     },

@@ -126,12 +126,13 @@ function computePodState(
     : [];
   const sinceMs = Math.max(marker?.sinceMs ?? nowMs, spec.resumedAtMs, ...heldUpUntilMs);
   const isChecked = marker !== undefined;
-  const checks = isRollback || !isChecked ? undefined : { holdMs: spec.holdMs };
+  const isNewFleet = formatRolloutTargetId(aspect, persisted.proven) === undefined;
+  const required = isRollback || !isChecked ? "none" : isNewFleet ? "handoffs" : "all";
   const progress = computeNextActionForPod(
     pod,
     aspect,
     goal,
-    checks,
+    required,
     uniqueApprovals(rollout.approval, persisted.proven.bootstrap),
   );
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({ pod, kind, progress, sinceMs, isChecked });
@@ -148,8 +149,7 @@ function computePodState(
   if (progress.kind !== "there") return withKind("behind");
   // The rollout waits for named canary nodes, so run the checks now on one that got the change outside the rollout.
   const isNamedCanary = spec.canary.kind === "named" && spec.canary.nodes.includes(pod.node);
-  const isChange = !isRollback && formatRolloutTargetId(aspect, persisted.proven) !== undefined;
-  return isNamedCanary && isChange && !isChecked
+  return isNamedCanary && !isRollback && !isNewFleet && !isChecked
     ? { ...withKind("behind"), progress: { kind: "act", action: { kind: "check" } } }
     : withKind("arrived");
 }
@@ -158,7 +158,7 @@ function computePodState(
 function computeTemplatePodState(pod: Pod, goal: Goal, failures: readonly Failure[], nowMs: number): PodRolloutState {
   const progress = pod.terminating
     ? { kind: "wait" as const, for: "the old pod to terminate" }
-    : computeNextActionForPod(pod, "template", goal, undefined, []);
+    : computeNextActionForPod(pod, "template", goal, "none", []);
   const isOld = pod.differences.length > 0 && !pod.terminating;
   const sinceMs = isOld ? nowMs : pod.deletionDeadlineMs ?? pod.createdAtMs;
   const withKind = (kind: PodRolloutState["kind"]): PodRolloutState => ({

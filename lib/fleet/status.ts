@@ -29,7 +29,7 @@ const member = z.object({
   bootstrap: z.string().optional().describe("the first 12 characters of the bootstrap's digest"),
   epoch: count.optional(),
   liveAt: z.iso.datetime().optional(),
-  verdict: z.string().optional(),
+  probation: z.string().optional().describe("none, running, passed, failed, unknown or rolled_back"),
   drains: z.boolean().optional().describe("whether a previous epoch is still draining"),
   refusals: count.optional().describe("number of changes that epochd refused and will not retry automatically"),
   problem: z.string().optional(),
@@ -224,7 +224,7 @@ export function containerStatusToNodeEntry(slotStatus: SlotStatus, nowMs: number
     bootstrap: slotStatus.bootstrap.slice(0, 12),
     epoch: slotStatus.epoch,
     liveAt: formatTimestamp(nowMs - slotStatus.liveForMs),
-    verdict: slotStatus.verdict.kind,
+    probation: slotStatus.probation.outcome,
     drains: slotStatus.drains,
     refusals: slotStatus.refusals.length,
   };

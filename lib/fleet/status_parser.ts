@@ -6,7 +6,7 @@
  */
 
 import * as z from "zod";
-import type { RefusedChange, SlotStatus, TrafficVerdict } from "./model.ts";
+import type { NodeProbation, RefusedChange, SlotStatus } from "./model.ts";
 
 const CENTURY_MS = 100 * 365 * 86_400_000;
 const MAX_TEXT_LENGTH = 500;
@@ -30,10 +30,17 @@ const serviceSchema = z.object({
   })).max(MAX_EPOCHS),
   /** An entry has no pid if another supervisor started the epoch. */
   draining: z.array(z.object({ pid: z.number().optional() })).max(MAX_EPOCHS).default([]),
-  verdict: z.object({ outcome: word, why: text.optional(), back: z.object({ kind: word }).optional() }).optional(),
+  probation: z.object({
+    // A later epochd may have more outcomes.
+    outcome: word.pipe(z.enum(["running", "passed", "failed", "unknown"]).catch("unknown")),
+    handoff: z.number().optional(),
+    why: text.default(""),
+    rollback: z.object({ kind: word }).optional(),
+  }).optional(),
   refused: z.array(z.object({
-    refusal: z.object({ name: word, detail: text }),
+    refusal: z.object({ detail: text }),
     bootstrapDigest: word.optional(),
+    rolledBackFile: text.optional(),
     mark: word.optional(),
     isCurrent: z.boolean().optional(),
   })).max(100).default([]),
@@ -70,7 +77,7 @@ function parseService(value: unknown): SlotStatus {
   return { kind: "silent", problem: `its status is invalid: ${path.join(".")}: ${message}` };
 }
 
-function toContainerStatus({ phase, step, note = "", epochs, draining, verdict, refused }: Service): SlotStatus {
+function toContainerStatus({ phase, step, note = "", epochs, draining, probation, refused }: Service): SlotStatus {
   const refusals = refused.filter(({ isCurrent }) => isCurrent !== false).map(toRefusedChange);
   if (phase === "standing_by") {
     const able = step === "able" ? "yes" : step === "unable" ? "no" : "unknown";
@@ -78,6 +85,7 @@ function toContainerStatus({ phase, step, note = "", epochs, draining, verdict, 
       kind: "standby_began",
       able,
       ...(epochs.length > 0 ? { isDraining: true } : {}),
+      ...(probation?.outcome === "failed" ? { probationFailure: probation.why } : {}),
       refusals: able === "no" ? [{ detail: note }, ...refusals] : refusals,
     };
   }
@@ -92,25 +100,28 @@ function toContainerStatus({ phase, step, note = "", epochs, draining, verdict, 
     ...(draining.some(({ pid }) => pid === undefined) ? { isOtherSlotDraining: true } : {}),
     bootstrap: newest.bootstrapDigest,
     liveForMs: newest.liveForMs,
-    verdict: toErrorRateVerdict(verdict),
+    probation: toNodeProbation(probation),
     refusals,
   };
 }
 
-function toRefusedChange({ refusal, bootstrapDigest, mark }: Service["refused"][number]): RefusedChange {
+function toRefusedChange(
+  { refusal, bootstrapDigest, rolledBackFile, mark }: Service["refused"][number],
+): RefusedChange {
   return {
     detail: refusal.detail,
-    isVerdict: refusal.name === "verdict_bad",
+    isRolledBack: rolledBackFile !== undefined,
     bootstrap: bootstrapDigest,
     mark,
   };
 }
 
-function toErrorRateVerdict(verdict: Service["verdict"]): TrafficVerdict {
-  if (verdict === undefined) return { kind: "off" };
-  if (verdict.outcome === "awaited") return { kind: "pending" };
-  if (verdict.outcome === "good") return { kind: "good" };
-  // The epoch with too many errors has been rolled back, and the epoch that serves now needs no error rate check.
-  if (verdict.outcome === "bad" && verdict.back?.kind === "serves") return { kind: "good" };
-  return { kind: verdict.outcome === "bad" ? "bad" : "none", detail: verdict.why ?? "" };
+function toNodeProbation(probation: Service["probation"]): NodeProbation {
+  if (probation === undefined) return { outcome: "none", why: "the serving epoch had no probation" };
+  const { outcome, why, handoff, rollback } = probation;
+  return {
+    outcome: rollback?.kind === "done" ? "rolled_back" : outcome,
+    why,
+    ...(handoff === undefined ? { isFirstStart: true } : {}),
+  };
 }

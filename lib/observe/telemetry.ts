@@ -103,6 +103,10 @@ export class Telemetry implements TelemetrySource {
     this.#history.recordRequester(requestId, caller, reason, clientProcess);
   }
 
+  findRequester(source: HandoffRecord["source"], requests: readonly string[]) {
+    return this.#history.findRequester(source, requests);
+  }
+
   connections(): Promise<Readonly<Record<string, ConnectionCount>>> {
     const nowMs = performance.now();
     if (this.#connectionCount === undefined || nowMs - this.#connectionCount.atMs >= CONNECTION_COUNT_AGE_MS) {

@@ -19,8 +19,8 @@ export class OperatorMetrics {
   readonly registry = new client.Registry();
   readonly #nodes = this.#createGauge(
     "epochd_fleet_nodes",
-    "Number of nodes by bootstrap digest, Envoy version, verdict and rollout state (current, behind, moving, failed or silent)",
-    ["fleet", "digest", "version", "phase", "verdict"],
+    "Number of nodes by bootstrap digest, Envoy version, probation outcome and rollout state (current, behind, moving, failed or silent)",
+    ["fleet", "digest", "version", "phase", "probation"],
   );
   readonly #phase = this.#createGauge("epochd_fleet_phase", "1 for the fleet's current phase, 0 for the others", [
     "fleet",
@@ -42,8 +42,8 @@ export class OperatorMetrics {
     this.#polledAt.set(Date.now() / 1_000);
     for (const { name: fleet, status } of fleets) {
       for (const phase of PHASES) this.#phase.set({ fleet, phase }, status.phase === phase ? 1 : 0);
-      for (const { bootstrap = "", envoy = "", state, verdict = "" } of status.members ?? []) {
-        this.#nodes.inc({ fleet, digest: bootstrap, version: envoy, phase: state, verdict });
+      for (const { bootstrap = "", envoy = "", state, probation = "" } of status.members ?? []) {
+        this.#nodes.inc({ fleet, digest: bootstrap, version: envoy, phase: state, probation });
       }
     }
   }

@@ -22,7 +22,7 @@ const tones = { failed: "bad", silent: "warn", moving: "warn", behind: "soft", c
 const states = Object.keys(tones);
 const phaseTones = { Current: "good", Undone: "good", Stopped: "bad", Unusable: "bad" };
 const columns = { node: "node", state: "state", envoy: "Envoy", bootstrap: "bootstrap", epoch: "epoch", liveAt: "LIVE since",
-  verdict: "verdict", refusals: "refused", problem: "" };
+  probation: "probation", refusals: "refused", problem: "" };
 let shown = "";
 let shownAt = 0;
 

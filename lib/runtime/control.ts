@@ -6,7 +6,7 @@
 
 import type { ServiceStatus } from "../core/status/status.ts";
 import type { Refusal } from "../core/model/refusal.ts";
-import type { TriggerSource } from "../core/model/event.ts";
+import type { Trigger, TriggerSource } from "../core/model/event.ts";
 import type { ConfigSummary } from "./configuration/config_summary.ts";
 import type { ConnectionCount } from "../observe/telemetry_source.ts";
 import type { Observer, RecordedFact } from "../observe/record.ts";
@@ -33,12 +33,10 @@ export interface SupervisorStatus {
  * Options of a restart. `force` proceeds even if the control plane is unreachable, `drained` makes it a cold restart,
  * and `gated` waits for the fleet gate's approval.
  */
-export interface RestartOptions {
+export interface RestartOptions extends Pick<Trigger, "rollbackTo" | "isBinarySwitch" | "isSettingsChange"> {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly gated?: boolean;
-  /** Set if the restart restores an earlier configuration. */
-  readonly isConfigRollback?: boolean;
   /** In a pod with two Envoy containers (slots), make this standby container take over from the one that is serving. */
   readonly takeover?: boolean;
 }

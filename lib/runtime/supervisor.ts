@@ -169,20 +169,14 @@ export class Supervisor implements Control {
   }
 
   trigger(name: string, source: TriggerSource, options: RestartOptions) {
-    const { force, drained = false, gated = false, takeover = false } = options;
+    const { gated: isGated, ...rest } = options;
     const service = this.#members.get(name)?.service;
     if (service === undefined) return undefined;
     const request = `r${this.options.pid}-${++this.#requests}`;
     // Many hosts may watch the same epochd.yaml, so apply jitter as for a bootstrap change.
     const jitter = source === "config" ? Math.random() : 0;
-    const trigger = { source, requests: [request], when: "always", force, jitter } as const;
-    const how = {
-      ...(drained ? { drained } : {}),
-      ...(takeover ? { takeover } : {}),
-      ...(gated ? { isGated: true } : {}),
-      ...(options.isConfigRollback ? { isConfigRollback: true } : {}),
-    };
-    service.submit({ kind: "trigger", trigger: { ...trigger, ...how } });
+    const trigger = { ...rest, source, requests: [request], when: "always", jitter, isGated } as const;
+    service.submit({ kind: "trigger", trigger });
     return { request };
   }
 

@@ -157,19 +157,6 @@ export function percentage() {
   }, error);
 }
 
-export type Rollback = { readonly kind: "off" } | { readonly kind: "on_crash"; readonly withinMs: number };
-
-/** Returns a schema that parses a rollback policy: `off`, or for example `on-crash-within 30s`. */
-export function rollback() {
-  const error = "expected `off` or `on-crash-within` and a duration, such as `on-crash-within 30s`";
-  return parsedStringSchema((text): Rollback | undefined => {
-    if (text === "off") return { kind: "off" };
-    const [, within = ""] = /^on-crash-within (\S+)$/.exec(text) ?? [];
-    const withinMs = parsePositiveMs(within);
-    return withinMs === undefined ? undefined : { kind: "on_crash", withinMs };
-  }, error);
-}
-
 function parsePositiveMs(text: string): number | undefined {
   const ms = parseDurationMs(text);
   return ms !== undefined && ms > 0 && ms <= MAX_DURATION_MS ? ms : undefined;

@@ -17,7 +17,6 @@ import {
   oneOf,
   path,
   percentage,
-  rollback,
   stringMatching,
 } from "./scalars.ts";
 
@@ -136,14 +135,6 @@ export const serviceFields = {
       defaultText: "none",
     },
   ),
-  binary_trial: defineField(z.prefault(duration(), "5m"), {
-    description:
-      "Probation period of a new binary from --binary-dir, counted from LIVE. If Envoy crashes within it, epochd rolls back to the previous binary",
-    group: "Rollback",
-    lifecycle: "dynamic",
-    placeholder: "DURATION",
-    unit: "ms",
-  }),
   debounce: defineField(
     z.prefault(duration({ maxMs: 5000, maxReason: "a change is never delayed for longer" }), "500ms"),
     {
@@ -371,49 +362,27 @@ export const serviceFields = {
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),
-  rollback: defineField(z.prefault(rollback(), "off"), {
+  probation: defineField(z.prefault(duration({ minMs: 1000, maxMs: 86_400_000 }), "60s"), {
     description:
-      "Roll back to the last good bootstrap and binary if a new epoch crashes within the given time after LIVE: `off`, or `on-crash-within DURATION`",
-    group: "Rollback",
-    lifecycle: "dynamic",
-    placeholder: "RULE",
-  }),
-  verdict_window: defineField(
-    z.prefault(
-      duration({ maxMs: 3_600_000 }).check(z.refine((ms) => ms === 0 || ms >= 1000, {
-        error: "expected 0s (off) or at least 1s",
-      })),
-      "0s",
-    ),
-    {
-      description:
-        "Time after LIVE during which a new epoch's error rate is compared with its predecessor's. If it is worse, epochd rolls back to the last good bootstrap, flags and binary. 0s disables the check",
-      group: "Rollback",
-      lifecycle: "dynamic",
-      placeholder: "DURATION",
-      unit: "ms",
-    },
-  ),
-  verdict_min_requests: defineField(z.prefault(integer(1, 1_000_000_000), 100), {
-    description:
-      "Minimum number of requests, handshakes or connections within --verdict-window that is needed for a verdict",
-    group: "Rollback",
-    lifecycle: "dynamic",
-    placeholder: "NUMBER",
-  }),
-  verdict_max_error_ratio: defineField(z.prefault(percentage(), "2%"), {
-    description: "Maximum increase in the error rate over the previous epoch, in percentage points",
-    group: "Rollback",
-    lifecycle: "dynamic",
-    placeholder: "PERCENTAGE",
-  }),
-  verdict_slow_request: defineField(z.prefault(duration({ maxMs: 3_600_000 }), "0s"), {
-    description:
-      "Latency at which a request counts as slow. A new epoch is rolled back if its share of slow requests exceeds its predecessor's by more than --verdict-max-error-ratio. 0s disables the check",
+      "Time after a change is committed during which it can be rolled back automatically. Afterwards it becomes the last good plan, and the fleet lock is released",
     group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "DURATION",
     unit: "ms",
+  }),
+  rollback_on: defineField(z.prefault(oneOf("never", "crash", "errors"), "never"), {
+    description:
+      "What rolls a change back during its --probation: nothing (never), a crash of Envoy (crash), or also more errors for clients (errors). A pushed binary is always rolled back after a crash",
+    group: "Rollback",
+    lifecycle: "dynamic",
+    placeholder: "POLICY",
+  }),
+  max_error_increase: defineField(z.prefault(percentage(), "2%"), {
+    description:
+      "With --rollback-on errors, the number of percentage points by which a change may raise the share of failed requests or connections",
+    group: "Rollback",
+    lifecycle: "dynamic",
+    placeholder: "PERCENTAGE",
   }),
   retry_limit: defineField(z.prefault(integer(0, 100), 3), {
     description:

@@ -92,11 +92,11 @@ Deno.test("a world-writable keys file is ignored and the previous keys stay in e
   Deno.writeTextFileSync(keysFile, Deno.readTextFileSync(keysFile).replace(/^read read /m, "read admin "));
   await epochd.waitForEvent("api_credentials_failed", ({ problem }) => /mode is 0666/.test(String(problem)));
   const restart = { key: keys.read };
-  assert.equal((await sendRequest({ port }, "POST /v1/config/rollback", restart)).status, 403);
+  assert.equal((await sendRequest({ port }, "POST /v1/rollback", restart)).status, 403);
   Deno.chmodSync(keysFile, 0o600);
   Deno.writeTextFileSync(keysFile, `${Deno.readTextFileSync(keysFile)}# fixed\n`);
   await until(
     "the keys file is reloaded",
-    async () => (await sendRequest({ port }, "POST /v1/config/rollback", restart)).status !== 403,
+    async () => (await sendRequest({ port }, "POST /v1/rollback", restart)).status !== 403,
   );
 });

@@ -90,8 +90,8 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   const stateDir = fixture.directory.at("run/state");
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
-    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "refused.json"],
-    ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "config-history.json"],
+    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "last_good.json"],
+    ...["envoy_counters", "handoffs.jsonl", "handoffs.1.jsonl", "revisions.json", "revisions.lock"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
   const approved = fixture.directory.write("approved", "*");

@@ -60,7 +60,7 @@ Deno.test("an admin key cannot disable or bypass signature checks for pushed bin
     const [status, body] = await patch(fields, path);
     assert.deepEqual([status, /requires signatures/.test(body)], [409, true], `${JSON.stringify(fields)}: ${body}`);
   }
-  const back = await sendRequest({ port }, "POST /v1/config/rollback?persist=false", { key: keys.admin });
+  const back = await sendRequest({ port }, "POST /v1/rollback?persist=false", { key: keys.admin });
   assert.deepEqual([back.status, /requires signatures/.test(back.body)], [409, true], back.body);
   const pushed = await sendRequest({ port }, "PUT /v1/services/envoy/binary", { key: keys.admin, body: "\x7fELF" });
   assert.deepEqual([pushed.status, /signature_missing/.test(pushed.body)], [422, true], pushed.body);
@@ -148,6 +148,7 @@ Deno.test("a rollback aborts a slow binary upload", async () => {
   const { epochd, port, keys } = await startWithApiKeys(fixture, {
     extraArguments: ["--binary-dir", fixture.directory.at("slots")],
   });
+  assert.equal((await epochd.command("push", envoyPath(), "--wait")).code, 0);
   const socket = net.connect({ host: "127.0.0.1", port });
   const closed = new Promise<string>((resolve) => {
     let text = "";
@@ -162,9 +163,8 @@ Deno.test("a rollback aborts a slow binary upload", async () => {
     const hasPartialUpload = () =>
       [...Deno.readDirSync(fixture.directory.at("slots/envoy"))].some(({ name }) => /incoming/.test(name));
     await until("the upload has started", hasPartialUpload);
-    const rolled = await sendRequest({ path: epochd.apiSocket }, "POST /v1/services/envoy/binary/rollback");
-    assert.doesNotMatch(rolled.body, /push_busy/);
-    assert.match(rolled.body, /there is no previous one/);
+    const rolled = await sendRequest({ path: epochd.apiSocket }, "POST /v1/rollback?to=installed");
+    assert.equal(rolled.status, 202, rolled.body);
     assert.equal(hasPartialUpload(), false, "the partial upload must be deleted");
     assert.match(await within("the upload connection to close", closed), /the push was aborted by a rollback/);
   } finally {

@@ -170,10 +170,10 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdEnvoyDied", `epochd_newest_deaths_total{${edge},answer="revival"}`, "0x10 1x20"],
   ["EpochdRestarted", `process_start_time_seconds{${own}}`, "100x10 700x20"],
   ["EpochdEnvoyFleetStopped", `epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x15 1x20"],
-  ["EpochdEnvoyFleetUnjudged", nodes(`${old},phase="moving",verdict="none"`), "1x30"],
+  ["EpochdEnvoyFleetProbationUnknown", nodes(`${old},phase="moving",probation="unknown"`), "1x30"],
   // The drift alert needs nodes that differ. Every test case also includes an up-to-date node, which this one differs
   // from.
-  ["EpochdEnvoyFleetDrifts", nodes(`${updated},phase="behind",verdict="good"`), "1x30"],
+  ["EpochdEnvoyFleetDrifts", nodes(`${updated},phase="behind",probation="passed"`), "1x30"],
 ];
 const quiet: readonly (readonly [series: string, values: string])[] = [
   [`epochd_ready{${edge}}`, "1x10 0x1 1x20"],
@@ -185,10 +185,11 @@ const quiet: readonly (readonly [series: string, values: string])[] = [
   [`epochd_segment_repairs_total{${edge},result="cleared"}`, "0x10 1x20"],
   [`process_start_time_seconds{${own}}`, "100x30"],
   [`epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x30"],
-  [nodes(`${old},phase="current",verdict="good"`), "5x30"],
+  [nodes(`${old},phase="current",probation="passed"`), "5x30"],
+  [nodes(`${old},phase="current",probation="unknown"`), "1x30"],
   // Neither a node that is being updated nor an unreachable node may fire an alert.
-  [nodes(`${updated},phase="moving",verdict="pending"`), "_x12 1x20"],
-  [nodes('digest="",version="",phase="silent",verdict=""'), "1x30"],
+  [nodes(`${updated},phase="moving",probation="running"`), "_x12 1x20"],
+  [nodes('digest="",version="",phase="silent",probation=""'), "1x30"],
 ];
 
 const parseLabels = (series: string) =>
@@ -202,7 +203,7 @@ testUnlessSkipped(
     const { groups } = await renderPrometheusRuleSpec("--set", "metrics.prometheusRule.driftFor=10m");
     const rules = directory.write("alerts.yaml", stringify({ groups: groups.map(withoutAnnotations) }));
     const severity = new Map((await renderAlerts()).map(({ alert, labels }) => [alert, labels.severity!]));
-    const always = [`epochd_ready{${edge}}`, nodes(`${old},phase="current",verdict="good"`)];
+    const always = [`epochd_ready{${edge}}`, nodes(`${old},phase="current",probation="passed"`)];
     const alertTests = (firing?: string, exp_labels?: Record<string, string>) =>
       [...severity.keys()].map((alertname) => ({
         eval_time: "20m",

@@ -136,7 +136,7 @@ await clusterTest(
       assert.equal((await newest()).version, "1.39.3");
       const { stdout: kept } = await release.exec(before.name, "epochd", "binaries", "--json");
       assert.match(kept, new RegExp(digest));
-      const back = await release.exec(before.name, "epochd", "rollback", "--binary", "--to", "installed", "--wait");
+      const back = await release.exec(before.name, "epochd", "rollback", "--to", "installed", "--wait");
       assert.equal(back.code, 0, back.stderr);
       assert.equal((await newest()).version, "1.40.0");
       const report = await traffic.stop();

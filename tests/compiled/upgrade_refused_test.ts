@@ -4,6 +4,8 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { installByRename } from "../integration/fixture.ts";
+import { serverInfo } from "../support/envoy/admin.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
 import { until } from "../support/until.ts";
 import { signaturePath } from "../../lib/install/executable_upgrade.ts";
@@ -15,19 +17,44 @@ Deno.test("an upgrade is refused as busy while a pushed Envoy binary is on proba
   const slots = fixture.directory.at("slots");
   const epochd = await fixture.start({
     envoyPath: envoyPath("1.39.3"),
-    extraArguments: ["--cross-pod", "--binary-dir", slots, "--binary-trial", "20s"],
+    extraArguments: ["--cross-pod", "--binary-dir", slots, "--probation", "20s"],
   });
   const pushed = await epochd.command("push", envoyPath("1.40.0"), "--wait=live");
   assert.equal(pushed.code, 0, pushed.stderr);
   const refused = await fixture.upgrade(fixture.other);
   assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /refused \(busy\): service envoy has a binary on trial/);
+  assert.match(refused.stderr, /refused \(busy\): service envoy has a binary on probation/);
   const upgraded = await until("the probation has ended", async () => {
     const result = await fixture.upgrade(fixture.other);
     return result.code === 0 && result;
   }, { everyMs: 500 });
   assert.match(upgraded.stdout, /done/);
   assert.match(JSON.stringify(await epochd.status()), /"version":"1\.40\.0"/);
+  await fixture.stop();
+});
+
+Deno.test("an upgrade keeps the last good Envoy binary, and is refused if that cannot be saved", async () => {
+  await using fixture = await createUpgradeFixture();
+  const envoy = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), envoy);
+  const epochd = await fixture.start({ envoyPath: envoy });
+  installByRename(envoyPath("1.40.0"), envoy);
+  // A directory in its place makes the copy fail.
+  const copy = `${epochd.stateDir}/last_good_envoy`;
+  Deno.mkdirSync(`${copy}/obstacle`, { recursive: true });
+  const applyAndRollBack = async () => {
+    for (const command of ["restart", "rollback"]) {
+      const { code, stderr } = await epochd.command(command, "--wait=drained");
+      assert.equal(code, 0, stderr);
+    }
+  };
+  await applyAndRollBack();
+  assert.match((await fixture.upgrade(fixture.other)).stderr, /preflight_refused.*could not be saved/);
+  Deno.removeSync(copy, { recursive: true });
+  await applyAndRollBack();
+  const { code, stderr } = await fixture.upgrade(fixture.other);
+  assert.equal(code, 0, stderr);
+  assert.equal((await serverInfo({ port: fixture.adminPort })).version, "1.39.3");
   await fixture.stop();
 });
 

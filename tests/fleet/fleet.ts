@@ -31,8 +31,8 @@ const VALUES = {
   "hotRestart.slots": true,
   "settings.drain_time": "2s",
   "settings.parent_shutdown_time": "4s",
-  "settings.verdict_window": "10s",
-  "settings.verdict_min_requests": 50,
+  "settings.probation": "10s",
+  "settings.rollback_on": "errors",
   "metrics.enabled": true,
   "operator.enabled": true,
   "operator.image.repository": "localhost/epochd-operator",
@@ -40,7 +40,7 @@ const VALUES = {
   "operator.image.pullPolicy": "Never",
 };
 
-const SPEC = { workload: { name: NAME }, canary: 1, wave: 1, hold: "1s", deadline: "4m" };
+const SPEC = { workload: { name: NAME }, canary: 1, wave: 1, deadline: "4m" };
 
 /** The pod fields that the operator changes during an image rollout. */
 export interface ChangedPod {

@@ -48,7 +48,7 @@ async function assertStoppedAtCanary(applyBadChange: () => Promise<void>): Promi
     await traffic.waitForMoreRequestsSent(1_200);
     await applyBadChange();
     const { failures } = await fleet.waitForPhase("Stopped");
-    assert.equal(failures.at(-1).reason, "VerdictBad", JSON.stringify(failures));
+    assert.equal(failures.at(-1).reason, "ProbationFailed", JSON.stringify(failures));
     await traffic.waitUntilRequestsStopFailing();
   });
   assertOnlyOneNodeFailed(reports);

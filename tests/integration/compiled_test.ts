@@ -54,6 +54,7 @@ Deno.test("compiled: handoffs triggered by an edit, SIGHUP, the API and a new bi
   assert.equal(environmentOf(pid).RESTART_EPOCH, "4");
   const status = await epochd.command("status");
   assert.match(status.stdout, /^envoy: serving, ready, 4 handoffs$/m);
+  assert.match((await epochd.command("rollback", "--to", "1", "--dry-run")).stdout, /\n-.*second.*\n\+.*first/);
   const report = await traffic.stop();
   assertNoFailures(report);
   assert.deepEqual(report.generations, ["first", "second"]);

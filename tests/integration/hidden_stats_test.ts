@@ -122,22 +122,23 @@ Deno.test("with reject_all, a draining epoch's connection is counted, and the ep
   await epochd.waitForEvent("predecessor_empty");
 });
 
-Deno.test("a verdict is not good if the error counter is hidden, and the logged patterns repair that", async () => {
+Deno.test("a probation ends unknown if the error counter is hidden, and the logged patterns repair that", async () => {
   const patterns: Json[] = [{ suffix: ".downstream_rq_completed" }];
   const change = setMatcher({ inclusion_list: { patterns } });
   await using fixture = createFixture({ bootstrap: { change } });
-  const flags = ["--verdict-window", "3s", "--verdict-min-requests", "5"];
+  const flags = ["--rollback-on", "errors", "--probation", "2s"];
   const epochd = await fixture.start({ drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, extraArguments: flags });
   const { protections, fix } = await epochd.waitForEvent("stats_hidden");
-  assert.ok(String(protections).includes("compare error rates after a handoff"));
+  assert.ok(String(protections).includes("check errors during a probation"));
   fixture.startTraffic({ requestsPerSecond: 50 });
   epochd.signal("SIGHUP");
-  const hidden = await epochd.waitForEvent("epoch_judged");
-  assert.deepEqual([hidden.outcome, String(hidden.why).split(":")[0]], ["none", "not measured"]);
+  const hidden = await epochd.waitForEvent("probation_ended");
+  assert.equal(hidden.outcome, "unknown");
+  assert.match(String(hidden.why), /^a stats_matcher hides /);
 
   patterns.push(...parse(/add (\[.*\]) to inclusion_list$/.exec(String(fix))![1]!));
   fixture.editBootstrap({ change });
-  assert.equal((await epochd.waitForEvent("epoch_judged", ({ epoch }) => epoch === 2)).outcome, "good");
+  assert.equal((await epochd.waitForEvent("probation_ended", ({ epoch }) => epoch === 2)).outcome, "passed");
   assert.equal(findEvents(epochd, "stats_hidden").length, 1);
 });
 

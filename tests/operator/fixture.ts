@@ -84,7 +84,7 @@ export class OperatorFixture implements AsyncDisposable {
 
   /** Creates an EnvoyFleet, with `spec` overriding the test defaults. */
   async createFleet(spec: Readonly<Record<string, unknown>> = {}, name = "edge"): Promise<void> {
-    const wanted = { workload: { name: "edge-epochd" }, canary: 1, wave: 2, hold: "1s", deadline: "1m", ...spec };
+    const wanted = { workload: { name: "edge-epochd" }, canary: 1, wave: 2, deadline: "1m", ...spec };
     const object = { apiVersion: "epochd.dev/v1alpha1", kind: "EnvoyFleet", metadata: { name }, spec: wanted };
     await this.api.request("POST", FLEET.slice(0, -"/edge".length), object);
   }

@@ -64,16 +64,16 @@ Deno.test({
     await t.step("a bad bootstrap is rolled back on the canary and reaches no other node", async () => {
       await fixture.editBootstrap("bad");
       const { conditions, failed, failures } = await fixture.waitForPhase("Stopped");
-      assert.deepEqual([failed, failures.at(-1).reason], [1, "VerdictBad"]);
+      assert.deepEqual([failed, failures.at(-1).reason], [1, "ProbationFailed"]);
       const stopped = conditions.find(({ type }: { type: string }) => type === "Stopped");
-      assert.deepEqual([stopped.status, stopped.reason], ["True", "VerdictBad"]);
+      assert.deepEqual([stopped.status, stopped.reason], ["True", "ProbationFailed"]);
       assert.equal(nodes.world.exposed.get(digestOf("bad"))?.size, 1);
       assert.deepEqual(new Set(served()), new Set([digestOf("two")]));
       const reported = await until("the operator has created a warning event", async () => {
         const { items } = await api.request("GET", "/api/v1/namespaces/edge/events");
         return items.find(({ type }: { type: string }) => type === "Warning");
       });
-      assert.deepEqual([reported.reason, reported.involvedObject.name], ["VerdictBad", failures.at(-1).pod]);
+      assert.deepEqual([reported.reason, reported.involvedObject.name], ["ProbationFailed", failures.at(-1).pod]);
       const shown = await fixture.runFleetCommand("status", "edge");
       assert.equal(shown.code, 1);
       assert.match(shown.stdout, /^edge: Stopped, 0 of 5 nodes\n[^]* node1 \(pod-node1\): 40 % 5xx/);
@@ -250,7 +250,6 @@ Deno.test({
       for (
         const [spec, expected] of [
           [{ abort: true, undo: true }, /mutually exclusive/],
-          [{ hold: "2h", deadline: "1h" }, /deadline must be longer than hold/],
           [{ wave: "0%" }, /wave/],
           [{ canary: 0 }, /canary/],
           [{ workload: { kind: "StatefulSet", name: "x" } }, /Unsupported value/],

@@ -126,9 +126,9 @@ export class SimulatedNodes implements AsyncDisposable {
         const node = this.world.nodes.find(({ name }) => name === pod.spec!.nodeName);
         if (node === undefined || pod.metadata!.deletionTimestamp !== undefined) continue;
         const annotations = pod.metadata!.annotations ?? {};
-        node.images = getEnvoyContainerImages(pod.spec!);
         const active = annotations[ACTIVE_SLOT_ANNOTATION];
         if (active === "a" || active === "b") node.activeSlot = active;
+        this.world.setImages(node, getEnvoyContainerImages(pod.spec!));
         node.approved = annotations[APPROVALS_ANNOTATION]?.split(",") ?? [];
         await this.#reportEphemeralContainerPulls(pod).catch(() => {});
       }
@@ -209,24 +209,24 @@ function nodeIndexForAddress(address: string): number {
  * response.
  */
 function toServiceStatus(reading: Exclude<SlotStatus, { kind: "silent" }>): unknown {
-  const refused = reading.refusals.map(({ detail, bootstrap, isVerdict, mark }) => ({
-    refusal: { name: isVerdict ? "verdict_bad" : "bootstrap_invalid", detail },
+  const refused = reading.refusals.map(({ detail, bootstrap, isRolledBack, mark }) => ({
+    refusal: { name: isRolledBack ? "probation_failed" : "bootstrap_invalid", detail },
+    rolledBackFile: isRolledBack ? "/etc/envoy/envoy.yaml" : undefined,
     bootstrapDigest: bootstrap,
     mark,
   }));
   if (reading.kind === "standby_began") {
     const step = { yes: "able", no: "unable", unknown: "checking" }[reading.able];
-    return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], draining: [], refused };
+    const why = reading.probationFailure;
+    const probation = why === undefined ? undefined : { outcome: "failed", why, rollback: { kind: "done" } };
+    return { phase: "standing_by", step, note: "this slot cannot take over", epochs: [], probation, refused };
   }
   if (reading.kind === "busy") return { phase: reading.phase, epochs: [], refused };
-  const { epoch, bootstrap: bootstrapDigest, liveForMs, verdict } = reading;
-  const outcome = verdict.kind === "pending" ? "awaited" : verdict.kind;
+  const { epoch, bootstrap: bootstrapDigest, liveForMs, probation: { outcome, why } } = reading;
   return {
     phase: "serving",
     epochs: [{ role: "newest", epoch, bootstrapDigest, liveForMs, version: "1.40.0" }],
-    verdict: verdict.kind === "off"
-      ? undefined
-      : { epoch, handoff: 1, outcome, why: "detail" in verdict ? verdict.detail : "" },
+    probation: { epoch, handoff: 1, outcome, why },
     refused,
   };
 }

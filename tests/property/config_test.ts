@@ -39,7 +39,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-async function applyConfigAction({ configuration, path }: ConfigFixture, action: Step) {
+async function applyConfigAction({ configuration, path, revisions, rollback }: ConfigFixture, action: Step) {
   const options = { who: "unix socket" } as const;
   switch (action.kind) {
     case "patch":
@@ -50,8 +50,8 @@ async function applyConfigAction({ configuration, path }: ConfigFixture, action:
     case "reload":
       return await configuration.rereadFileAndRestartAllServices({ ...options, source: "reload" });
     case "rollback": {
-      const id = (await configuration.history())[action.back]?.id;
-      return await configuration.rollback(id === undefined ? "999" : String(id), { ...options, source: "rollback" });
+      const id = (await revisions.list())[action.back]?.id ?? 999;
+      return await rollback.run({ ...options, to: String(id) });
     }
     case "foreign edit":
       Deno.writeTextFileSync(path, action.text + Deno.readTextFileSync(path));
@@ -71,9 +71,11 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
           text: fixture.readYaml(),
           written: configuration.running.written,
         };
-        const entries = (await configuration.history()).length;
+        const entries = (await fixture.revisions.list()).length;
         runningServices.calls.length = 0;
         const outcome = await applyConfigAction(fixture, action);
+        fixture.epochs.finish();
+        await fixture.rollback.whenFinished();
         hasExternalEdit = action.kind === "foreign edit" ||
           (hasExternalEdit && !(action.kind === "reload" && outcome?.kind === "done"));
         if (outcome === undefined) continue;
@@ -105,7 +107,7 @@ Deno.test("a configuration change is applied atomically, and the persisted file 
             assert.ok(fixture.readYaml().includes(comment), comment);
           }
         }
-        assert.equal((await configuration.history()).length, entries + (isUnchanged(diff) ? 0 : 1));
+        assert.equal((await fixture.revisions.list()).length, entries + (isUnchanged(diff) ? 0 : 1));
         const concerned = new Set([
           ...diff.changes.flatMap(({ service }) => service === undefined ? [] : [service]),
           ...diff.added,

@@ -39,7 +39,9 @@ const scenario = fc.record({
     fc.record({ kind: fc.constant("percent" as const), value: fc.integer({ min: 1, max: 100 }) }),
   ),
   what: fc.constantFrom("bootstrap", "images", "both"),
-  flaw: fc.constantFrom(undefined, "refused", "bad_traffic", "no_image", "unable") as fc.Arbitrary<Flaw | undefined>,
+  flaw: fc.constantFrom(undefined, "refused", "bad_traffic", "no_traffic", "no_image", "unable") as fc.Arbitrary<
+    Flaw | undefined
+  >,
   disturbances: fc.array(disturbance, { maxLength: 6 }),
 });
 
@@ -110,7 +112,7 @@ property("a good change eventually reaches every node", scenario, { runs: 60 }, 
 property("a bad change never serves on more nodes than the canary size", scenario, { runs: 95 }, (scenario) => {
   const { what, canary, flaw = "bad_traffic" } = scenario;
   const isBad = {
-    two: what !== "images" && (flaw === "refused" || flaw === "bad_traffic"),
+    two: what !== "images" && flaw !== "no_image" && flaw !== "unable",
     "envoy:2": what !== "bootstrap" && flaw !== "refused",
   };
   const world = runRollout({ ...scenario, flaw });

@@ -17,7 +17,14 @@ import { Random } from "./world/random.ts";
 import { SupervisorSimulation } from "./world/world.ts";
 
 const NODES = 3;
-const SETTINGS = { ...DEFAULTS, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, liveTimeoutMs: 6_000, retryLimit: 0 };
+const SETTINGS = {
+  ...DEFAULTS,
+  probationMs: 5_000,
+  drainTimeMs: 1_000,
+  parentShutdownTimeMs: 2_000,
+  liveTimeoutMs: 6_000,
+  retryLimit: 0,
+};
 /** Simulated time in which all nodes can hand off in sequence, including their waits for the lock. */
 const SETTLE_MS = 600_000;
 
@@ -42,6 +49,7 @@ class Fleet {
   /** The fleet lock state that each node persists in its state directory, which survives a restart of epochd. */
   readonly records: GateRecord[] = Array.from({ length: NODES }, () => ({}));
   readonly worlds: SupervisorSimulation[];
+  readonly #lastGood = new Map<number, string>();
   readonly #generations: number[] = Array.from({ length: NODES }, () => 0);
   bootstrap: { readonly digest: string; readonly behaviour: Behaviour } = { digest: "b0", behaviour: "good" };
 
@@ -82,6 +90,7 @@ class Fleet {
     return new SupervisorSimulation(SETTINGS, seed, false, {
       scheduler: this.scheduler,
       record: this.records[node]!,
+      lastGood: this.#lastGood.get(node),
       acquire: (_serving, respond) => {
         const before = this.records[node]!.lock;
         keep({ lock: before ?? {} });
@@ -99,7 +108,7 @@ class Fleet {
           later(() => respond(undefined));
         }),
       persistLock: (keptFor) => void keep({ lock: { keptFor } }),
-      persistApproved: (approved) => void keep({ approved }),
+      persistLastGood: (snapshot) => void this.#lastGood.set(node, snapshot),
     });
   }
 

@@ -104,8 +104,8 @@ property("the numbers of the epochs that became LIVE have no gaps", anyScenario,
 
 property("a failing successor never terminates the serving epoch", onlySuccessorsFail, { runs: 600 }, (scenario) => {
   const world = runScenario(scenario, SETTLE_MS);
-  for (const { wasLive, succeededAtMs, cause, endedAtMs, epoch, attempt } of world.envoys.all) {
-    const hasServed = wasLive &&
+  for (const { liveAtMs, succeededAtMs, cause, endedAtMs, epoch, attempt } of world.envoys.all) {
+    const hasServed = liveAtMs !== undefined &&
       world.trace.some(({ after: { phase } }) => phase.kind === "serving" && phase.epoch.attempt === attempt);
     if (!hasServed || succeededAtMs !== undefined || cause === undefined) continue;
     assert.equal(cause, "content", `epoch ${epoch} exited at ${endedAtMs} ms`);

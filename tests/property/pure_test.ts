@@ -37,7 +37,7 @@ property("transition is deterministic and does not mutate its input", anyScenari
 function assertValidState(state: State): void {
   const attempts = runningEnvoys(state).map(([{ attempt }]) => attempt);
   deriveStatus(state, 1_000_000);
-  assert.ok(state.refused.length <= 16 && state.proven.length <= 2);
+  assert.ok(state.refused.length <= 16);
   assert.equal(new Set(attempts).size, attempts.length, "an Envoy has two roles");
   assertPlainData(state, "state");
 }

@@ -20,11 +20,13 @@ property(
     const world = runScenario(scenario, 0, false);
     world.responder.controlPlane = "connected";
     for (const envoy of world.envoys.living) world.envoys.thaw(envoy);
-    world.runFor(maxTimeToSteadyStateMs(scenario.settings) + scenario.settings.binaryTrialMs);
+    world.runFor(maxTimeToSteadyStateMs(scenario.settings) + scenario.settings.probationMs);
     assert.deepEqual(world.violations.filter(({ rule }) => rule === "undone_started"), []);
-    const { contents, state: { phase, switched } } = world;
+    const { contents, state: { phase, switched, probation } } = world;
     fc.pre(phase.kind === "serving");
     assert.equal(switched, undefined);
+    // A push whose successor loses its parent is undone, but that successor still serves, because nothing else does.
+    fc.pre(probation === undefined || probation.handoff !== undefined);
     assert.equal(contents.current.binary.digest, phase.epoch.plan.binaryDigest);
   },
 );

@@ -26,7 +26,7 @@ property(
       const ready = readyEpoch(after);
       if (ready === undefined) continue;
       const envoy = world.envoys.findByAttemptId(ready.attempt);
-      assert.ok(envoy?.wasLive, `epoch ${ready.number} is Ready before LIVE`);
+      assert.ok(envoy?.liveAtMs !== undefined, `epoch ${ready.number} is Ready before LIVE`);
       const goneMs = event.atMs - (envoy.endedAtMs ?? Infinity);
       assert.ok(goneMs <= EXIT_NOTICE_MS, `epoch ${ready.number} is still Ready ${goneMs} ms after it exited`);
     }

@@ -61,24 +61,29 @@ property(
   (scenario) => {
     const world = runScenarioThenApplyValidChange(scenario);
     // If the new Envoy is killed from outside right after the change, epochd blames the change and rolls it back.
-    const isRolledBack = world.state.refused.some(({ bootstrapDigest }) => bootstrapDigest === "b-good");
+    const isRolledBack = Object.values(world.state.rolledBack).some(({ digest }) => digest.endsWith("-good"));
     fc.pre(!world.hasEnded && !isRolledBack);
     assert.equal(servingBootstrapAndBinaryKey(world), "b-good+x-good");
   },
 );
 
 property(
-  "the last observed bootstrap and binary end up running, refused or aborted",
+  "the last observed bootstrap and binary end up running, rolled back, refused or aborted",
   scenarioWithoutStops,
   { runs: 400 },
   (scenario) => {
     const world = runScenario(scenario, 0);
     clearFaults(world);
     world.runFor(maxTimeToSteadyStateMs(scenario.settings));
-    const { phase, seen, refused } = world.state;
+    const { phase, seen, refused, rolledBack } = world.state;
     fc.pre(phase.kind === "serving" && seen.bootstrap?.kind === "usable" && seen.binary?.kind === "usable");
-    const wanted = { bootstrapDigest: seen.bootstrap.digest, binaryDigest: seen.binary.digest };
     const { plan } = phase.epoch;
+    const wanted = {
+      bootstrapDigest: rolledBack.bootstrap?.digest === seen.bootstrap.digest
+        ? plan.bootstrapDigest
+        : seen.bootstrap.digest,
+      binaryDigest: rolledBack.binary?.digest === seen.binary.digest ? plan.binaryDigest : seen.binary.digest,
+    };
     const runs = plan.bootstrapDigest === wanted.bootstrapDigest && plan.binaryDigest === wanted.binaryDigest;
     const wasRefused = refused.some((r) =>
       r.bootstrapDigest === undefined ||
@@ -118,9 +123,11 @@ property(
       for (const fact of facts) if (fact.kind === "handoff_live") forks.clear();
     }
     const aborted = abortedPlanKeys(world);
+    // A push is tried even if an earlier handoff has already read its binary and failed.
+    const pushes = actions.some(({ action }) => action.kind === "push") ? 1 : 0;
     for (const [key, times] of forks) {
       // An abort does not blame the content, so each change of a watched file may try it again.
-      const limit = 1 + scenario.settings.retryLimit + (aborted.has(key) ? actions.length : 0);
+      const limit = 1 + scenario.settings.retryLimit + pushes + (aborted.has(key) ? actions.length : 0);
       assert.ok(times <= limit, `${key} was spawned ${times} times`);
     }
   },

@@ -11,6 +11,7 @@ import {
   type Goal,
   type ImagePull,
   type Images,
+  type NodeProbation,
   otherSlot,
   type PersistedFleetState,
   type Pod,
@@ -24,7 +25,6 @@ import { getRetryToken, isApprovalFor } from "../../lib/fleet/approval.ts";
 export const SPEC: FleetSpec = {
   canary: { kind: "nodes", value: 1 },
   wave: { kind: "nodes", value: 2 },
-  holdMs: 30_000,
   deadlineMs: 600_000,
   paused: false,
   abort: false,
@@ -32,21 +32,24 @@ export const SPEC: FleetSpec = {
   recreate: false,
   resumedAtMs: 0,
 };
-const VERDICT_MS = 20_000;
+const PROBATION_MS = 20_000;
 
 /** The way in which a bad bootstrap or image fails on a node. */
-export type Flaw = "refused" | "bad_traffic" | "no_image" | "unable";
+export type Flaw = "refused" | "bad_traffic" | "no_traffic" | "no_image" | "unable";
 
 interface Node {
   readonly name: string;
   images: Images;
   serving: Slot;
   activeSlot?: Slot;
+  /** The value of `activeSlot` that epochd has acted on. */
+  settledSlot?: Slot;
+  /** The container whose takeover was rolled back, until it restarts. */
+  failedSlot?: Slot;
   bootstrap: string;
   liveAtMs: number;
   /**
-   * The bootstrap and serving container before the last handoff. Kept for a rollback until the new Envoy's traffic is
-   * checked.
+   * The bootstrap and serving container before the last handoff. Kept until its probation ends.
    */
   before?: { readonly bootstrap: string; readonly serving: Slot };
   refused: RefusedChange[];
@@ -128,8 +131,16 @@ export class SimulatedFleet {
       const isMissing = this.flaws.get(action.image) === "no_image";
       node.pulls[action.image] = isMissing ? { kind: "failed", problem: "ErrImagePull" } : { kind: "done" };
     }
-    if (action.kind === "set_image") node.images = { ...node.images, [action.slot]: action.image };
+    if (action.kind === "set_image") this.setImages(node, { ...node.images, [action.slot]: action.image });
     if (action.kind === "activate") node.activeSlot = action.slot;
+  }
+
+  /** Restarts the containers whose image changes. kubelet updates the pod's annotation files before that. */
+  setImages(node: Node, images: Images): void {
+    const { failedSlot } = node;
+    if (failedSlot !== undefined && images[failedSlot] !== node.images[failedSlot]) node.failedSlot = undefined;
+    if (node.activeSlot === node.serving) node.settledSlot = node.serving;
+    node.images = images;
   }
 
   /** Replaces a node's pod with a new one, which has no annotations and no saved state. */
@@ -150,6 +161,7 @@ export class SimulatedFleet {
 
   #simulateEpochdOnNode(node: Node): void {
     const { bootstrap } = this.goal;
+    node.refused = node.refused.filter((one) => !one.isRolledBack || one.bootstrap === bootstrap);
     const permission = node.approved?.find((word) => isApprovalFor(word, bootstrap));
     if (
       node.bootstrap !== bootstrap && permission !== undefined &&
@@ -162,20 +174,26 @@ export class SimulatedFleet {
       } else this.#handOff(node, { bootstrap });
     }
     const { activeSlot } = node;
-    if (activeSlot !== undefined && activeSlot !== node.serving && this.#canTakeOver(node, activeSlot)) {
+    const isNew = activeSlot !== undefined && activeSlot !== node.settledSlot;
+    if (isNew && activeSlot !== node.serving && this.#canTakeOver(node, activeSlot)) {
       this.#handOff(node, { serving: activeSlot });
     }
-    const isOver = this.nowMs - node.liveAtMs >= VERDICT_MS;
+    node.settledSlot = activeSlot;
+    const isOver = this.nowMs - node.liveAtMs >= PROBATION_MS;
     if (!isOver || node.before === undefined) return;
     if (this.flaws.get(node.bootstrap) === "bad_traffic" && node.before.bootstrap !== node.bootstrap) {
       node.refused.push({
         bootstrap: node.bootstrap,
         detail: "40 % 5xx, 0 % before",
-        isVerdict: true,
+        isRolledBack: true,
         mark: node.mark,
       });
       node.bootstrap = node.before.bootstrap;
       node.liveAtMs = this.nowMs;
+    }
+    if (this.flaws.get(node.images[node.serving]) === "bad_traffic" && node.before.serving !== node.serving) {
+      node.failedSlot = node.serving;
+      node.serving = node.before.serving;
     }
     delete node.before;
   }
@@ -198,23 +216,28 @@ export class SimulatedFleet {
     return this.flaws.get(node.images[slot]) !== "unable";
   }
 
+  #getProbation({ liveAtMs, bootstrap, images, serving }: Node): NodeProbation {
+    if (this.nowMs - liveAtMs < PROBATION_MS) return { outcome: "running", why: "" };
+    const isQuiet = [bootstrap, images[serving]].some((one) => this.flaws.get(one) === "no_traffic");
+    return isQuiet ? { outcome: "unknown", why: "no traffic" } : { outcome: "passed", why: "" };
+  }
+
   #toPod = (node: Node): Pod => {
     const refusals = node.refused.map((one) => one);
-    const isBad = this.flaws.get(node.images[node.serving]) === "bad_traffic";
-    const isPending = this.nowMs - node.liveAtMs < VERDICT_MS;
     const serves: SlotStatus = {
       kind: "serves",
       epoch: 0,
       drains: false,
       bootstrap: node.bootstrap,
       liveForMs: this.nowMs - node.liveAtMs,
-      verdict: isPending ? { kind: "pending" } : isBad ? { kind: "bad", detail: "40 % 5xx" } : { kind: "good" },
+      probation: this.#getProbation(node),
       refusals,
     };
     const standby = otherSlot(node.serving);
     const standbyStatus: SlotStatus = {
       kind: "standby_began",
       able: this.#canTakeOver(node, standby) ? "yes" : "no",
+      probationFailure: node.failedSlot === standby ? "40 % 5xx" : undefined,
       refusals: [],
     };
     const silent: SlotStatus = { kind: "silent", problem: "connection refused" };
@@ -241,7 +264,8 @@ export class SimulatedFleet {
  */
 function canApplyBootstrap({ refused }: Node, bootstrap: string, retryToken: string | undefined): boolean {
   const before = refused.find((one) => one.bootstrap === bootstrap);
-  return before === undefined || (before.isVerdict === true && retryToken !== undefined && retryToken !== before.mark);
+  return before === undefined ||
+    (before.isRolledBack === true && retryToken !== undefined && retryToken !== before.mark);
 }
 
 /** Formats an operator step as one transcript line. */

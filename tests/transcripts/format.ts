@@ -12,10 +12,10 @@ import { isReady } from "../../lib/core/status/readiness.ts";
 import { deriveStatus } from "../../lib/core/status/view.ts";
 
 /** Formats the service's phase, readiness, epochs, queued triggers and running timers as one line. */
-export function formatState(state: State, nowMs: number, timers: ReadonlyMap<TimerName, number>): string {
+export function formatState(state: State, nowMs: number, timers: readonly TimerName[]): string {
   const { phase, step, epochs, waiting } = deriveStatus(state, nowMs);
   const epochList = epochs.map(({ epoch, attempt, role }) => `${role} ${epoch} (${attempt})`).join(", ");
-  const running = [...timers.keys()].sort().join(" ");
+  const running = timers.toSorted().join(" ");
   return [
     step === undefined ? phase : `${phase} ${step}`,
     isReady(state) ? "Ready" : "not ready",
@@ -37,6 +37,12 @@ export function formatEffect(effect: Effect): string | undefined {
   }
 }
 
+/** Whether every commit has this effect only for the sake of its probation and a possible rollback. */
+export function isProbationEffect(effect: Effect): boolean {
+  if (effect.kind === "set_timer") return effect.name === "probation";
+  return effect.kind === "keep_binary" || effect.kind === "save_last_good";
+}
+
 export function formatFact(fact: Fact): string {
   return formatFields(fact);
 }
@@ -56,9 +62,11 @@ function formatValue(value: unknown): string {
   if (typeof value !== "object" || value === null) return String(value);
   if ("path" in value && "epoch" in value) return String(value.epoch);
   if ("key" in value) return String(value.key);
-  if ("digest" in value) return String(value.digest);
+  if ("digest" in value) return "mark" in value && value.mark ? `${value.digest}@${value.mark}` : String(value.digest);
   if ("detail" in value && "name" in value) return `"${value.name}: ${value.detail}"`;
   if ("signal" in value) return String(value.signal);
   if ("code" in value) return String(value.code);
-  return JSON.stringify(value);
+  const entries = Object.entries(value).filter(([, one]) => one !== undefined);
+  const isByFile = entries.every(([name]) => name === "bootstrap" || name === "binary");
+  return isByFile ? entries.map(([name, one]) => `${name}:${formatValue(one)}`).join(",") : JSON.stringify(value);
 }

@@ -9,7 +9,8 @@ import { initialState, type State } from "../../lib/core/model/state.ts";
 import { transition } from "../../lib/core/transition.ts";
 import { parseEvent } from "./script.ts";
 import { DEFAULTS, withSettingAssignments } from "./settings.ts";
-import { formatEffect, formatFact, formatState } from "./format.ts";
+import { formatEffect, formatFact, formatState, isProbationEffect } from "./format.ts";
+import type { Requests } from "./traffic.ts";
 
 /**
  * The transcript lines that the `serve` shorthand expands to, from startup until Envoy is LIVE. The numbers are
@@ -41,6 +42,18 @@ const HANDOFF = [
   "+3 inventory NEXT 1 2",
 ];
 
+/** The transcript lines that the `commit` shorthand expands to. `PLAN` is what the preflight has found. */
+const COMMIT = [
+  "+150 passed NEXT PLAN",
+  "+2 inventory FROM 1 2",
+  "spawned NEXT",
+  "+200 identity NEXT EPOCH LIVE",
+  "checked NEXT complete",
+];
+
+/** The `traffic` shorthand sends 200 requests a second, and samples them as often as the core does. */
+const SAMPLE = { intervalMs: 250, requests: 50 };
+
 /**
  * Replays a transcript and returns it with fresh output. Lines that start with `> ` are inputs, lines that start with
  * `#` are comments, and all others are the output of the preceding input. The inputs are:
@@ -48,14 +61,19 @@ const HANDOFF = [
  *     settings NAME=VALUE...     initial settings, or a change to the settings of a running epochd
  *     serve                      shorthand for the first start; prints only the resulting state
  *     handoff FROM NEXT EPOCH    shorthand for a handoff up to the commit; prints only the resulting state
+ *     commit FROM NEXT EPOCH PLAN   shorthand for a handoff from its preflight to the commit; prints the commit
+ *     traffic ATTEMPT MS PERCENT    shorthand for MS of requests, of which PERCENT fail; stops at the first fact
  *     [+MS] fire TIMER           advances the clock to the timer's due time and fires it
  *     poll OBSERVED...           shorthand for `fire drain_poll` and `polled`; prints only the output of the latter
  *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)
  *     50 times EVENT             repeats an event; prints only the last output
+ *
+ * The probation timer and the effects that keep the last good plan are printed only if the transcript's comments or
+ * inputs mention a probation or a rollback.
  */
 export function replayTranscript(text: string): string {
-  const player = new Player();
   const lines = text.split("\n").filter((line) => line === "" || line.startsWith("#") || line.startsWith("> "));
+  const player = new Player(lines.some((line) => /probation|roll(ed|s)?[ _]?back/i.test(line)));
   const out = lines.flatMap((line) => line.startsWith("> ") ? [line, ...player.playInputLine(line.slice(2))] : [line]);
   return `${out.join("\n").replace(/\n{3,}/g, "\n\n").trimEnd()}\n`;
 }
@@ -65,6 +83,12 @@ class Player {
   #settings = DEFAULTS;
   #nowMs = 10_000;
   readonly #timers = new Map<TimerName, number>();
+  readonly #requests = new Map<string, Requests>();
+  readonly #showsProbation: boolean;
+
+  constructor(showsProbation: boolean) {
+    this.#showsProbation = showsProbation;
+  }
 
   playInputLine(line: string): string[] {
     const repeated = /^(\d+) times (.*)$/.exec(line);
@@ -77,16 +101,35 @@ class Player {
       return this.#state === initialState ? [] : this.#processEvent({ kind: "settings" });
     }
     if (word === "serve") return this.#runShorthand(SERVE);
-    if (word !== "handoff") return this.#runLine(line);
-    const [from = "", next = "", epoch = ""] = args;
-    return this.#runShorthand(
-      HANDOFF.map((one) => one.replace("FROM", from).replace("NEXT", next).replace("EPOCH", epoch)),
-    );
+    if (word === "traffic") return this.#sendTraffic(args[0] ?? "", Number(args[1]), Number(args[2]));
+    const [from = "", next = "", epoch = "", plan = ""] = args;
+    const fill = (one: string) =>
+      one.replace("FROM", from).replace("NEXT", next).replace("EPOCH", epoch).replace("PLAN", plan);
+    if (word === "handoff") return this.#runShorthand(HANDOFF.map(fill));
+    if (word === "commit") return COMMIT.map((one) => this.#runLine(fill(one))).at(-1) ?? [];
+    return this.#runLine(line);
   }
 
   #runShorthand(lines: readonly string[]): string[] {
     for (const line of lines) this.#runLine(line);
-    return [`  ${formatState(this.#state, this.#nowMs, this.#timers)}`];
+    return [this.#formatState()];
+  }
+
+  #sendTraffic(attempt: string, forMs: number, failedPercent: number): string[] {
+    for (let sentMs = SAMPLE.intervalMs; sentMs <= forMs; sentMs += SAMPLE.intervalMs) {
+      const before = this.#requests.get(attempt) ?? { total: 0, failed: 0 };
+      const total = before.total + SAMPLE.requests;
+      const failed = before.failed + SAMPLE.requests * failedPercent / 100;
+      this.#requests.set(attempt, { total, failed });
+      const output = this.#runLine(`+${SAMPLE.intervalMs} sample ${attempt} ${total} ${Math.floor(failed)}`);
+      if (output.some((line) => line.startsWith("  say "))) return [`  after ${sentMs} ms:`, ...output];
+    }
+    return [this.#formatState()];
+  }
+
+  #formatState(): string {
+    const timers = [...this.#timers.keys()].filter((name) => this.#showsProbation || name !== "probation");
+    return `  ${formatState(this.#state, this.#nowMs, timers)}`;
   }
 
   #runLine(line: string): string[] {
@@ -118,10 +161,11 @@ class Player {
       if (effect.kind === "clear_timer") this.#timers.delete(effect.name);
     }
     if (state.phase.kind === "ended") this.#timers.clear();
+    const shown = effects.filter((effect) => this.#showsProbation || !isProbationEffect(effect));
     return [
       ...facts.map((fact) => `  say ${formatFact(fact)}`),
-      ...effects.map(formatEffect).filter((text) => text !== undefined).map((text) => `  do  ${text}`),
-      `  ${formatState(state, this.#nowMs, this.#timers)}`,
+      ...shown.map(formatEffect).filter((text) => text !== undefined).map((text) => `  do  ${text}`),
+      this.#formatState(),
     ];
   }
 }

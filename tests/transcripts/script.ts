@@ -6,14 +6,25 @@
 
 import type { ObservedEpoch } from "../../lib/core/model/draining.ts";
 import type { AdminAddress, Exit, Plan } from "../../lib/core/model/epoch.ts";
-import type { Content, EventData, Inventory, SuccessorCheckResult, WatchedFile } from "../../lib/core/model/event.ts";
+import type {
+  Content,
+  EventData,
+  Inventory,
+  SuccessorCheckResult,
+  Trigger,
+  WatchedFile,
+} from "../../lib/core/model/event.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
-import type { Owner, PeerObservation, PodSlot } from "../../lib/core/model/peer_observation.ts";
+import type { Owner, OwnerSlot, PeerObservation } from "../../lib/core/model/peer_observation.ts";
+import type { PodSlot } from "../../lib/core/model/pod_slot.ts";
+import type { RollbackTarget } from "../../lib/core/model/probation.ts";
 import type { State } from "../../lib/core/model/state.ts";
 import { runningEnvoys } from "../../lib/core/envoys/running.ts";
-import type { TrafficCounters } from "../../lib/core/model/traffic.ts";
 import type { Subscription } from "../../lib/core/model/xds.ts";
+import { DEFAULTS } from "./settings.ts";
+import { baselineOf, trafficOf } from "./traffic.ts";
 
+/** Returns the plan `BOOTSTRAP[+BINARY]`. A binary whose name starts with `s` is in the binary store. */
 export function launchPlanFromName(name: string): Plan {
   const [bootstrap = "", binary = "x0"] = name.split("+");
   return {
@@ -21,7 +32,7 @@ export function launchPlanFromName(name: string): Plan {
     bootstrapDigest: bootstrap,
     binaryDigest: binary,
     bootstrapPath: `/state/${bootstrap}`,
-    binaryPath: "/envoy",
+    ...(binary.startsWith("s") ? { binaryPath: `/store/${binary}`, isBinaryStored: true } : { binaryPath: "/envoy" }),
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     // In a transcript, the bootstrap named "xds" has a control plane, and the one named "lds" has dynamic listeners.
     ...(bootstrap === "lds" ? { hasDynamicListeners: true } : {}),
@@ -47,18 +58,22 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
  *     vitals ATTEMPT alive|dead [listening|nowhere]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
- *     traffic ATTEMPT none | traffic ATTEMPT FLUSH REQUESTS FAILED [SLOW] [merging]      totals since the epoch started
+ *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED      totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
  *     terminate EPOCH                     udp_listeners yes|no
  *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [slot=a|b[:leaves|traffic]] [to_end]
+ *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:drained]]      in owner.json; to b0
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
- *     gate [held|kept] [SNAPSHOT]         the persisted gate record, read before the start
- *     taken_back DIGEST [SNAPSHOT]        a persisted rollback, and the bootstrap to start instead
- *     open [DIGEST] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
- *     hup | request NAME [force|drained|takeover [drained]|gated] | push NAME [drained] | config NAME | stop SOURCE | reopen | start | marker ok|PROBLEM...
+ *     gate [held|kept|by_digest]          the saved gate record, read before the start
+ *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
+ *     rolled_back DIGEST [SNAPSHOT]       a saved rollback of the bootstrap, and what to start instead
+ *     open [DIGEST [MARK [again]]] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
+ *     rollback NAME PLAN FILES [SLOT]     `epochd rollback` to PLAN, while the files have the content of the plan FILES
+ *     hup | request NAME [force] [drained] [takeover] [gated] [settings] | push NAME [drained] | config NAME
+ *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
  * `polled` line every epoch without `:accepting` is draining, and one without `cx` has not responded.
@@ -66,32 +81,33 @@ export function privateAdminOf(epoch: number): AdminAddress {
 export function parseEvent(line: string, nowMs: number, state: State): EventData {
   const [word = "", ...args] = line.split(" ");
   const attempt = Number(args[0]);
+  const requests = args.slice(0, 1);
   const rest = (from: number) => args.slice(from).join(" ");
   switch (word) {
     case "start":
       return { kind: "start" };
     case "hup":
-      return buildRestartTriggerEvent("signal", [], false);
+      return buildTriggerEvent({ source: "signal", requests: [] });
     case "request":
-      return buildRestartTriggerEvent(
-        "api",
-        [args[0] ?? ""],
-        args[1] === "force",
-        args.includes("drained"),
-        args[1] === "takeover",
-        args[1] === "gated",
-      );
-    case "taken_back": {
-      const refused = [{ digest: args[0] ?? "", refusal: refusal("verdict_bad", "it failed") }];
-      return { kind: "refused_found", refused, first: args[1] };
+      return buildTriggerEvent({ source: "api", requests, ...parseTriggerFlags(args) });
+    case "rollback":
+      return buildTriggerEvent({ source: "rollback", requests, rollbackTo: parseRollbackTarget(args) });
+    case "rolled_back": {
+      const [digest = "", snapshot] = args;
+      const bootstrap = { path: DEFAULTS.envoyConfig, digest, refusal: refusal("probation_failed", "it failed") };
+      const firstStart = snapshot === undefined ? undefined : { snapshot, insteadOf: { bootstrap: digest } };
+      return { kind: "last_good_found", rolledBack: { bootstrap }, firstStart };
     }
+    case "last_good":
+      return { kind: "last_good_found", rolledBack: {}, firstStart: { snapshot: args[0] } };
     case "gate": {
-      const [lock, approved] = ["held", "kept"].includes(args[0] ?? "") ? args : [undefined, ...args];
-      const held = lock === undefined ? {} : { lock: lock === "kept" ? { keptFor: "for a reason" } : {} };
-      return { kind: "gate_found", record: { ...held, approved } };
+      const lock = args[0] === "kept" ? { keptFor: "for a reason" } : args[0] === "held" ? {} : undefined;
+      return { kind: "gate_found", record: { lock, isByDigest: args[0] === "by_digest" || undefined } };
     }
-    case "open":
-      return { kind: "gate_response", response: { kind: "open", digest: args[0] } };
+    case "open": {
+      const [digest, mark, again] = args;
+      return { kind: "gate_response", response: { kind: "open", digest, mark, ...(again && { isAgain: true }) } };
+    }
     case "closed":
       return { kind: "gate_response", response: { kind: "closed", why: rest(0) } };
     case "away":
@@ -103,9 +119,15 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
-      return buildRestartTriggerEvent("config", [args[0] ?? ""], false, false, false, true);
+      return buildTriggerEvent({ source: "config", requests, isGated: true });
     case "push":
-      return buildRestartTriggerEvent("push", [args[0] ?? ""], false, args[1] === "drained", false, true);
+      return buildTriggerEvent({
+        source: "push",
+        requests,
+        ...parseTriggerFlags(args),
+        isGated: true,
+        isBinarySwitch: true,
+      });
     case "linked":
       return { kind: "links_written" };
     case "stop":
@@ -176,10 +198,9 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       const connections = args[1] === "none" ? undefined : { active: Number(args[1]), total: Number(args[2]) };
       return { kind: "connections", attempt, connections };
     }
-    case "traffic": {
-      const traffic = parseTraffic(args.slice(1).filter((one) => one !== "merging"));
-      const isAlone = state.draining.length === 0 && !args.includes("merging");
-      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic, isAlone };
+    case "sample": {
+      const traffic = args[1] === "none" ? undefined : trafficOf({ total: Number(args[1]), failed: Number(args[2]) });
+      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic };
     }
     case "vitals":
       return {
@@ -225,21 +246,28 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
   }
 }
 
-function buildRestartTriggerEvent(
-  source: "signal" | "api" | "push" | "config",
-  requests: readonly string[],
-  force: boolean,
-  drained = false,
-  takeover = false,
-  isGated = false,
-): EventData {
-  const how = {
-    force,
-    ...(drained ? { drained } : {}),
-    ...(takeover ? { takeover } : {}),
-    ...(isGated ? { isGated } : {}),
+function buildTriggerEvent(trigger: Pick<Trigger, "source" | "requests"> & Partial<Trigger>): EventData {
+  return { kind: "trigger", trigger: { when: "always", force: false, jitter: 0.5, ...trigger } };
+}
+
+function parseTriggerFlags(args: readonly string[]): Partial<Trigger> {
+  return {
+    force: args.includes("force"),
+    ...(args.includes("drained") && { drained: true }),
+    ...(args.includes("takeover") && { takeover: true }),
+    ...(args.includes("gated") && { isGated: true }),
+    ...(args.includes("settings") && { isSettingsChange: true }),
   };
-  return { kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0.5 } };
+}
+
+function parseRollbackTarget([, planName = "", filesName = "", slot]: readonly string[]): RollbackTarget {
+  const [plan, files] = [launchPlanFromName(planName), launchPlanFromName(filesName)];
+  return {
+    snapshot: plan.bootstrapDigest,
+    binary: { digest: plan.binaryDigest, path: plan.binaryPath },
+    fileDigests: { bootstrap: files.bootstrapDigest, binary: files.binaryDigest },
+    slot: slot as PodSlot | undefined,
+  };
 }
 
 function parseExit(word: string): Exit {
@@ -279,22 +307,6 @@ function parseXdsSubscription(word: string): Subscription {
   return { ...identity, acceptedAtMs: accepted || undefined, updates: { accepted, rejected, aborted: 1 }, ...givesUp };
 }
 
-/** Parses Envoy's traffic counters from a transcript line: either `none` or `FLUSH REQUESTS FAILED [SLOW]`. */
-function parseTraffic([flush, all, bad, slow]: readonly string[]): TrafficCounters | undefined {
-  if (flush === "none") return undefined;
-  const requests = { all: Number(all), bad: Number(bad) };
-  const none = { all: 0, bad: 0 };
-  return {
-    flush: Number(flush),
-    requests,
-    slowRequests: slow === undefined ? undefined : { thresholdMs: 250, all: Number(all), bad: Number(slow) },
-    upstreamRequests: none,
-    handshakes: none,
-    upstreamConnections: none,
-    failedListeners: 0,
-  };
-}
-
 /** Parses one running Envoy. Who started it, and since when it drains, follow from what the core already knows. */
 function parseObservedEpoch(word: string, nowMs: number, state: State): ObservedEpoch {
   const [first, ...flags] = word.split(":");
@@ -319,6 +331,18 @@ function parseObservedEpoch(word: string, nowMs: number, state: State): Observed
   };
 }
 
+function parseRollbackFields(value: (name: string) => string | undefined): Partial<OwnerSlot> {
+  const digest = value("rolled_back");
+  const rolledBack = digest === undefined
+    ? undefined
+    : { path: DEFAULTS.envoyConfig, digest, refusal: refusal("probation_failed", "it failed") };
+  const [source, drained] = value("hand_back")?.split(":") ?? [];
+  if (source === undefined) return { lastGood: "b0.yaml", rolledBack, fallback: value("fallback") };
+  return {
+    handBack: { source: source as "probation", snapshot: "b0.yaml", rolledBack, drained: !!drained || undefined },
+  };
+}
+
 /** Parses the arguments of a transcript's `peers` line into an observation of the other supervisors on the node. */
 function parsePeerObservation(args: readonly string[], nowMs: number, state: State): PeerObservation {
   const value = (name: string) => args.find((arg) => arg.startsWith(`${name}=`))?.slice(name.length + 1);
@@ -329,9 +353,17 @@ function parsePeerObservation(args: readonly string[], nowMs: number, state: Sta
     : undefined;
   const [epoch, ready] = owner?.split(":") ?? [];
   const [slot, word] = value("slot")?.split(":") ?? [];
-  const before = word === "traffic" ? { traffic: parseTraffic(["0", "900", "0"]) } : {};
+  const before = word === "traffic" ? { traffic: baselineOf({ total: 2_000, failed: 0 }, 10_000) } : {};
   const itsSlot = slot &&
-    { slot: { name: slot as PodSlot, bootstrap: "b0.yaml", leaves: word === "leaves", ...before } };
+    {
+      slot: {
+        name: slot as PodSlot,
+        bootstrap: "b0.yaml",
+        leaves: word === "leaves",
+        ...before,
+        ...parseRollbackFields(value),
+      },
+    };
   return {
     heartbeat: beat === undefined ? { kind: "none" } : { kind: "beat", epoch: Number(beat), ageMs: 400 },
     isOwnRecord: args.includes("mine"),

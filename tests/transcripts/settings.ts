@@ -14,7 +14,7 @@ const defaultConfig = toServiceConfig(
 export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), crashBudget: 3, retryBackoffMs: 5_000 };
 
 /**
- * Returns `base` with assignments such as `onCrash=restart maxDrainingEpochs=1 slot=b verdict=60000[:slow250]`
+ * Returns `base` with assignments such as `onCrash=restart maxDrainingEpochs=1 slot=b rollbackOn=errors`
  * applied. `slot=b` makes this epochd the pod's second Envoy container, and `slot=b:kubelet` also disables failover
  * between the containers.
  */
@@ -22,14 +22,8 @@ export function withSettingAssignments(words: readonly string[], base: Settings)
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");
     if (name === "slot") return [name, { name: value.slice(0, 1), failover: !value.endsWith(":kubelet") }];
-    if (name === "verdict") return [name, parseTrafficCheckSettings(value)];
     if (!(name in DEFAULTS)) throw new Error(`no such setting: ${name}`);
     return [name, /^\d+$/.test(value) ? Number(value) : value === "true" ? true : value];
   });
   return { ...base, ...Object.fromEntries(changed) };
-}
-
-function parseTrafficCheckSettings(value: string): NonNullable<Settings["verdict"]> {
-  const slowRequestMs = Number(/:slow(\d+)/.exec(value)?.[1] ?? 0);
-  return { windowMs: parseInt(value), minRequests: 100, maxErrorRatio: 0.02, slowRequestMs };
 }

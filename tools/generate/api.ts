@@ -23,9 +23,8 @@ const commands: Readonly<Record<string, string>> = {
   patchService: "epochd config set services.edge.drain_time=20s --wait",
   push: "epochd push ./envoy-1.40.0 --wait",
   binaries: "epochd binaries",
-  rollbackBinary: "epochd rollback --binary --wait",
   reload: "epochd reload --wait",
-  rollback: "epochd rollback 12",
+  rollback: "epochd rollback --to 12 --wait",
   upgrade: "epochd upgrade --to ./epochd",
   schema: "epochd config schema",
   history: "epochd history",
@@ -58,7 +57,7 @@ To make changes with curl (\`--json\` needs curl 7.82; with older versions use \
 
 ## How a configuration change is applied
 
-The steps are the same for SIGHUP, \`reload\`, an edit of the watched epochd.yaml, PUT, PATCH and a rollback:
+The steps are the same for SIGHUP, \`reload\`, an edit of the watched epochd.yaml, PUT and PATCH:
 
 1. The whole configuration is validated. If it is invalid, the response is 422 with one entry per problem, and the problems are logged.
 2. It is compared with the running configuration. If a static field differs, the whole change is refused (409). The response gives the
@@ -71,8 +70,8 @@ The steps are the same for SIGHUP, \`reload\`, an edit of the watched epochd.yam
 
 \`dry_run=true\` stops after step 3 and reports what would happen, including the affected connections. \`wait=live\` or \`wait=drained\` delays
 the response until the handoff reaches that stage. \`If-Match\` with the ETag of an earlier read fails with 412 if the configuration has changed
-since. Restart requests with the same \`Idempotency-Key\` cause only one restart. The last 20 configurations are kept in the state directory of
-the first service, and \`rollback\` can restore any of them.
+since. Restart requests with the same \`Idempotency-Key\` cause only one restart. The last 20 revisions (settings, bootstraps and binaries that
+ran) are kept in the state directory of the first service, and \`rollback\` can restore any of them.
 
 If a configuration is accepted but its new epoch fails to start, the configuration stays in effect (a waiting client gets 409
 \`handoff_failed\`). The serving epoch keeps running, the handoff is retried up to \`retry_limit\` times, and \`rollback\` restores the previous

@@ -5,14 +5,15 @@ const CONDITIONS: Readonly<Record<Protection["usedWith"], string>> = {
   always: "always",
   xds: "with xDS",
   grpc_xds: "with xDS over gRPC",
-  verdict_window: "with `verdict_window`",
-  verdict_slow_request: "with `verdict_slow_request`",
+  error_check: "with `rollback_on: errors`",
 };
 
 const OWNERS: Readonly<Record<StatOwner, string>> = {
   global: "Server",
   listener: "Each listener",
   http: "Each HTTP connection manager",
+  listener_http: "Each HTTP connection manager, under its listener",
+  tcp: "Each TCP proxy",
   cluster: "Each cluster",
   subscription: "Each subscription",
   control_plane_cluster: "The control plane's cluster",

@@ -55,7 +55,7 @@ export const SUITES: readonly Suite[] = [
       "integration/draining/{limits,memory}_test.ts",
       "integration/faults/{binary,hang,kept_sockets,kill,predecessor_crash,process_environment}_test.ts",
       "integration/faults/{rollback,segment,startup_failure,stuck,successor_check}_test.ts",
-      "integration/fleet/taken_back_test.ts",
+      "integration/fleet/probation_test.ts",
       "integration/load_test.ts",
       "integration/orphans/{chaos,kill,steps}_test.ts",
       "integration/pods/{draining,hang,kept_sockets,kill,settings,sockets,start,stop}_test.ts",
@@ -67,7 +67,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     // The fault tests again, with `reject_all` in every bootstrap. Left out are the files whose faults do not involve
-    // Envoy or its statistics, and those that test a protection that needs statistics: fleet/taken_back_test.ts (a bad verdict) and
+    // Envoy or its statistics, and those that test a protection that needs statistics: those of the error check and
     // faults/xds_rejections_test.ts (rejected updates other than listeners).
     name: "faults_no_stats",
     group: "system",

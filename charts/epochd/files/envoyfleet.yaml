@@ -85,18 +85,12 @@ spec:
                   minimum: 1
                   pattern: ^([1-9][0-9]?|100)%$
                   default: 25%
-                hold:
-                  default: 1m
-                  type: string
-                  maxLength: 20
-                  pattern: ^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$
-                  description: how long a node must serve with a change before it counts as updated
                 deadline:
                   default: 15m
                   type: string
                   maxLength: 20
                   pattern: ^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$
-                  description: timeout for updating one node, including hold, verdict and drain; the rollout stops if it expires
+                  description: timeout for updating one node, including probation and drain; the rollout stops if it expires
                 paused:
                   default: false
                   description: start no more nodes; nodes in progress finish
@@ -122,8 +116,6 @@ spec:
               x-kubernetes-validations:
                 - rule: "!(self.abort && self.undo)"
                   message: "abort and undo are mutually exclusive: undo rolls back all nodes"
-                - rule: duration(self.hold) < duration(self.deadline)
-                  message: deadline must be longer than hold
                 - rule: self.workload == oldSelf.workload
                   message: "workload is immutable: create another EnvoyFleet"
             status:
@@ -251,7 +243,8 @@ spec:
                       liveAt:
                         type: string
                         format: date-time
-                      verdict:
+                      probation:
+                        description: none, running, passed, failed, unknown or rolled_back
                         type: string
                       drains:
                         description: whether a previous epoch is still draining

@@ -51,7 +51,7 @@ const KEEP_NEWEST_COUNT = 3;
  */
 const LOCK_TIMEOUT_MS = 500;
 const TRASH_PREFIX = ".old-";
-const temporaryName = /^(current|previous|trial\.json)\.[0-9a-f]{8}\.tmp$/;
+const temporaryName = /^(current|previous|pending\.json)\.[0-9a-f]{8}\.tmp$/;
 const READ_BUFFER_BYTES = 262_144;
 /**
  * The mtime of a file modified this recently is not trusted: a second write in the same kernel tick would not change
@@ -231,7 +231,7 @@ export class FileBinaryStore implements BinaryStore {
   }
 
   async revertSwitch(pendingSwitch: PendingSwitch): Promise<boolean | string> {
-    return await this.#links.rollBack(pendingSwitch).catch(describeError);
+    return await this.#links.revert(pendingSwitch).catch(describeError);
   }
 
   async commitSwitch(): Promise<string | undefined> {
@@ -279,8 +279,8 @@ export class FileBinaryStore implements BinaryStore {
   async prune(runningPaths: readonly string[]): Promise<void> {
     const { current, previous } = await this.#links.readTargets();
     const record = await this.#links.readPendingSwitch();
-    const { before, proven } = record ?? {};
-    const named = [record?.digest, before?.current, before?.previous, proven?.current, proven?.previous];
+    const { before, lastGood } = record ?? {};
+    const named = [record?.digest, before?.current, before?.previous, lastGood?.current, lastGood?.previous];
     const kept = new Set([current, previous, ...named]);
     const binaries = await this.list(undefined);
     for (const { digest } of binaries.slice(KEEP_NEWEST_COUNT)) {

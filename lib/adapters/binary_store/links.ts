@@ -1,13 +1,13 @@
 /**
- * Manages the `current` and `previous` symlinks of the binary store. A switch is first recorded in trial.json, so that
- * it can be rolled back even if epochd is killed halfway.
+ * Manages the `current` and `previous` symlinks of the binary store. A switch is first recorded in pending.json, so
+ * that it can be rolled back even if epochd is killed halfway.
  *
  * @module
  */
 
 import { join } from "node:path";
 import { readText } from "../../base/content.ts";
-import type { PendingSwitch, SymlinkTargets } from "../../runtime/binaries/binary_store.ts";
+import { getEarlierSwitch, type PendingSwitch, type SymlinkTargets } from "../../runtime/binaries/binary_store.ts";
 import { isDigest } from "./store_layout.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { isNotFoundError } from "../../base/errors.ts";
@@ -17,17 +17,17 @@ type Links = SymlinkTargets;
 type LinkName = keyof Links;
 
 /**
- * Parses trial.json, the record of an uncommitted switch to another Envoy binary. Returns undefined if any field is
- * invalid, so that a partial record never causes a rollback.
+ * Parses pending.json, the record of an uncommitted switch to another Envoy binary. Returns undefined if any field
+ * is invalid, so that a partial record never causes a rollback.
  *
  * @throws {SyntaxError} If the text is not JSON.
  */
 export function parsePendingSwitch(text: string): PendingSwitch | undefined {
-  const { digest, before, proven } = JSON.parse(text) as Partial<PendingSwitch>;
-  if (!isLinkTargets(before) || !(proven === undefined || isLinkTargets(proven)) || !isDigestOrNone(digest)) {
+  const { digest, before, lastGood } = JSON.parse(text) as Partial<PendingSwitch>;
+  if (!isLinkTargets(before) || !(lastGood === undefined || isLinkTargets(lastGood)) || !isDigestOrNone(digest)) {
     return undefined;
   }
-  return { before, digest, proven };
+  return { before, digest, lastGood };
 }
 
 /** Reads and atomically updates the symlinks that select the current and the previous stored binary. */
@@ -48,64 +48,56 @@ export class StoreSymlinks {
 
   /**
    * Points the `current` symlink at the binary `digest`, and `previous` at the old binary. The switch is first recorded
-   * in trial.json, so that it can be rolled back after a crash.
+   * in pending.json, so that it can be rolled back after a crash.
    *
-   * @throws {Error} If a write fails. The symlinks and any earlier trial.json are restored.
+   * @throws {Error} If a write fails. The symlinks and any earlier pending.json are restored.
    */
   async switchTo(digest: string | undefined): Promise<PendingSwitch> {
     const before = await this.readTargets();
-    const earlierSwitch = await this.readPendingSwitch();
-    const isOnTrial = earlierSwitch !== undefined && earlierSwitch.digest === before.current;
-    const pendingSwitch: PendingSwitch = {
-      before,
-      digest,
-      proven: isOnTrial ? earlierSwitch.proven ?? earlierSwitch.before : undefined,
-    };
+    const earlier = await this.readPendingSwitch();
+    const isOnProbation = earlier !== undefined && earlier.digest === before.current;
+    const pendingSwitch = { before, digest, lastGood: isOnProbation ? earlier.lastGood ?? earlier.before : undefined };
     await this.#writePendingSwitch(pendingSwitch);
     try {
       if (before.current !== digest) await this.#setTarget("previous", before.current);
       await this.#setTarget("current", digest);
     } catch (error) {
-      await this.rollBackAndRestoreEarlierSwitch(pendingSwitch, earlierSwitch).catch(() => {});
+      await this.revert(pendingSwitch).catch(() => {});
       throw error;
     }
     return pendingSwitch;
   }
 
   /**
-   * Points the `current` and `previous` symlinks back at `restoredTargets` and removes the record of the switch.
-   * Returns false and leaves the symlinks alone if another tool has changed `current` in the meantime.
+   * Undoes one switch. An earlier one that has not passed probation becomes pending again. Returns false and leaves the
+   * symlinks alone if another tool has changed `current` in the meantime.
    */
-  async rollBack({ digest, before }: PendingSwitch, restoredTargets: Links = before): Promise<boolean> {
-    const now = await this.readTargets();
-    // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
-    // restored one.
-    const isOurs = [digest, before.current, restoredTargets.current].includes(now.current);
-    if (isOurs) {
-      await this.#setTarget("current", restoredTargets.current);
-      await this.#setTarget("previous", restoredTargets.previous);
-    }
-    await this.removePendingSwitch();
+  async revert(pendingSwitch: PendingSwitch): Promise<boolean> {
+    const isOurs = await this.#restoreTargets(pendingSwitch, pendingSwitch.before);
+    const earlier = isOurs ? getEarlierSwitch(pendingSwitch) : undefined;
+    await (earlier === undefined ? this.removePendingSwitch() : this.#writePendingSwitch(earlier));
     return isOurs;
   }
 
   /**
-   * Rolls back a binary switch that a killed epochd left uncommitted, to the last known good binary. Returns the
-   * restored symlink targets, or undefined if another tool has changed the `current` symlink.
+   * Rolls back a binary switch that a killed epochd left uncommitted, to the last good binary. Returns the restored
+   * symlink targets, or undefined if another tool has changed the `current` symlink.
    */
   async rollBackAfterCrash(pendingSwitch: PendingSwitch): Promise<SymlinkTargets | undefined> {
-    const to = pendingSwitch.proven ?? pendingSwitch.before;
-    return await this.rollBack(pendingSwitch, to) ? to : undefined;
+    const to = pendingSwitch.lastGood ?? pendingSwitch.before;
+    const isOurs = await this.#restoreTargets(pendingSwitch, to);
+    await this.removePendingSwitch();
+    return isOurs ? to : undefined;
   }
 
-  /** Undoes a failed binary switch: restores the symlinks, and the record of any earlier uncommitted switch. */
-  async rollBackAndRestoreEarlierSwitch(
-    pendingSwitch: PendingSwitch,
-    earlierSwitch: PendingSwitch | undefined,
-  ): Promise<boolean> {
-    const isOurs = await this.rollBack(pendingSwitch);
-    if (earlierSwitch !== undefined) await this.#writePendingSwitch(earlierSwitch);
-    return isOurs;
+  async #restoreTargets({ digest, before }: PendingSwitch, restored: Links): Promise<boolean> {
+    const now = await this.readTargets();
+    // If epochd was killed during the switch or during a rollback, `current` may have its old target or already the
+    // restored one.
+    if (![digest, before.current, restored.current].includes(now.current)) return false;
+    await this.#setTarget("current", restored.current);
+    await this.#setTarget("previous", restored.previous);
+    return true;
   }
 
   /** Sets both symlinks directly, without recording a switch that could be rolled back. */
@@ -133,7 +125,7 @@ export class StoreSymlinks {
   }
 
   get #recordPath(): string {
-    return join(this.root, "trial.json");
+    return join(this.root, "pending.json");
   }
 
   async #readTarget(name: LinkName): Promise<string | undefined> {

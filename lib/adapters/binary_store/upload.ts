@@ -27,7 +27,7 @@ export type UploadResult =
 export const INCOMING_PREFIX = ".incoming-";
 /** Size limit for a minisign signature file. */
 export const MAX_SIGNATURE_BYTES = 4_096;
-/** Disk space that an upload must leave free for the symlinks, trial.json and other tools that write to the store. */
+/** Disk space that an upload must leave free for the symlinks, pending.json and other tools that write to the store. */
 const SPARE_BYTES = 1_048_576;
 
 /**

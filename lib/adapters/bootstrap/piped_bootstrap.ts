@@ -8,18 +8,16 @@
  */
 
 import { Buffer } from "node:buffer";
-import { statfsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { readBytes } from "../../base/content.ts";
 import { describeError } from "../../base/errors.ts";
 import { isPrivateDir, listNames } from "../files/default_paths.ts";
 import { FileLock } from "../files/flock.ts";
 import { currentTrustContext, findUntrustedParent } from "../files/trusted_path.ts";
+import { isInMemory } from "../system/memory.ts";
 
 const DIRECTORY_PREFIX = "epochd-piped-";
 const LOCK_NAME = "lock";
-/** The `f_type` values of tmpfs and ramfs in statfs(2). */
-const MEMORY_FILE_SYSTEMS = [0x01021994, 0x858458f6];
 /** Environment variable that tells the new supervisor of an `epochd upgrade` where the old one keeps its copy. */
 const COPY_VARIABLE = "EPOCHD_PIPE_COPY";
 
@@ -119,14 +117,6 @@ async function createDirectoryInMemory(parents: readonly string[]): Promise<stri
   throw new Error(
     `is a pipe, and none of ${parents.join(", ")} is a writable tmpfs to keep its content in: mount one at /dev/shm`,
   );
-}
-
-function isInMemory(directory: string): boolean {
-  try {
-    return MEMORY_FILE_SYSTEMS.includes(statfsSync(directory).type);
-  } catch {
-    return false;
-  }
 }
 
 /** Removes the copies that killed supervisors of this user left behind. */

@@ -14,8 +14,6 @@ import { detectStalledOutput } from "../processes/stalled_output.ts";
 import { type AdminRequest, type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { InventoryReader } from "../xds/inventory_reader.ts";
 import { BLOCKED_STATUS, ENVOY_STATES, type RestrictedAdminIdentity } from "./restricted_admin.ts";
-import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
-import { buildTrafficStatsUrl, countSlowRequests, summarizeTraffic } from "./traffic_stats.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 
 /** Limits and dependencies of the `EnvoyAdmin` client. */
@@ -100,21 +98,6 @@ export class EnvoyAdmin implements Admin {
   async #fetchAdminBody(admin: AdminAddress, pid: number | undefined, urlPath: string): Promise<string | undefined> {
     const result = await this.request(admin, pid, "GET", urlPath);
     return result.kind === "reply" && result.status === 200 ? result.body : undefined;
-  }
-
-  /** Sums the traffic counters that exist. `EnvoyStats` adds which of them are hidden. */
-  async queryTraffic(
-    admin: AdminAddress,
-    pid?: number,
-    query: TrafficQuery = {},
-  ): Promise<TrafficCounters | undefined> {
-    const rows = parseStatRows(await this.#fetchAdminBody(admin, pid, buildTrafficStatsUrl(query)) ?? "");
-    if (rows === undefined) return undefined;
-    const { slowRequestMs: thresholdMs } = query;
-    return {
-      ...summarizeTraffic(toStatMap(rows)),
-      ...(thresholdMs && { slowRequests: countSlowRequests(rows, thresholdMs) }),
-    };
   }
 
   async drain(
@@ -208,7 +191,8 @@ async function readFileChangedAtMs(path: string): Promise<number> {
   return info?.ctime && info.mtime ? Math.max(info.ctime.getTime(), info.mtime.getTime()) : Infinity;
 }
 
-function buildStatsUrl(filter: string): string {
+/** Builds the admin URL that returns the statistics matching a regular expression. */
+export function buildStatsUrl(filter: string): string {
   return `/stats?format=json&filter=${encodeURIComponent(filter)}`;
 }
 
@@ -251,17 +235,8 @@ export function parseServerInfo(body: string): Identity | undefined {
 
 /** Parses the counters and gauges from a /stats?format=json response. Returns undefined if the body is not one. */
 export function parseStats(body: string): ReadonlyMap<string, number> | undefined {
-  const rows = parseStatRows(body);
-  return rows && toStatMap(rows);
-}
-
-function parseStatRows(body: string): readonly unknown[] | undefined {
   const rows = tryParseJsonObject(body)?.stats;
-  return Array.isArray(rows) ? rows : undefined;
-}
-
-/** Maps stat names to values. Histograms have no single value and are skipped. */
-function toStatMap(rows: readonly unknown[]): ReadonlyMap<string, number> {
+  if (!Array.isArray(rows)) return undefined;
   const stats = new Map<string, number>();
   for (const row of rows) {
     const { name, value } = asObject(row) ?? {};

@@ -1,4 +1,5 @@
 import type { Plan } from "../../core/model/epoch.ts";
+import type { BinaryReference, WatchedFile } from "../../core/model/probation.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
@@ -13,8 +14,8 @@ import {
 } from "./bootstrap.ts";
 import { removeAdminSocketOptions } from "./merged_bootstrap.ts";
 import { parsePrintedMessage } from "../bootstrap/text_proto.ts";
-import { fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
-import type { BinaryDigests } from "../files/binary_digests.ts";
+import { type FileContent, fingerprintFileStats, readAndHashFile, sha256 } from "../../base/content.ts";
+import type { BinaryDigests, BinaryInspection } from "../files/binary_digests.ts";
 import { type EpochFlags, serializeEnvoyFlags } from "./argv.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import type { CheckedFiles, EnvoyChecks } from "./checks.ts";
@@ -32,6 +33,12 @@ export interface EnvoyPreflightOptions {
    * symbolic link.
    */
   readonly executable?: () => Promise<Executable>;
+  /** Returns a path that runs an earlier binary (`BinaryFinder.findExecutable`). */
+  readonly findExecutable?: (binary: BinaryReference) => Promise<Executable>;
+  /** Whether a path is that of a binary in the binary store. */
+  readonly isBinaryStored?: (path: string) => boolean;
+  /** Called when a first start uses the configured file at `path`, because its substitute is unavailable. */
+  readonly onSubstituteUnavailable?: (path: string, problem: string) => void;
   readonly bootstrapPath: string;
   readonly flags: () => EpochFlags;
   /** The socket path for the admin that epochd adds to a bootstrap without one (`getAddedAdminPath`). */
@@ -69,6 +76,19 @@ interface KnownSockets extends BootstrapSockets {
   readonly derivedText?: string;
 }
 
+interface ChosenBootstrap {
+  readonly bootstrapPath: string;
+  readonly bootstrap: FileContent;
+}
+
+interface ChosenBinary {
+  /** The path to execute. */
+  readonly envoyPath: string;
+  /** The path in the plan. It differs from `envoyPath` if the file has been replaced or deleted. */
+  readonly originalPath: string;
+  readonly binary: BinaryInspection;
+}
+
 const NOT_PRINTED = refusal(
   "bootstrap_invalid",
   "Envoy accepts the bootstrap, but epochd cannot get its admin address from Envoy; write it and any --config-yaml " +
@@ -100,16 +120,25 @@ export class EnvoyPreflight implements Preflight {
   constructor(private readonly options: EnvoyPreflightOptions) {}
 
   async run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome> {
-    const { binaries, snapshots } = this.options;
-    const kept = request.snapshot === undefined ? undefined : await snapshots.read(request.snapshot);
-    const bootstrapPath = kept === undefined ? this.options.bootstrapPath : request.snapshot!;
-    const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
-    if (executable.kind === "refused") return toRefusedOutcome(executable.refusal);
-    const envoyPath = executable.path;
-    const [bootstrap, binary] = await Promise.all([
-      kept ?? readAndHashFile(bootstrapPath),
-      binaries.checkExecutableAndGetDigest(envoyPath),
-    ]);
+    const bootstrap = await this.#chooseBootstrap(request);
+    if ("name" in bootstrap) return toRefusedOutcome(bootstrap);
+    const binary = await this.#chooseBinary(request);
+    if ("name" in binary) return toRefusedOutcome(binary);
+    const outcome = await this.#check(request, bootstrap, binary, signal);
+    if (outcome.kind === "refused") return outcome;
+    // The path of a descriptor or a copy is short-lived, so the spawn resolves it again.
+    const binaryPath = binary.originalPath;
+    const stored = this.options.isBinaryStored?.(binaryPath) ? { isBinaryStored: true } as const : {};
+    return { ...outcome, plan: { ...outcome.plan, binaryPath, ...stored } };
+  }
+
+  async #check(
+    request: PreflightRequest,
+    { bootstrapPath, bootstrap }: ChosenBootstrap,
+    { envoyPath, binary }: ChosenBinary,
+    signal: AbortSignal,
+  ): Promise<PreflightOutcome> {
+    const { snapshots } = this.options;
     if (bootstrap.kind === "unusable") {
       const names = {
         missing: "bootstrap_missing",
@@ -205,6 +234,57 @@ export class EnvoyPreflight implements Preflight {
       return resources?.kind === "unknown" ? { ...outcome, filesUnchecked: resources.why } : outcome;
     }
     return obstacle.name === "snapshot_failed" ? toRefusedOutcome(obstacle) : refuse(obstacle);
+  }
+
+  /** Reads the configured bootstrap, or the snapshot that replaces it. */
+  async #chooseBootstrap(request: PreflightRequest): Promise<ChosenBootstrap | Refusal> {
+    const { bootstrapPath, snapshots } = this.options;
+    const { snapshot, insteadOf } = request;
+    const configured = { bootstrapPath, bootstrap: await readAndHashFile(bootstrapPath) };
+    const digest = configured.bootstrap.kind === "read" ? configured.bootstrap.digest : undefined;
+    if (snapshot === undefined || !isSubstituted(digest, insteadOf?.bootstrap)) return configured;
+    const kept = await snapshots.read(snapshot);
+    if (kept !== undefined) return { bootstrapPath: snapshot, bootstrap: kept };
+    const missing = refusal("bootstrap_missing", `the bootstrap snapshot ${snapshot} is missing or damaged`);
+    return this.#refuseUnlessFirstStart(request, "bootstrap", missing) ?? configured;
+  }
+
+  /** Inspects the configured binary, or the earlier one that replaces it. */
+  async #chooseBinary(request: PreflightRequest): Promise<ChosenBinary | Refusal> {
+    const { binary: substitute, insteadOf } = request;
+    const configured = await this.#inspectConfiguredBinary();
+    const digest = "binary" in configured && configured.binary.kind === "usable" ? configured.binary.digest : undefined;
+    if (substitute === undefined || !isSubstituted(digest, insteadOf?.binary)) return configured;
+    const found = await this.options.findExecutable?.(substitute);
+    if (found?.kind === "found") {
+      const binary = { kind: "usable", digest: substitute.digest } as const;
+      return { envoyPath: found.path, originalPath: substitute.path, binary };
+    }
+    const missing = found?.refusal ?? refusal("binary_missing", `cannot run an earlier version of ${substitute.path}`);
+    return this.#refuseUnlessFirstStart(request, "binary", missing) ?? configured;
+  }
+
+  async #inspectConfiguredBinary(): Promise<ChosenBinary | Refusal> {
+    const executable = await this.options.executable?.() ?? { kind: "found", path: this.options.envoyPath };
+    if (executable.kind === "refused") return executable.refusal;
+    const { path } = executable;
+    return {
+      envoyPath: path,
+      originalPath: path,
+      binary: await this.options.binaries.checkExecutableAndGetDigest(path),
+    };
+  }
+
+  /**
+   * Decides what happens if a substitute is unavailable. A start or failover uses the configured file, because nothing
+   * else would serve. A join never falls back to a file in `insteadOf`, because the peer keeps serving.
+   */
+  #refuseUnlessFirstStart(request: PreflightRequest, subject: WatchedFile, missing: Refusal): Refusal | undefined {
+    const isFirstStart = request.depth === "first" || (request.joining && request.insteadOf?.[subject] === undefined);
+    if (!isFirstStart) return missing;
+    const { bootstrapPath, envoyPath, onSubstituteUnavailable } = this.options;
+    onSubstituteUnavailable?.(subject === "bootstrap" ? bootstrapPath : envoyPath, missing.detail);
+    return undefined;
   }
 
   /** No epoch has loaded a resource that was invalid from the start, so a successor loses nothing by rejecting it. */
@@ -328,6 +408,11 @@ export class EnvoyPreflight implements Preflight {
       sockets: { admin, listeners },
     };
   }
+}
+
+/** Whether a substitute applies to a configured file with this digest. */
+function isSubstituted(configuredDigest: string | undefined, insteadOf: string | undefined): boolean {
+  return insteadOf === undefined || insteadOf === configuredDigest;
 }
 
 /** Returns a string that stays equal while the same version of an xDS file has the same error. */

@@ -23,6 +23,7 @@ const PRUNE_MIN_AGE_MS = 60_000;
 export class Snapshots {
   readonly #directory: string;
   readonly #isShared: boolean;
+  readonly #listRetained: () => Promise<readonly string[]>;
   /** Serializes file operations, so that pruning cannot remove a snapshot that was just found to exist. */
   readonly #queue = new TaskQueue();
   /** The digests of the two latest snapshots. They are never pruned, since an epoch may be about to start from one. */
@@ -33,8 +34,13 @@ export class Snapshots {
   /**
    * @param options.isShared Whether another supervisor uses the same state directory. Its recent snapshots are then not
    *   pruned.
+   * @param options.listRetained Returns the digests of further snapshots that must not be pruned.
    */
-  constructor(stateDir: string, { isShared = false } = {}) {
+  constructor(
+    stateDir: string,
+    { isShared = false, listRetained = (): Promise<readonly string[]> => Promise.resolve([]) } = {},
+  ) {
+    this.#listRetained = listRetained;
     this.#isShared = isShared;
     this.#directory = join(stateDir, "bootstrap");
   }
@@ -71,15 +77,17 @@ export class Snapshots {
    */
   async read(name: string): Promise<Extract<FileContent, { kind: "read" }> | undefined> {
     if (!/^[0-9a-f]{64}(\.[^./]*)?$/.test(name)) return undefined;
-    const read = await readAndHashFile(join(this.#directory, name));
+    const path = join(this.#directory, name);
+    this.rewriteIfMissingOrModified(path);
+    const read = await readAndHashFile(path);
     return read.kind === "read" && name.startsWith(read.digest) ? read : undefined;
   }
 
-  /** Removes all snapshots except the given digests and the two latest. Errors are ignored. */
+  /** Removes all snapshots except the given digests, the retained ones and the two latest. Errors are ignored. */
   prune(keepDigests: readonly string[]): Promise<void> {
     const keep = new Set([...keepDigests, ...this.#recentDigests]);
     for (const stem of this.#contentByStem.keys()) if (!keep.has(stem.slice(0, 64))) this.#contentByStem.delete(stem);
-    return this.#queue.run(() => this.#removeUnused(keep));
+    return this.#queue.run(async () => this.#removeUnused(new Set([...keep, ...await this.#listRetained()])));
   }
 
   /**

@@ -1,111 +1,358 @@
 /**
- * Selects and sums the Envoy statistics that show whether a new epoch serves traffic correctly.
+ * Derives from Envoy's statistics how many of its clients' requests and connections failed. The counters behave the
+ * same in Envoy 1.38.3 and 1.40.0.
  *
  * @module
  */
 
-import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
-import type { FailureCount, SlowRequests, TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
-import { ERROR_RATE_STATS, type StatOwner, TLS_FAILURE_COUNTERS } from "../stats/protections.ts";
+import type { Count, Signal } from "../../core/model/traffic.ts";
 
-const LISTENERS = "listener_manager.listener_create_failure";
-/**
- * Envoy updates its uptime gauge only at a stats flush, so a new value shows that the stats have been flushed again.
- */
-const FLUSH = "server.uptime";
+/** The start of a statistic's name. `listener_http` is one HTTP connection manager on one listener. */
+type Owner = "listener" | "listener_http" | "http" | "tcp" | "cluster" | "network_rbac" | "proxy_proto";
 
-/**
- * Matches each HTTP connection manager's histogram of completed request durations, in milliseconds (Envoy 1.38.3 to
- * 1.40.0).
- */
-const REQUEST_TIMES = "http\\..*\\.downstream_rq_time";
+/** The statistics of one listener, stat prefix or cluster. */
+interface Scope {
+  readonly owner: Owner;
+  /** The listener's or cluster's name in statistics, or the stat prefix. */
+  readonly name: string;
+  /** The stat prefix of a `listener_http` scope. */
+  readonly prefix: string | undefined;
+  /** By the rest of the name. */
+  readonly values: Map<string, number>;
+}
 
-const COUNTED = [
-  ...(["http", "cluster", "listener"] as const).map((owner) => `${owner}\\..*\\.(${joinStatNames(owner)})`),
-  joinStatNames("global"),
-  FLUSH.replaceAll(".", "\\."),
+/** Returns the sum of some statistics of a scope. One that does not exist is 0. */
+type Read = (...names: readonly string[]) => number;
+
+/** The statistics outside a rule's own scope. */
+interface Context {
+  /** Reads the statistics of the scope's HTTP connection manager, which other listeners may share. */
+  readonly http: Read;
+  /** The requests that Envoy itself has sent: mirrors, ext_authz, tracing, xDS. Infinity if they are not counted. */
+  readonly ownRequests: number;
+  readonly tcpConnections: number;
+}
+
+/** How one signal is computed for each scope of one owner. */
+interface Rule {
+  readonly signal: Signal;
+  readonly owner: Owner;
+  /** The statistics without which the result would be wrong. */
+  readonly needs: readonly string[];
+  readonly count: (read: Read, context: Context) => Pick<Count, "total" | "failed" | "pending">;
+}
+
+/** The listener counters for failed TLS handshakes. `connection_error` excludes the others. */
+const TLS_FAILURES = [
+  "ssl.connection_error",
+  "ssl.fail_verify_no_cert",
+  "ssl.fail_verify_error",
+  "ssl.fail_verify_san",
+  "ssl.fail_verify_cert_hash",
+  "server_ssl_socket_factory.downstream_context_secrets_not_ready",
+];
+/** The counters of connections that were closed before they became part of `downstream_cx_total`. */
+const REJECTIONS = ["no_filter_chain_match", "downstream_listener_filter_error"];
+/** A connection is counted in one of these when its first byte arrives. */
+const CODECS = ["downstream_cx_http1_total", "downstream_cx_http2_total", "downstream_cx_http3_total"];
+/** UNKNOWN, DEADLINE_EXCEEDED, PERMISSION_DENIED, and UNIMPLEMENTED to UNAUTHENTICATED. The others are results. */
+const GRPC_ERRORS = [2, 4, 7, 12, 13, 14, 15, 16].map((status) => `grpc.${status}`);
+
+/** Despite its name, Envoy increments this when it sends the response headers. */
+const RESPONSES = "downstream_rq_completed";
+const RESETS = [
+  "downstream_rq_rx_reset",
+  "downstream_rq_tx_reset",
+  "downstream_rq_response_before_rq_complete",
+  "downstream_cx_upgrades_total",
 ];
 
-function joinStatNames(owner: StatOwner): string {
-  return ERROR_RATE_STATS.flatMap((stat) => stat.owner === owner ? stat.name.replaceAll(".", "\\.") : []).join("|");
+/** Envoy also resets a WebSocket that the upstream has closed normally. */
+function countCutOff(read: Read): number {
+  return Math.max(0, read("downstream_rq_tx_reset") - read("downstream_cx_upgrades_total"));
 }
 
-/**
- * Builds one admin URL for all traffic stats, so that no stats flush can fall between two requests. With 1,000
- * listeners and 1,000 clusters, Envoy's main thread needs 17 ms for the counters and 56 ms for all stat types (1.40.0).
- */
-export function buildTrafficStatsUrl({ withFlush, slowRequestMs }: TrafficQuery): string {
-  const names = slowRequestMs === undefined ? COUNTED : [...COUNTED, REQUEST_TIMES];
-  const filter = encodeURIComponent(`^(${names.join("|")})$`);
-  const more = slowRequestMs !== undefined ? "&histogram_buckets=detailed" : withFlush ? "" : "&type=Counters";
-  return `/stats?format=json&usedonly&filter=${filter}${more}`;
+/** `rx_reset` counts every stream that ends early, also after Envoy's own reset or an early response. */
+function countCancelled(read: Read): number {
+  const notByClient = countCutOff(read) + read("downstream_rq_response_before_rq_complete");
+  return Math.max(0, read("downstream_rq_rx_reset") - notByClient);
 }
 
-/**
- * Sums Envoy's stats into totals and failures for requests, TLS handshakes and upstream connections. A missing stat
- * counts as 0, whether it was never incremented or is hidden; `EnvoyStats` reports which are hidden.
- */
-export function summarizeTraffic(stats: ReadonlyMap<string, number>): TrafficCounters {
-  const flush = stats.get(FLUSH);
-  const own = [...stats].filter(([name]) =>
-    !/^(http|listener)\.admin\./.test(name) && !isAlreadyCountedInAggregateStat(name, stats)
-  );
-  const sum = (scope: string, ...names: readonly string[]) =>
-    own.reduce(
-      (total, [name, value]) =>
-        name.startsWith(`${scope}.`) && names.some((one) => name.endsWith(`.${one}`)) ? total + value : total,
-      0,
-    );
-  const failed = sum("listener", ...TLS_FAILURE_COUNTERS);
-  const unhealthy = sum("cluster", "upstream_cx_none_healthy");
+/** Envoy does not count the responses of the health check filter. */
+function countWithoutResponse(read: Read): number {
+  return Math.max(0, read("downstream_rq_total") - read(RESPONSES, "tracing.health_check"));
+}
+
+function countUnanswered(read: Read): number {
+  return Math.min(countCancelled(read), countWithoutResponse(read));
+}
+
+function countWaiting(read: Read): number {
+  return countWithoutResponse(read) - countUnanswered(read);
+}
+
+/** Returns the rule for a signal whose failures are a part of the responses. */
+function ofResponses(signal: Signal, owner: Owner, failure: string): Rule {
   return {
-    ...(flush === undefined ? {} : { flush }),
-    requests: toFailureCounts(sum("http", "downstream_rq_completed"), sum("http", "downstream_rq_5xx", "no_route")),
-    upstreamRequests: toFailureCounts(sum("cluster", "upstream_rq_completed"), sum("cluster", "upstream_rq_5xx")),
-    handshakes: toFailureCounts(sum("listener", "ssl.handshake") + failed, failed),
-    upstreamConnections: toFailureCounts(
-      sum("cluster", "upstream_cx_total") + unhealthy,
-      sum("cluster", "upstream_cx_connect_fail") + unhealthy,
-    ),
-    failedListeners: stats.get(LISTENERS) ?? 0,
+    signal,
+    owner,
+    needs: [RESPONSES, failure],
+    count: (read, { http }) => ({ total: read(RESPONSES), failed: read(failure), pending: countWaiting(http) }),
   };
 }
 
-function toFailureCounts(all: number, bad: number): FailureCount {
-  return { all, bad };
+/** Of several rules for one signal and the same requests, the first whose statistics are visible applies. */
+const RULES: readonly Rule[] = [
+  ofResponses("responses", "listener_http", "downstream_rq_5xx"),
+  ofResponses("responses", "http", "downstream_rq_5xx"),
+  ofResponses("client_errors", "listener_http", "downstream_rq_4xx"),
+  ofResponses("client_errors", "http", "downstream_rq_4xx"),
+  {
+    signal: "resets",
+    owner: "http",
+    needs: [RESPONSES, ...RESETS],
+    count: (read) => ({ total: read(RESPONSES), failed: countCutOff(read), pending: countWaiting(read) }),
+  },
+  // A gRPC client gets the status 200 in the next four cases.
+  ofResponses("missing_clusters", "http", "no_cluster"),
+  {
+    signal: "denials",
+    owner: "http",
+    needs: [RESPONSES, "no_route"],
+    count: (read) => ({
+      total: read(RESPONSES),
+      failed: read("no_route", "rbac.denied", "jwt_authn.denied", "ext_authz.denied") +
+        Math.max(0, read("ext_authz.error") - read("ext_authz.failure_mode_allowed")),
+      pending: countWaiting(read),
+    }),
+  },
+  {
+    // These counters have the final result after retries, and include Envoy's own 503 and 504. Envoy's own requests
+    // are `internal`, but so are those of clients with an internal address.
+    signal: "upstream_responses",
+    owner: "cluster",
+    needs: ["external", "internal"].flatMap((from) => [`${from}.upstream_rq_completed`, `${from}.upstream_rq_5xx`]),
+    count: (read, { ownRequests }) => {
+      const ofClients = (name: string) =>
+        read(`external.${name}`) + Math.max(0, read(`internal.${name}`) - ownRequests);
+      const [total, failed] = [ofClients("upstream_rq_completed"), ofClients("upstream_rq_5xx")];
+      return { total, failed, pending: total > 0 ? read("upstream_rq_active") : 0 };
+    },
+  },
+  {
+    // Only the grpc_stats filter counts the statuses that an upstream sends.
+    signal: "grpc_statuses",
+    owner: "cluster",
+    needs: [],
+    count: (read) => {
+      const total = read("grpc.total");
+      return { total, failed: read(...GRPC_ERRORS), pending: total > 0 ? read("upstream_rq_active") : 0 };
+    },
+  },
+  {
+    signal: "unanswered",
+    owner: "http",
+    needs: [RESPONSES, "downstream_rq_total", ...RESETS],
+    count: (read) => {
+      const failed = countUnanswered(read);
+      return { total: read(RESPONSES) + failed, failed, pending: countWaiting(read) };
+    },
+  },
+  {
+    signal: "cancellations",
+    owner: "http",
+    needs: [RESPONSES, "downstream_rq_total", ...RESETS],
+    count: (read) => ({ total: read(RESPONSES) + countUnanswered(read), failed: countCancelled(read) }),
+  },
+  {
+    // Some clients finish the TLS handshake before they reject the certificate.
+    signal: "unused_connections",
+    owner: "http",
+    needs: [RESPONSES, "downstream_cx_destroy", "downstream_cx_protocol_error", ...CODECS],
+    count: (read) => {
+      const failed = Math.max(0, read("downstream_cx_destroy") - read(...CODECS)) +
+        read("downstream_cx_protocol_error");
+      return { total: read(RESPONSES) + failed, failed };
+    },
+  },
+  {
+    signal: "connections",
+    owner: "listener",
+    needs: ["downstream_cx_total", "ssl.handshake", ...TLS_FAILURES, ...REJECTIONS],
+    count: (read) => ({
+      total: (read("ssl.handshake", ...TLS_FAILURES) || read("downstream_cx_total")) + read(...REJECTIONS),
+      failed: read(...TLS_FAILURES, ...REJECTIONS),
+    }),
+  },
+  {
+    signal: "connections",
+    owner: "proxy_proto",
+    needs: [],
+    count: (read) => ({ total: read("found", "not_found_disallowed"), failed: read("not_found_disallowed") }),
+  },
+  {
+    signal: "denials",
+    owner: "network_rbac",
+    needs: [],
+    count: (read) => ({ total: read("rbac.allowed", "rbac.denied"), failed: read("rbac.denied") }),
+  },
+  {
+    // No connection counts as a success until an upstream has sent something.
+    signal: "tcp_connections",
+    owner: "tcp",
+    needs: ["downstream_cx_total", "downstream_cx_no_route", "downstream_cx_tx_bytes_total"],
+    count: (read) => {
+      const [accepted, failed] = [read("downstream_cx_total"), read("downstream_cx_no_route")];
+      const total = read("downstream_cx_tx_bytes_total") > 0 ? accepted : failed;
+      return { total, failed, pending: Math.max(0, accepted - total) };
+    },
+  },
+  {
+    // A proxied connection is a request without a response. HTTP requests increment `none_healthy` too.
+    signal: "tcp_upstreams",
+    owner: "cluster",
+    needs: [
+      "upstream_rq_total",
+      "upstream_rq_completed",
+      "upstream_cx_connect_attempts_exceeded",
+      "upstream_cx_none_healthy",
+    ],
+    count: (read, { tcpConnections }) => {
+      const responses = read("upstream_rq_completed");
+      const unhealthy = responses === 0 ? read("upstream_cx_none_healthy") : 0;
+      const failed = Math.min(tcpConnections, read("upstream_cx_connect_attempts_exceeded") + unhealthy);
+      const proxied = Math.min(tcpConnections, Math.max(0, read("upstream_rq_total") - responses));
+      return { total: responses > 0 && failed === 0 ? 0 : proxied + failed, failed };
+    },
+  },
+];
+
+/** A statistic that the error check needs. */
+export interface TrafficStat {
+  readonly owner: Exclude<Owner, "network_rbac" | "proxy_proto">;
+  /** The end of its name. */
+  readonly name: string;
 }
 
-/** Whether a stat is a breakdown of another one by request origin, such as `cluster.NAME.external.upstream_rq_5xx`. */
-function isAlreadyCountedInAggregateStat(name: string, stats: ReadonlyMap<string, number>): boolean {
-  const aggregateName = name.replace(/\.(?:internal|external|canary|zone\..+)(\.upstream_rq_\w+)$/, "$1");
-  return aggregateName !== name && stats.has(aggregateName);
+/** The statistics that must be visible for a probation to pass. Those of optional filters are used if they exist. */
+export const TRAFFIC_STATS: readonly TrafficStat[] = (["listener", "listener_http", "http", "tcp", "cluster"] as const)
+  .flatMap((owner) => {
+    const names = new Set(RULES.flatMap((rule) => rule.owner === owner ? rule.needs : []));
+    return [...names].map((name) => ({ owner, name }));
+  });
+
+/** The counter of the requests that Envoy itself sends. */
+export const OWN_REQUESTS = "http.async-client.rq_total";
+
+function listNeeds(owner: Owner, ...more: readonly string[]): string {
+  const names = TRAFFIC_STATS.flatMap((stat) => stat.owner === owner ? stat.name.replaceAll(".", "\\.") : []);
+  return [...names, ...more].join("|");
 }
 
 /**
- * Counts all requests and those slower than `thresholdMs`, from the rows of
- * `/stats?format=json&histogram_buckets=detailed`. Those buckets have two significant digits (250 to 260 ms, 1.2 to 1.3
- * s) regardless of `histogram_bucket_settings`, and so has the threshold.
+ * The names of each owner's statistics; the first match applies. The groups `stat` and `end` make up the key in
+ * `Scope.values`, so the statistics of several filters or gRPC methods are added up.
  */
-export function countSlowRequests(rows: readonly unknown[], thresholdMs: number): SlowRequests {
-  let [all, bad] = [0, 0];
-  const histograms = asObjectList(rows).flatMap((row) => asObjectList(asJsonObject(row.histograms)?.details));
-  for (const { name, totals } of histograms) {
-    if (typeof name !== "string" || name.startsWith("http.admin.")) continue;
-    for (const bin of asObjectList(totals)) {
-      const [count, from, width] = [
-        getNumberField(bin, "count"),
-        getNumberField(bin, "lower_bound"),
-        getNumberField(bin, "width"),
-      ];
-      all += count;
-      // Compare the bucket's midpoint, because its bounds have rounding errors such as 110.00000000000001.
-      if (from + width / 2 > thresholdMs) bad += count;
-    }
-  }
-  return { thresholdMs, all, bad };
+const NAME_PATTERNS: readonly (readonly [Owner, string])[] = [
+  ["listener_http", `listener\\.(?<name>.+?)\\.http\\.(?<prefix>.+)\\.(?<stat>${listNeeds("listener_http")})`],
+  ["listener", `listener\\.(?<name>.+?)\\.(?<stat>${listNeeds("listener")})`],
+  ["http", `http\\.(?<name>.+)\\.(?<stat>${listNeeds("http", "tracing\\.health_check")})`],
+  [
+    "http",
+    "http\\.(?<name>.+?)\\.(?<stat>rbac|jwt_authn|ext_authz)(?:\\..+)?(?<end>\\.(?:denied|error|failure_mode_allowed))",
+  ],
+  ["tcp", `tcp\\.(?<name>.+)\\.(?<stat>${listNeeds("tcp")})`],
+  ["cluster", "cluster\\.(?<name>.+?)\\.(?<stat>grpc)(?:\\..+)?(?<end>\\.(?:total|\\d+))"],
+  [
+    "cluster",
+    `cluster\\.(?<name>.+?)\\.(?<stat>${listNeeds("cluster", "upstream_rq_active")})`,
+  ],
+  ["proxy_proto", "proxy_proto\\.(?:(?<name>.+?)\\.)??(?:versions\\.v\\d\\.)?(?<stat>found|not_found_disallowed)"],
+  ["network_rbac", "(?<name>.+?)\\.(?<stat>rbac)(?:\\..+)?(?<end>\\.(?:allowed|denied))"],
+];
+const NAME_PARSERS = NAME_PATTERNS.map(([owner, pattern]) => ({ owner, pattern: new RegExp(`^${pattern}$`) }));
+
+/** The filter for the counters that `countFailures` reads. */
+export const TRAFFIC_COUNTERS_FILTER = `^(?:${
+  [...NAME_PATTERNS.map(([, pattern]) => pattern.replaceAll(/\?<\w+>/g, "?:")), OWN_REQUESTS].join("|")
+})$`;
+
+/** The filter for the gauges that `countFailures` reads, and for the open connections of each listener. */
+export const TRAFFIC_GAUGES_FILTER = "^(cluster\\..*\\.upstream_rq_active|listener\\..*\\.downstream_cx_active)$";
+
+/** What is known about an Envoy apart from the values of its statistics. */
+export interface StatsDescription {
+  /** The first address of each listener, by the start of its statistics' names, such as `listener.0.0.0.0_80`. */
+  readonly addresses: ReadonlyMap<string, string>;
+  /** Whether a stats matcher hides this statistic for at least one scope. */
+  readonly isHidden: (owner: string, name: string) => boolean;
 }
 
-function getNumberField(tree: JsonObject, name: string): number {
-  const value = tree[name];
-  return typeof value === "number" ? value : 0;
+/** Computes the counts of all signals. Those without operations, and those with a hidden statistic, are left out. */
+export function countFailures(stats: ReadonlyMap<string, number>, description: StatsDescription): readonly Count[] {
+  const scopes = Map.groupBy(groupByScope(stats), ({ owner }) => owner);
+  const managers = new Map(scopes.get("http")?.map((scope) => [scope.name, scope]));
+  const ownRequests = description.isHidden("global", OWN_REQUESTS) ? Infinity : stats.get(OWN_REQUESTS) ?? 0;
+  const tcpConnections = (scopes.get("tcp") ?? []).reduce((sum, one) => sum + toReader(one)("downstream_cx_total"), 0);
+  return selectRules(description).flatMap(({ signal, owner, count }) =>
+    (scopes.get(owner) ?? []).flatMap((scope) => {
+      const http = toReader(managers.get(scope.prefix ?? scope.name));
+      const { total, failed, pending } = count(toReader(scope), { http, ownRequests, tcpConnections });
+      if (total === 0 && !pending) return [];
+      return [{ ...nameScope(scope, description), signal, total, failed, ...(pending ? { pending } : {}) }];
+    })
+  );
+}
+
+function selectRules({ isHidden }: StatsDescription): readonly Rule[] {
+  const visible = RULES.filter(({ owner, needs }) => !needs.some((name) => isHidden(owner, name)));
+  return visible.filter(({ signal, owner }) =>
+    owner !== "http" || !visible.some((other) => other.signal === signal && other.owner === "listener_http")
+  );
+}
+
+function toReader(scope: Scope | undefined): Read {
+  return (...names) => names.reduce((sum, name) => sum + (scope?.values.get(name) ?? 0), 0);
+}
+
+function groupByScope(stats: ReadonlyMap<string, number>): Iterable<Scope> {
+  const scopes = new Map<string, Scope>();
+  for (const [fullName, value] of stats) {
+    if (isIgnored(fullName, stats)) continue;
+    const parser = NAME_PARSERS.find(({ pattern }) => pattern.test(fullName));
+    if (parser === undefined) continue;
+    const { name = "", prefix, stat, end = "" } = parser.pattern.exec(fullName)!.groups!;
+    const key = `${parser.owner} ${name} ${prefix}`;
+    const scope = scopes.get(key) ?? { owner: parser.owner, name, prefix, values: new Map<string, number>() };
+    scopes.set(key, scope);
+    scope.values.set(stat + end, (scope.values.get(stat + end) ?? 0) + value);
+  }
+  return scopes.values();
+}
+
+/** Whether a statistic is the admin interface's, one worker's part of another one, or only looks like network RBAC's. */
+function isIgnored(name: string, stats: ReadonlyMap<string, number>): boolean {
+  if (/^(http|listener)\.admin\.|^http\..*\.rbac\.(.+\.)?allowed$/.test(name)) return true;
+  const whole = name.replace(/\.worker_\d+(\.downstream_cx_total)$/, "$1");
+  return whole !== name && stats.has(whole);
+}
+
+function nameScope({ owner, name, prefix }: Scope, { addresses }: StatsDescription): Pick<Count, "scope" | "listener"> {
+  switch (owner) {
+    case "listener":
+    case "listener_http": {
+      const listener = addresses.get(`listener.${name}`);
+      const scope = `listener ${listener ?? name}${prefix === undefined ? "" : `, stat_prefix ${prefix}`}`;
+      return listener === undefined ? { scope } : { scope, listener };
+    }
+    case "http":
+    case "tcp":
+      return { scope: `stat_prefix ${name}` };
+    case "cluster":
+      return { scope: `cluster ${name}` };
+    case "network_rbac":
+      return { scope: `network filter ${name}` };
+    case "proxy_proto":
+      return { scope: `listener filter proxy_protocol ${name}`.trimEnd() };
+  }
 }

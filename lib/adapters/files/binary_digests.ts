@@ -84,6 +84,12 @@ export class BinaryDigests {
     return this.#known.find((content) => content.digest === digest)?.sha256 ?? digest;
   }
 
+  /** Returns the digest of the known binary with this SHA-256. Also accepts any result of `getSha256IfHashed`. */
+  async findDigestBySha256(sha256: string): Promise<string | undefined> {
+    await this.hashPendingBinaries();
+    return this.#known.find((content) => content.sha256 === sha256 || content.digest === sha256)?.digest;
+  }
+
   close(): void {
     for (const content of this.#known) closeHeldFile(content);
   }

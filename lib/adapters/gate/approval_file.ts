@@ -1,5 +1,5 @@
 import type { GateResponse } from "../../core/model/gate.ts";
-import type { RefusedBootstrap } from "../../core/model/refusal.ts";
+import type { RolledBackFile } from "../../core/model/probation.ts";
 import { readAndHashFile } from "../../base/content.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
@@ -20,7 +20,7 @@ export class ApprovalFile implements GateBackend {
 
   async requestApproval(
     servingBootstrapDigest: string | undefined,
-    refused: readonly RefusedBootstrap[] = [],
+    rolledBackFile?: RolledBackFile,
   ): Promise<GateResponse> {
     const bootstrap = await readAndHashFile(this.bootstrapPath());
     // Approve an unreadable bootstrap, so that the validation before the hot restart reports the problem.
@@ -37,7 +37,7 @@ export class ApprovalFile implements GateBackend {
     }
     const approvals = entries.map((word) => APPROVAL_PATTERN.exec(word)!.groups!)
       .filter(({ of }) => of === "*" || digest.startsWith(of!));
-    const rolledBack = refused.find((one) => one.digest === digest);
+    const rolledBack = rolledBackFile?.digest === digest ? rolledBackFile : undefined;
     const given = approvals.find(({ mark }) =>
       rolledBack === undefined || (mark ?? rolledBack.mark) !== rolledBack.mark
     );

@@ -10,9 +10,9 @@ import * as z from "zod/mini";
 import { readText } from "../../base/content.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner } from "../../core/model/peer_observation.ts";
+import { MAX_BASELINE_ENTRIES, SIGNALS } from "../../core/model/traffic.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { describeError } from "../../base/errors.ts";
-import { MEASUREMENTS } from "../../core/model/traffic.ts";
 
 // The schemas are built lazily, because most supervisors never read owner.json and each schema costs startup time and
 // memory.
@@ -24,18 +24,42 @@ const addressSchema: z.ZodMiniType<AdminAddress> = z.lazy(() =>
 );
 
 const slotName = z.enum(["a", "b"]);
-const traffic = z.lazy(() => {
-  const share = z.object({ all: z.number().check(z.nonnegative()), bad: z.number().check(z.nonnegative()) });
+const baseline = z.lazy(() => {
+  const amount = z.int().check(z.nonnegative());
+  const count = z.object({
+    scope: z.string(),
+    signal: z.enum(SIGNALS),
+    listener: z.optional(z.string()),
+    total: amount,
+    failed: amount,
+    durationMs: z.number().check(z.positive()),
+    leastSuccessesPerSecond: z.number().check(z.nonnegative()),
+  }).check(z.refine(({ total, failed }) => total > 0 && failed <= total));
   return z.object({
-    requests: share,
-    upstreamRequests: share,
-    handshakes: share,
-    upstreamConnections: share,
-    slowRequests: z.optional(z.extend(share, { thresholdMs: z.number() })),
-    failedListeners: z.number(),
-    hidden: z.optional(z.array(z.enum(MEASUREMENTS))),
+    counts: z.array(count).check(z.maxLength(MAX_BASELINE_ENTRIES)),
+    listeners: z.array(z.object({ addresses: z.array(z.string()) })).check(z.maxLength(MAX_BASELINE_ENTRIES)),
   });
 });
+
+const rolledBackFile = z.lazy(() =>
+  z.object({
+    path: z.string(),
+    digest: z.string(),
+    refusal: z.object({ name: z.enum(["probation_failed", "rolled_back"]), detail: z.string() }),
+    mark: z.optional(z.string()),
+  })
+);
+
+const handBackRequest = z.lazy(() =>
+  z.object({
+    source: z.enum(["probation", "rollback"]),
+    snapshot: z.string(),
+    rolledBack: z.optional(rolledBackFile),
+    drained: z.optional(z.boolean()),
+    force: z.optional(z.boolean()),
+    why: z.optional(z.string()),
+  })
+);
 
 const rejectionRecord = z.lazy(() =>
   z.object({
@@ -76,8 +100,12 @@ const ownerSchema = z.lazy(() =>
       settled: z.optional(slotName),
       bootstrap: z.string(),
       leaves: z.optional(z.boolean()),
+      lastGood: z.optional(z.string()),
+      rolledBack: z.optional(rolledBackFile),
+      fallback: z.optional(z.string()),
+      handBack: z.optional(handBackRequest),
       // Ignore traffic statistics that do not parse: another epochd version may use a different format.
-      traffic: z.catch(z.optional(traffic), undefined),
+      traffic: z.catch(z.optional(baseline), undefined),
     })),
   })
 );

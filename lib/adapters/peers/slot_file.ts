@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { PodSlot } from "../../core/model/peer_observation.ts";
+import type { PodSlot } from "../../core/model/pod_slot.ts";
 import { readAndHashFile } from "../../base/content.ts";
 import { ContentWatch } from "../files/file_watch.ts";
 import { TaskQueue } from "../../base/task_queue.ts";

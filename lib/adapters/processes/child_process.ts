@@ -25,6 +25,8 @@ export interface EnvoyProcessesOptions {
   readonly getFlags: (plan: Plan) => EpochFlags;
   /** Returns whether the file's stat still matches the binary with this digest. */
   readonly hasDigest: (path: string, digest: string) => boolean;
+  /** Where a copy of the last good binary may be (`LastGoodBinary`). */
+  readonly copyPath?: string;
   /** Recreates the bootstrap snapshot before a spawn, in case it was deleted after the preflight. */
   readonly restoreBootstrap?: (bootstrapPath: string) => void;
   /** Extra environment variables for Envoy. */
@@ -40,6 +42,8 @@ export interface EnvoyProcessesOptions {
 export class EnvoyProcesses implements Processes {
   readonly #openBinaries: OpenBinaries;
   readonly #runningPids = new Set<number>();
+  /** The serving binary and the one before it, which `epochd rollback` needs even after the probation. */
+  #servedDigests: readonly string[] = [];
 
   constructor(private readonly options: EnvoyProcessesOptions) {
     this.#openBinaries = new OpenBinaries(options.hasDigest);
@@ -100,8 +104,16 @@ export class EnvoyProcesses implements Processes {
     { digest, path, pid }: { readonly digest: string; readonly path: string; readonly pid: number },
     keepDigests: readonly string[],
   ): string | undefined {
-    this.#openBinaries.closeAllExcept(keepDigests);
-    return this.#openBinaries.keepOpen(digest, path, pid);
+    if (digest !== this.#servedDigests[0]) this.#servedDigests = [digest, ...this.#servedDigests.slice(0, 1)];
+    this.#openBinaries.closeAllExcept([...keepDigests, ...this.#servedDigests]);
+    return this.#openBinaries.keepOpen(digest, this.findKeptBinary(digest) ?? path, pid);
+  }
+
+  /** Returns a path that runs the binary with this digest without its original file, if it was kept. */
+  findKeptBinary(digest: string): string | undefined {
+    const { copyPath, hasDigest } = this.options;
+    const isCopied = copyPath !== undefined && hasDigest(copyPath, digest);
+    return this.#openBinaries.findExecutablePath(digest) ?? (isCopied ? copyPath : undefined);
   }
 
   /**
@@ -110,7 +122,7 @@ export class EnvoyProcesses implements Processes {
    */
   #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string {
     if (this.options.hasDigest(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
-    const kept = this.#openBinaries.findExecutablePath(plan.binaryDigest);
+    const kept = this.findKeptBinary(plan.binaryDigest);
     if (kept !== undefined) return kept;
     return sameBinaryAsPid === undefined ? plan.binaryPath : `/proc/${sameBinaryAsPid}/exe`;
   }

@@ -28,8 +28,8 @@ export interface StatsRecipient {
   readonly isParentServing: () => boolean;
   /** While it returns true, the counter deltas of the epochs before its parent are held back. */
   readonly takesOnlyParentDeltas: () => boolean;
-  /** Called once that Envoy takes no more statistics. */
-  readonly onTerminate: () => void;
+  /** Called with the counter deltas of each reply that has any, before it is sent. */
+  readonly onCounterDeltas: (deltas: StatsReply["counterDeltas"]) => void;
 }
 
 /** The statistics of one base id. Every Stats request consumes counter deltas, so all of them must go through here. */
@@ -40,10 +40,6 @@ export class EpochStats {
   readonly #unread = new Map<string, StatsSample>();
 
   constructor(private readonly directories: EpochDirectories) {}
-
-  hasCounterDeltasFor({ path }: EpochDirectory): boolean {
-    return this.#merger.hasCounterDeltas(path);
-  }
 
   /** Forgets everything, because epoch 0 begins a new chain. */
   reset(): void {
@@ -60,7 +56,9 @@ export class EpochStats {
   }
 
   /** Returns the supplier for one Envoy. */
-  createSupplier({ directory, isParentServing, takesOnlyParentDeltas, onTerminate }: StatsRecipient): StatsSupplier {
+  createSupplier(
+    { directory, isParentServing, takesOnlyParentDeltas, onCounterDeltas }: StatsRecipient,
+  ): StatsSupplier {
     const sent: SentGauges = new Map();
     return {
       onStatsRequest: async () => {
@@ -75,9 +73,10 @@ export class EpochStats {
         if (only === undefined) this.#takeLeftovers();
         const onlyDeltasOf = only !== undefined || takesOnlyParentDeltas() ? parent?.path : undefined;
         const scope = { recipient: directory.path, onlyDeltasOf, onlyGaugesOf: only?.path };
-        return encodeStatsReply(this.#merger.takeReply(sent, scope));
+        const reply = this.#merger.takeReply(sent, scope);
+        if (reply.counterDeltas.size > 0) onCounterDeltas(reply.counterDeltas);
+        return encodeStatsReply(reply);
       },
-      onTerminate,
       onDisconnect: () => sent.forEach((stat, name) => sent.set(name, { ...stat, value: undefined })),
     };
   }

@@ -100,7 +100,7 @@ export interface StatsSupplier {
   /** Returns the encoded reply to a Stats request. The relay gives Envoy an empty one if this takes a second. */
   onStatsRequest(): Promise<Uint8Array>;
   /** Called when Envoy has sent Terminate, after which it requests no statistics. */
-  onTerminate(): void;
+  onTerminate?(): void;
   /** Called when the relay has died, possibly with a reply that Envoy has not received. */
   onDisconnect(): void;
 }
@@ -119,7 +119,7 @@ export async function supplyStats(
       [current, failures] = [connection, 0];
       const byte = new Uint8Array(1);
       while (!signal.aborted && await connection.read(byte) !== null) {
-        if (String.fromCharCode(...byte) === "T") supplier.onTerminate();
+        if (String.fromCharCode(...byte) === "T") supplier.onTerminate?.();
         else await writeAll(connection, await supplier.onStatsRequest());
       }
     } catch (error) {

@@ -14,6 +14,7 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, DrainingEpochs, Handoffs, SpawnRequest } from "../../runtime/service/ports.ts";
 import { readAcceptedSockets } from "../sockets/listening_sockets.ts";
+import type { MergedCounters } from "../stats/own_counters.ts";
 import { hasMemoryForCopyOf } from "../system/memory.ts";
 import { pinSocketFile, withInheritableCopies } from "../system/unix_socket_names.ts";
 import { BaseIdReservation } from "./base_id_reservation.ts";
@@ -75,8 +76,7 @@ interface OwnEnvoy {
   readonly parent: EpochDirectory | undefined;
   readonly relay: RelayProcess;
   readonly process: ChildProcess;
-  /** True until it has sent Terminate. Until then it merges the statistics of older epochs at each flush. */
-  isMergingStats: boolean;
+  readonly merged: { replies: number; readonly sums: Map<string, number> };
   isCommitted: boolean;
 }
 
@@ -114,14 +114,18 @@ export class Relays implements DrainingEpochs, Handoffs {
     const { directory, parent, relay, inherited } = prepared;
     const process = withInheritableCopies(inherited, () => spawn(directory));
     relay.start("spawned", process.pid);
-    const envoy = { request, directory, parent, relay, process, isMergingStats: epoch > 0, isCommitted: false };
+    const merged = { replies: 0, sums: new Map<string, number>() };
+    const envoy = { request, directory, parent, relay, process, merged, isCommitted: false };
     this.#own.set(directory.path, envoy);
     const exited = new AbortController();
     const supplier = this.#stats.createSupplier({
       directory,
       isParentServing: () => !envoy.isCommitted && parent !== undefined && !isDraining(parent),
       takesOnlyParentDeltas: () => this.#awaitsCarryOver(epoch),
-      onTerminate: () => envoy.isMergingStats = false,
+      onCounterDeltas: (deltas) => {
+        merged.replies++;
+        for (const [name, { value }] of deltas) merged.sums.set(name, (merged.sums.get(name) ?? 0) + Number(value));
+      },
     });
     void supplyStats(directory, supplier, exited.signal);
     const atExit = cleanup.move();
@@ -215,11 +219,10 @@ export class Relays implements DrainingEpochs, Handoffs {
     return newest && await resolveWithin(probeUdpListeners(newest), QUERY_TIMEOUT_MS);
   }
 
-  mayMergeCounters(): boolean {
-    const serving = [...this.#own.values()].findLast(({ isCommitted }) => isCommitted);
-    if (serving?.isMergingStats !== true) return false;
-    return this.#stats.hasCounterDeltasFor(serving.directory) ||
-      this.#directories.listRunning().some(({ number }) => number < serving.directory.number);
+  /** Returns the counter deltas of older epochs that an Envoy has been sent so far. */
+  getMergedCounters(pid: number | undefined): MergedCounters | undefined {
+    const merged = pid === undefined ? undefined : this.#findOwn(pid)?.merged;
+    return merged && { ...merged };
   }
 
   #toObserved({ directory, ...epoch }: RunningEpoch): ObservedEpoch {

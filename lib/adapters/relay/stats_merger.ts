@@ -30,9 +30,8 @@ export class StatsMerger {
   /** The highest value that each Envoy has been sent. It adds 1, and must not fall when its parent exits. */
   readonly #generations = new WeakMap<SentGauges, Stat>();
 
-  /** Whether there are counter deltas for an epoch, or for any epoch. */
-  hasCounterDeltas(recipient?: string): boolean {
-    return this.#counterDeltas.keys().some((id) => id !== recipient);
+  hasCounterDeltas(): boolean {
+    return this.#counterDeltas.size > 0;
   }
 
   /** Records the reply of the epoch `id`. */

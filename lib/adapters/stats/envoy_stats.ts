@@ -8,23 +8,43 @@
 import { asJsonObject, asObjectList, type JsonObject } from "../../base/proto_json.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Connections } from "../../core/model/event.ts";
-import { MEASUREMENTS, type TrafficCounters, type TrafficQuery } from "../../core/model/traffic.ts";
+import type { Traffic } from "../../core/model/traffic.ts";
 import type { EnvoyEndpoint, Stats } from "../../runtime/service/ports.ts";
-import { buildGaugesUrl, CONNECTION_STATS_URL, type EnvoyAdmin, parseStats, sumConnections } from "../envoy/admin.ts";
+import {
+  countFailures,
+  type StatsDescription,
+  TRAFFIC_COUNTERS_FILTER,
+  TRAFFIC_GAUGES_FILTER,
+} from "../envoy/traffic_stats.ts";
+import {
+  buildGaugesUrl,
+  buildStatsUrl,
+  CONNECTION_STATS_URL,
+  type EnvoyAdmin,
+  parseStats,
+  sumConnections,
+} from "../envoy/admin.ts";
 import { type AcceptedSockets, readAcceptedSockets } from "../sockets/listening_sockets.ts";
 import { findHiddenStats, type HiddenStat, readStatsConfig, type StatsConfig } from "./hidden_stats.ts";
 import {
   areConnectionsVisibleInProc,
+  formatListenerAddresses,
   getListenerStatScope,
   getOwnStatsMatcher,
   listListenerPorts,
 } from "./listeners.ts";
-import type { ProtectionSettings } from "./protections.ts";
+import { type MergedCounters, OwnCounters } from "./own_counters.ts";
+import { CHECK_ERRORS, type ProtectionSettings } from "./protections.ts";
 
 /** `name_regex` matches no resource, so that Envoy does not build the dumps that the mask would discard. */
 const BOOTSTRAP_URL = "/config_dump?name_regex=%5E%24&mask=bootstrap.stats_config,bootstrap.dynamic_resources";
 const CLUSTER_MASK = ["name", "alt_stat_name", "metadata", "eds_cluster_config"].map((field) => `cluster.${field}`);
 const ACTIVE_GAUGES_URL = buildGaugesUrl("^listener\\..*\\.downstream_cx_active$");
+const TRAFFIC_COUNTERS_URL = `${buildStatsUrl(TRAFFIC_COUNTERS_FILTER)}&type=Counters&usedonly`;
+/** `usedonly` would omit a gauge that has only a draining epoch's value. */
+const TRAFFIC_GAUGES_URL = buildGaugesUrl(TRAFFIC_GAUGES_FILTER);
+/** How often the counters are requested if Envoy merges those of draining epochs during each request. */
+const COUNTER_TRIES = 3;
 /** The number of Envoy processes whose listeners are cached: a successor, the serving epoch and its predecessor. */
 const CACHED_PROCESSES = 3;
 
@@ -49,8 +69,14 @@ export type StatsVisibility =
 export class EnvoyStats implements Stats {
   readonly #listeners = new Map<number | undefined, Listeners>();
   #visibility: { readonly key: string; readonly found: Promise<StatsVisibility | undefined> } | undefined;
+  readonly #ownCounters = new Map<number | undefined, OwnCounters>();
 
-  constructor(private readonly envoy: EnvoyAdmin, private readonly settings: () => ProtectionSettings) {}
+  /** @param getMergedCounters Returns what the Envoy with this pid has been sent from draining epochs so far. */
+  constructor(
+    private readonly envoy: EnvoyAdmin,
+    private readonly settings: () => ProtectionSettings,
+    private readonly getMergedCounters: (pid: number | undefined) => MergedCounters | undefined = () => undefined,
+  ) {}
 
   async queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined> {
     const endpoint = { admin, pid };
@@ -102,14 +128,69 @@ export class EnvoyStats implements Stats {
       (await this.#findUncountedListeners(endpoint, stats, ["active", "total"]))?.length === 0;
   }
 
-  async queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined> {
-    const traffic = await this.envoy.queryTraffic(admin, pid, query);
-    const visibility = traffic && await this.queryVisibility({ admin, pid });
-    if (traffic === undefined || visibility === undefined) return undefined;
-    const hidden = MEASUREMENTS.filter((one) =>
-      visibility.kind === "blocked" || visibility.hidden.some(({ need }) => need.measurement === one)
+  async queryTraffic(admin: AdminAddress, pid?: number): Promise<Traffic | undefined> {
+    const endpoint = { admin, pid };
+    const visibility = await this.queryVisibility(endpoint);
+    if (visibility === undefined) return undefined;
+    const [counters, gauges, refreshed] = await Promise.all([
+      this.#fetchOwnCounters(endpoint),
+      this.fetchStats(endpoint, TRAFFIC_GAUGES_URL),
+      this.#refreshListeners(endpoint),
+    ]);
+    if (counters === undefined || gauges === undefined) return undefined;
+    const bound = refreshed ?? this.#listeners.get(pid)?.bound;
+    const addresses = await this.#mapScopesToAddresses(endpoint, bound ?? [], gauges);
+    const { isHidden, why } = findHiddenTrafficStats(visibility);
+    const connected = new Set(
+      [...addresses].flatMap(([scope, address]) => gauges.get(`${scope}.downstream_cx_active`) ? [address] : []),
     );
-    return hidden.length === 0 ? traffic : { ...traffic, hidden };
+    return {
+      counts: countFailures(new Map([...counters, ...gauges]), { addresses, isHidden }),
+      listeners: bound?.map(formatListenerAddresses).filter((all) => all.length > 0)
+        .map((all) => ({ addresses: all, hasConnections: connected.has(all[0]!) })),
+      hidden: why ?? (bound === undefined ? "Envoy's /listeners could not be read" : undefined),
+    };
+  }
+
+  /**
+   * Returns the traffic counters without what the Envoy has merged. Its main thread, which also serves the admin
+   * interface, is blocked from its Stats request to the merge. So only a reply during this request leaves a doubt.
+   */
+  async #fetchOwnCounters(endpoint: EnvoyEndpoint): Promise<ReadonlyMap<string, number> | undefined> {
+    const { pid } = endpoint;
+    const own = this.#ownCounters.get(pid) ?? new OwnCounters();
+    this.#ownCounters.set(pid, own);
+    if (this.#ownCounters.size > CACHED_PROCESSES) this.#ownCounters.delete(this.#ownCounters.keys().next().value);
+    for (let tries = 0; tries < COUNTER_TRIES; tries++) {
+      const replies = this.getMergedCounters(pid)?.replies;
+      const counters = await this.fetchStats(endpoint, TRAFFIC_COUNTERS_URL);
+      const merged = this.getMergedCounters(pid);
+      if (merged?.replies === replies) return counters && own.update(counters, merged);
+    }
+    return undefined;
+  }
+
+  /** Returns each listener's first address, by the start of the names of its statistics. */
+  async #mapScopesToAddresses(
+    endpoint: EnvoyEndpoint,
+    bound: readonly JsonObject[],
+    gauges: ReadonlyMap<string, number>,
+  ): Promise<ReadonlyMap<string, string>> {
+    const toEntries = (listeners: readonly JsonObject[]) =>
+      listeners.flatMap((listener) => {
+        const [scope, [address]] = [getListenerStatScope(listener), formatListenerAddresses(listener)];
+        return scope === undefined || address === undefined ? [] : [[scope, address] as const];
+      });
+    const byAddress = new Map(toEntries(bound));
+    const hasStatPrefix = gauges.keys().some((name) => {
+      const scope = /^(listener\.(?!admin\.).+?)(\.worker_\d+)?\.downstream_cx_active$/.exec(name)?.[1];
+      return scope !== undefined && !byAddress.has(scope);
+    });
+    if (!hasStatPrefix) return byAddress;
+    // The configurations include listeners that were removed and still drain.
+    const active = new Set(byAddress.values());
+    const configured = toEntries(await this.#loadListenerConfigs(endpoint) ?? []);
+    return new Map([...byAddress, ...configured.filter(([, address]) => active.has(address))]);
   }
 
   /**
@@ -118,7 +199,7 @@ export class EnvoyStats implements Stats {
    */
   async queryVisibility(endpoint: EnvoyEndpoint): Promise<StatsVisibility | undefined> {
     const settings = this.settings();
-    const key = `${endpoint.pid} ${settings.verdictWindowMs} ${settings.verdictSlowRequestMs}`;
+    const key = `${endpoint.pid} ${settings.rollbackOn}`;
     if (this.#visibility?.key !== key) this.#visibility = { key, found: this.#fetchVisibility(endpoint, settings) };
     const cached = this.#visibility;
     const found = await cached.found;
@@ -141,8 +222,8 @@ export class EnvoyStats implements Stats {
     if (stats === undefined || dump.body === undefined) return undefined;
     const base = readStatsConfig(asObjectList([bootstrap]));
     const uncounted = await this.#findUncountedListeners(endpoint, stats, ["active", "total"]);
-    // Spare Envoy the dumps of all its resources if nothing points to a matcher and no verdict depends on one.
-    if (base.matcher === undefined && uncounted?.length === 0 && settings.verdictWindowMs === 0) {
+    // Spare Envoy the dumps of all its resources if nothing points to a matcher and no error check depends on one.
+    if (base.matcher === undefined && uncounted?.length === 0 && settings.rollbackOn !== "errors") {
       return { kind: "known", hidden: [] };
     }
     const config: StatsConfig = {
@@ -233,6 +314,19 @@ export class EnvoyStats implements Stats {
     const reply = result.kind === "reply" ? result : undefined;
     return { body: reply?.status === 200 ? reply.body : undefined, isBlocked: reply?.status === 403 };
   }
+}
+
+/** Returns which of the error check's statistics are hidden, and the reason for its result if there are any. */
+function findHiddenTrafficStats(visibility: StatsVisibility): Pick<StatsDescription, "isHidden"> & { why?: string } {
+  if (visibility.kind === "blocked") {
+    // Any statistic may be hidden. Only the response codes cannot show too many failures because of that.
+    return { isHidden: (owner) => owner !== "listener_http", why: `admin.allow_paths blocks ${visibility.path}` };
+  }
+  const hidden = visibility.hidden.filter(({ protection }) => protection.name === CHECK_ERRORS);
+  const names = new Set(hidden.map(({ need }) => `${need.owner} ${need.name}`));
+  const more = hidden.length > 1 ? ` and ${hidden.length - 1} more` : "";
+  const why = hidden[0] && `a stats_matcher hides ${hidden[0].name}${more}; see \`epochd doctor\``;
+  return { isHidden: (owner, name) => names.has(`${owner} ${name}`), why };
 }
 
 /** Parses a repeated field of a JSON response. Envoy omits the field if it is empty. */

@@ -73,8 +73,7 @@ export function findHiddenStats(config: StatsConfig, settings: ProtectionSetting
     always: true,
     xds: scopes.subscription.length > 0,
     grpc_xds: collectProtoFields(config.dynamicResources, "grpc_services").length > 0,
-    verdict_window: settings.verdictWindowMs > 0,
-    verdict_slow_request: settings.verdictWindowMs > 0 && settings.verdictSlowRequestMs > 0,
+    error_check: settings.rollbackOn === "errors",
   };
   return PROTECTIONS.filter(({ usedWith }) => isUsed[usedWith]).flatMap((protection) =>
     protection.needs.flatMap((need) =>
@@ -148,14 +147,17 @@ function listScopes(config: StatsConfig): Readonly<Record<StatOwner, readonly Sc
   };
   const toClusterScope = (cluster: JsonObject) =>
     toScope("cluster", cluster, toStatScope("cluster", getProtoField(cluster, "alt_stat_name") || cluster.name));
-  const managers = listeners.flatMap((listener) =>
-    asObjectList(collectProtoFields(listener, "typed_config"))
-      .filter((filter) => String(filter["@type"]).endsWith(".HttpConnectionManager"))
-      .map((filter) => ({
-        filter,
-        scope: toScope("listener", listener, toStatScope("http", getProtoField(filter, "stat_prefix"))),
-      }))
-  );
+  const listFilters = (type: string, kind: string) =>
+    listeners.flatMap((listener) =>
+      asObjectList(collectProtoFields(listener, "typed_config"))
+        .filter((filter) => String(filter["@type"]).endsWith(type))
+        .map((filter) => ({
+          filter,
+          listener,
+          scope: toScope("listener", listener, toStatScope(kind, getProtoField(filter, "stat_prefix"))),
+        }))
+    );
+  const managers = listFilters(".HttpConnectionManager", "http");
   const controlPlanes = collectProtoFields(dynamicResources, "cluster_name");
   return {
     global: [{ prefix: "" }],
@@ -167,6 +169,14 @@ function listScopes(config: StatsConfig): Readonly<Record<StatOwner, readonly Sc
       ...scopeIf(hasOtherListeners, "listener.*"),
     ],
     http: [...managers.map(({ scope }) => scope), ...scopeIf(hasOtherListeners, "http.*")],
+    listener_http: [
+      ...managers.flatMap(({ listener, scope }) => {
+        const prefix = getListenerStatScope(listener);
+        return prefix === undefined ? [] : [{ ...scope, prefix: `${prefix}.${scope.prefix}` }];
+      }),
+      ...scopeIf(hasOtherListeners, "listener.*.http.*"),
+    ],
+    tcp: [...listFilters(".TcpProxy", "tcp").map(({ scope }) => scope), ...scopeIf(hasOtherListeners, "tcp.*")],
     cluster: [...clusters.map(toClusterScope), ...scopeIf(hasOtherClusters, "cluster.*")],
     subscription: [
       ...scopeIf(hasLds, "listener_manager.lds"),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { formatAddress, formatHostPort } from "../../base/address.ts";
 import { asJsonObject, asObjectList, getProtoBool, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /**
@@ -44,6 +45,18 @@ export function areConnectionsVisibleInProc(listener: JsonObject): boolean {
 /** Returns the ports of all of a listener's addresses. */
 export function listListenerPorts(listener: JsonObject): readonly number[] {
   return listSocketAddresses(listener).map((socket) => Number(getProtoField(socket, "port_value")));
+}
+
+/** Formats a listener's addresses, with one spelling for each IPv6 address. An internal listener has none. */
+export function formatListenerAddresses(listener: JsonObject): readonly string[] {
+  return [listener, ...asObjectList(getProtoField(listener, "additional_addresses"))].flatMap((entry) => {
+    const socket = getSocketAddress(entry);
+    const path = asJsonObject(asJsonObject(entry.address)?.pipe)?.path;
+    if (socket === undefined) return typeof path === "string" ? [formatAddress({ kind: "unix", path })] : [];
+    const host = String(socket.address);
+    const canonical = URL.parse(`http://[${host}]`)?.hostname.slice(1, -1) ?? host;
+    return [formatHostPort(canonical, Number(getProtoField(socket, "port_value") ?? 0))];
+  });
 }
 
 function listSocketAddresses(listener: JsonObject): readonly JsonObject[] {

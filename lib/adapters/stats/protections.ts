@@ -5,14 +5,15 @@
  * @module
  */
 
-import type { Measurement } from "../../core/model/traffic.ts";
+import { OWN_REQUESTS, TRAFFIC_STATS, type TrafficStat } from "../envoy/traffic_stats.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
 
 /**
  * The owner of a statistic, which determines the start of its name. `global` statistics have a fixed name. The others
- * exist once for each listener, HTTP connection manager, cluster, xDS subscription or control plane cluster.
+ * exist once for each listener, HTTP connection manager, pair of these two, TCP proxy, cluster, xDS subscription or
+ * control plane cluster.
  */
-export type StatOwner = "global" | "listener" | "http" | "cluster" | "subscription" | "control_plane_cluster";
+export type StatOwner = "global" | TrafficStat["owner"] | "subscription" | "control_plane_cluster";
 
 /** A statistic that a protection needs. */
 export interface NeededStat {
@@ -21,19 +22,17 @@ export interface NeededStat {
   readonly name: string;
   /** The `inclusion_list` pattern that makes it visible, as YAML. */
   readonly pattern: string;
-  /** The part of the verdict that it is used for. */
-  readonly measurement?: Measurement;
 }
 
 /** The settings that enable or disable protections. */
-export type ProtectionSettings = Pick<ServiceConfig, "verdictWindowMs" | "verdictSlowRequestMs">;
+export type ProtectionSettings = Pick<ServiceConfig, "rollbackOn">;
 
 /** A decision of epochd that depends on Envoy statistics. */
 export interface Protection {
   /** Completes the sentence "epochd cannot ...". */
   readonly name: string;
   /** The condition under which the protection is used at all. */
-  readonly usedWith: "always" | "xds" | "grpc_xds" | "verdict_window" | "verdict_slow_request";
+  readonly usedWith: "always" | "xds" | "grpc_xds" | "error_check";
   readonly needs: readonly NeededStat[];
   /** What epochd does without the statistics. */
   readonly fallback: string;
@@ -47,32 +46,8 @@ function ofEach(owner: StatOwner, ...names: readonly string[]): readonly NeededS
   return names.map((name) => ({ owner, name, pattern: `suffix: .${name}` }));
 }
 
-function usedFor(measurement: Measurement, stats: readonly NeededStat[]): readonly NeededStat[] {
-  return stats.map((stat) => ({ ...stat, measurement }));
-}
-
-/** The listener counters for failed TLS handshakes. `connection_error` excludes the others (Envoy 1.38 to 1.40). */
-export const TLS_FAILURE_COUNTERS = [
-  "ssl.connection_error",
-  "ssl.fail_verify_no_cert",
-  "ssl.fail_verify_error",
-  "ssl.fail_verify_san",
-  "ssl.fail_verify_cert_hash",
-  "no_filter_chain_match",
-  "server_ssl_socket_factory.downstream_context_secrets_not_ready",
-] as const;
-
-/** The statistics that the verdict on a new epoch's error rates is computed from. */
-export const ERROR_RATE_STATS: readonly NeededStat[] = [
-  ...usedFor("requests", ofEach("http", "downstream_rq_completed", "downstream_rq_5xx", "no_route")),
-  ...usedFor("upstreamRequests", ofEach("cluster", "upstream_rq_completed", "upstream_rq_5xx")),
-  ...usedFor(
-    "upstreamConnections",
-    ofEach("cluster", "upstream_cx_total", "upstream_cx_connect_fail", "upstream_cx_none_healthy"),
-  ),
-  ...usedFor("handshakes", ofEach("listener", "ssl.handshake", ...TLS_FAILURE_COUNTERS)),
-  ...usedFor("failedListeners", [global("listener_manager.listener_create_failure")]),
-];
+/** The name of the protection that rolls back a change for its errors. */
+export const CHECK_ERRORS = "check errors during a probation";
 
 /** The name of the protection that refuses a handoff after a rejected update. */
 export const DETECT_REJECTED_UPDATES = "detect a rejected xDS update";
@@ -95,17 +70,11 @@ export const PROTECTIONS: readonly Protection[] = [
       "still reading a complete response counts as idle.",
   },
   {
-    name: "compare error rates after a handoff",
-    usedWith: "verdict_window",
-    needs: ERROR_RATE_STATS,
-    fallback: "The verdict is `none` with the reason `not measured`, never `good`, so the operator stops a rollout " +
-      "with `NoVerdict`. The counters that are visible can still make it `bad`.",
-  },
-  {
-    name: "compare slow requests after a handoff",
-    usedWith: "verdict_slow_request",
-    needs: usedFor("slowRequests", ofEach("http", "downstream_rq_time")),
-    fallback: "As for error rates.",
+    name: CHECK_ERRORS,
+    usedWith: "error_check",
+    needs: [...TRAFFIC_STATS.flatMap(({ owner, name }) => ofEach(owner, name)), global(OWN_REQUESTS)],
+    fallback: "The probation ends `unknown`, never `passed`, so a fleet's lock is kept. The kinds of error whose " +
+      "statistics are all visible can still make it fail.",
   },
   {
     name: DETECT_REJECTED_UPDATES,

@@ -1,4 +1,8 @@
+import { statfsSync } from "node:fs";
 import { listCgroupAncestors, parseCgroupMounts, parseCgroupPaths } from "./cpus.ts";
+
+/** The `f_type` values of tmpfs and ramfs in statfs(2). */
+const MEMORY_FILE_SYSTEMS = [0x01021994, 0x858458f6];
 
 /** The files of the memory controller, and the lines of its memory.stat that count the reclaimable page cache. */
 const CONTROLLERS = [
@@ -18,15 +22,13 @@ const CONTROLLERS = [
  * @param root A prefix for every path that is read. For tests.
  */
 export function hasMemoryForCopyOf(pid: number, root = ""): boolean | undefined {
-  const read = (path: string): string => {
-    try {
-      return Deno.readTextFileSync(root + path);
-    } catch {
-      return "";
-    }
-  };
-  const neededKib = /^RssAnon:\s*(\d+) kB$/m.exec(read(`/proc/${pid}/status`))?.[1];
-  if (neededKib === undefined) return undefined;
+  const neededKib = /^RssAnon:\s*(\d+) kB$/m.exec(readOrEmpty(`${root}/proc/${pid}/status`))?.[1];
+  return neededKib === undefined ? undefined : hasFreeMemory(Number(neededKib) * 1024, root);
+}
+
+/** Returns whether the memory limits of this process's cgroups leave room for `neededBytes`. */
+export function hasFreeMemory(neededBytes: number, root = ""): boolean {
+  const read = (path: string) => readOrEmpty(root + path);
   const paths = parseCgroupPaths(read("/proc/self/cgroup"), "memory");
   const mounts = parseCgroupMounts(read("/proc/self/mountinfo"), "memory");
   return CONTROLLERS.every(({ version, limit, usage, cache }) => {
@@ -35,7 +37,24 @@ export function hasMemoryForCopyOf(pid: number, root = ""): boolean | undefined 
       const limitBytes = Number.parseInt(read(`${directory}/${limit}`));
       if (Number.isNaN(limitBytes)) return true;
       const cacheBytes = read(`${directory}/memory.stat`).matchAll(cache).reduce((sum, [, n]) => sum + Number(n), 0);
-      return limitBytes - Number(read(`${directory}/${usage}`)) + cacheBytes >= Number(neededKib) * 1024;
+      return limitBytes - Number(read(`${directory}/${usage}`)) + cacheBytes >= neededBytes;
     });
   });
+}
+
+/** Returns whether the files in a directory are kept in memory. */
+export function isInMemory(directory: string): boolean {
+  try {
+    return MEMORY_FILE_SYSTEMS.includes(statfsSync(directory).type);
+  } catch {
+    return false;
+  }
+}
+
+function readOrEmpty(path: string): string {
+  try {
+    return Deno.readTextFileSync(path);
+  } catch {
+    return "";
+  }
 }

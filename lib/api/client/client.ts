@@ -14,11 +14,12 @@ import { readBodyTextWithSizeLimit } from "../../base/limited_read.ts";
 import type { WaitingStatus } from "../../core/status/status.ts";
 import type { ChangeDone } from "../../config/rules/change.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import type { HandoffRecord } from "../../observe/handoff_history/handoff_tracker.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
 import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
+import type { PastHandoff, PastRevision } from "../../runtime/rollback/history_entries.ts";
+import type { RollbackDone } from "../../runtime/rollback/rollback.ts";
 import { createEventParser } from "./event_reader.ts";
 import type { WaitStage } from "../routes/outcome.ts";
 import type { ProblemDetails } from "../../http/problem_json.ts";
@@ -69,7 +70,7 @@ export interface PushParams {
   readonly drained: boolean;
 }
 
-/** The response to a push or a rollback of the Envoy binary. */
+/** The response to a push of the Envoy binary. */
 export interface BinarySwitchResponse {
   readonly service: string;
   readonly outcome: "unchanged" | WaitStage;
@@ -103,33 +104,25 @@ export interface ConfigChangeParams {
   readonly persist?: boolean;
 }
 
-/** A configuration in the supervisor's history. */
-export interface PastConfig {
-  readonly kind: "configuration";
-  readonly id: number;
-  readonly digest: string;
-  readonly at: string;
-  readonly who: string;
-  readonly source: string;
-  readonly why: string;
-  readonly reason?: string;
-  readonly running: boolean;
+/** The query parameters of a rollback. */
+export interface RollbackParams extends ConfigChangeParams {
+  readonly to?: string;
+  readonly service?: string;
+  readonly drained: boolean;
 }
+
+/** The response to a rollback. */
+export type RollbackResponse = Omit<RollbackDone, "kind">;
 
 /** A refused configuration change in the supervisor's history. */
 export interface PastRefusal extends RefusedChange {
   readonly kind: "refusal";
 }
 
-/** A handoff in the supervisor's history. */
-export interface PastHandoff extends HandoffRecord {
-  readonly kind: "handoff";
-}
-
 /** The response of `GET /v1/history`. */
 export interface History {
   readonly handoffs: readonly PastHandoff[];
-  readonly configurations: readonly PastConfig[];
+  readonly revisions: readonly PastRevision[];
   /** The configuration changes refused since the supervisor started, newest first. */
   readonly refusals: readonly PastRefusal[];
 }
@@ -157,16 +150,12 @@ export interface Client {
   ): Promise<ApiResult<{ readonly service: string; readonly epoch: number }>>;
   /** Uploads an Envoy binary and switches to it. Resolves after the checks, without waiting for the new epoch. */
   push(service: string, upload: PushParams): Promise<ApiResult<BinarySwitchResponse>>;
-  rollBackBinary(
-    service: string,
-    options: { readonly to?: string; readonly force: boolean; readonly drained: boolean },
-  ): Promise<ApiResult<BinarySwitchResponse>>;
   listBinaries(service: string): Promise<ApiResult<BinaryList>>;
   config(): Promise<ApiResult<SerializedConfig>>;
   reload(params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   putConfig(config: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   patchConfig(patch: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
-  rollBackConfig(to: string | undefined, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
+  rollBack(params: RollbackParams): Promise<ApiResult<RollbackResponse>>;
   history(): Promise<ApiResult<History>>;
   upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<ApiResult<UpgradeResponse>>;
   /**
@@ -228,11 +217,6 @@ export function createApiClient(
         timeoutMs: CHANGE_TIMEOUT_MS,
       });
     },
-    rollBackBinary: (service, { to, force, drained }) => {
-      const query = `?force=${force}&drained=${drained}${to === undefined ? "" : `&to=${encodeURIComponent(to)}`}`;
-      const target = `/v1/services/${encodeURIComponent(service)}/binary/rollback${query}`;
-      return callApi(socket, { method: "POST", target, timeoutMs: CHANGE_TIMEOUT_MS });
-    },
     listBinaries: (service) => {
       const target = `/v1/services/${encodeURIComponent(service)}/binaries`;
       return callApi(socket, { method: "GET", target, timeoutMs });
@@ -241,8 +225,7 @@ export function createApiClient(
     reload: (params) => requestConfigChange(socket, "POST", "/v1/config/reload", params),
     putConfig: (config, params) => requestConfigChange(socket, "PUT", "/v1/config", params, config),
     patchConfig: (patch, params) => requestConfigChange(socket, "PATCH", "/v1/config", params, patch),
-    rollBackConfig: (to, params) =>
-      requestConfigChange(socket, "POST", "/v1/config/rollback", params, to === undefined ? undefined : { to }),
+    rollBack: (params) => requestConfigChange(socket, "POST", "/v1/rollback", params),
     history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs }),
     upgrade: (executable, { dryRun }) => {
       const target = `/v1/upgrade?dry_run=${dryRun}`;
@@ -260,14 +243,15 @@ export function createApiClient(
 /** The response timeout for changes. It is long because a change runs a preflight, which executes Envoy. */
 const CHANGE_TIMEOUT_MS = 120_000;
 
-function requestConfigChange(
+function requestConfigChange<T>(
   socket: ApiEndpoint,
   method: "POST" | "PUT" | "PATCH",
   path: string,
-  { wait, dryRun, force, persist }: ConfigChangeParams,
+  { wait, dryRun, force, persist, to, service, drained }: ConfigChangeParams & Partial<RollbackParams>,
   body?: unknown,
-): Promise<ApiResult<ConfigChangeResponse>> {
-  const query = `wait=${wait}&dry_run=${dryRun}&force=${force}${persist === undefined ? "" : `&persist=${persist}`}`;
+): Promise<ApiResult<T>> {
+  const query = Object.entries({ wait, dry_run: dryRun, force, persist, to, service, drained })
+    .flatMap(([name, value]) => value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`]).join("&");
   return callApi(socket, {
     method,
     target: `${path}?${query}`,

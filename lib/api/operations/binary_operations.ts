@@ -1,5 +1,5 @@
 /**
- * Definitions of the API operations that list, push and roll back Envoy binaries.
+ * Definitions of the API operations that list and push Envoy binaries.
  *
  * @module
  */
@@ -25,7 +25,7 @@ const drainedSwitch = booleanParameter(
   "false",
 );
 const forceSwitch = booleanParameter(
-  "switch even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource",
+  "switch even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource; also skip the error check of the probation",
   "false",
 );
 const switchResponses = {
@@ -35,7 +35,7 @@ const switchResponses = {
   ),
   202: defineJsonResponse("the binary was switched and a hot restart was requested", "Switched"),
   400: badParameter,
-  404: defineErrorResponse("no such service or binary"),
+  404: unknownService,
   409: refusedByState,
   412: preconditionFailed,
   503: unavailable,
@@ -83,25 +83,5 @@ export const binaryOperations: readonly Operation[] = [
       422: defineErrorResponse("the size, digest or signature is wrong"),
       507: defineErrorResponse("not enough disk space"),
     },
-  },
-  {
-    id: "rollbackBinary",
-    method: "POST",
-    path: "/v1/services/{name}/binary/rollback",
-    summary: "Roll back to the previous stored binary, or to the one given by `to`",
-    role: "admin",
-    query: {
-      to: {
-        description: "a digest prefix, or `installed` for envoy_path",
-        pattern: "^([0-9a-f]{4,64}|installed)$",
-        expected: "4 to 64 lower-case hexadecimal digits, or installed",
-      },
-      wait,
-      force: forceSwitch,
-      drained: drainedSwitch,
-      reason,
-    },
-    headers: ["if-match"],
-    responses: switchResponses,
   },
 ];

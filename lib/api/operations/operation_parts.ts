@@ -30,7 +30,7 @@ export type SchemaName =
   | "Problem"
   | "Released"
   | "Restarted"
-  | "Rollback"
+  | "RolledBack"
   | "Service"
   | "Services"
   | "Status"
@@ -92,12 +92,12 @@ export const booleanParameter = (description: string, defaultValue: "true" | "fa
 export const wait: Parameter = {
   description:
     "when to respond: once the request is accepted, the new epochs are serving (live), the old ones have exited " +
-    "(drained), or the new epochs' traffic has been evaluated (verdict)",
-  choices: ["accepted", "live", "drained", "verdict"],
+    "(drained), or the new epochs' probation is over (probation)",
+  choices: ["accepted", "live", "drained", "probation"],
   default: "accepted",
 };
 export const force = booleanParameter(
-  "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
+  "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
   "false",
 );
 export const dryRun = booleanParameter(

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { TARGET_EXPECTED, TARGET_PATTERN } from "../../runtime/rollback/target.ts";
 import { binaryOperations } from "./binary_operations.ts";
 import {
   badParameter,
@@ -195,17 +196,35 @@ export const operations: readonly Operation[] = [
   {
     id: "rollback",
     method: "POST",
-    path: "/v1/config/rollback",
-    summary:
-      "Roll back to an earlier configuration; `to` is its number or digest prefix and defaults to the previous one",
+    path: "/v1/rollback",
+    summary: "Undo the last change of the settings, a bootstrap or a binary, or restore the revision `to`",
     role: "admin",
-    query: { dry_run: dryRun, wait, force, persist, reason },
+    query: {
+      to: {
+        description: "what to restore; by default the newest earlier revision that was not rolled back",
+        pattern: TARGET_PATTERN,
+        expected: TARGET_EXPECTED,
+      },
+      service: { description: "roll back only this service", pattern: "^[ -~]{1,100}$", expected: "a service name" },
+      dry_run: booleanParameter(
+        "run all checks and report the differences; the bootstrap's diff is returned only over the unix socket",
+        "false",
+      ),
+      wait,
+      force,
+      drained: booleanParameter("use a cold restart instead of a hot restart; connections are closed", "false"),
+      persist: {
+        ...persist,
+        description: "write the settings to epochd.yaml; `default` does if api.persist is on and epochd wrote it last",
+      },
+      reason,
+    },
     headers: ["if-match"],
-    body: { schema: "Rollback", types: jsonBody, required: false },
     responses: {
       ...configChangeResponses,
-      404: defineErrorResponse("no such configuration in the history"),
-      415: defineErrorResponse("unsupported content type"),
+      200: { ...configChangeResponses[200], schema: "RolledBack" },
+      202: { ...configChangeResponses[202], schema: "RolledBack" },
+      404: defineErrorResponse("no such revision, binary or service, or nothing to undo"),
     },
   },
   {
@@ -238,19 +257,19 @@ export const operations: readonly Operation[] = [
     id: "history",
     method: "GET",
     path: "/v1/history",
-    summary: "List recent handoffs, accepted configurations and refused configuration changes, newest first",
+    summary: "List recent handoffs, revisions and refused configuration changes, newest first",
     role: "read",
     query: {
       kind: {
         description: "which kind of entries to return; the other lists are empty",
-        choices: ["all", "handoff", "configuration"],
+        choices: ["all", "handoff", "revision"],
         default: "all",
       },
     },
     headers: ["if-none-match"],
     responses: {
       200: defineJsonResponse(
-        "up to 100 handoffs, 20 configurations, and 20 refusals since this supervisor started",
+        "up to 100 handoffs, 20 revisions, and 20 refusals since this supervisor started",
         "History",
       ),
       304: notModified,

@@ -13,8 +13,8 @@ import type { FieldChange } from "../../config/rules/lifecycle.ts";
 import type {
   DrainingStatus,
   EpochStatus,
+  ProbationStatus,
   ServiceStatus,
-  VerdictStatus,
   WaitingStatus,
 } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
@@ -23,9 +23,11 @@ import type { BinaryList, StoredBinary } from "../../runtime/binaries/binaries.t
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { UpgradeStatus } from "../../runtime/upgrade/upgrade_status.ts";
-import type { History, PastConfig, PastHandoff, PastRefusal, UpgradeResponse } from "../client/client.ts";
+import type { History, PastRefusal, UpgradeResponse } from "../client/client.ts";
 import type { WaitStage } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
+import type { ServiceDifference } from "../../runtime/rollback/differences.ts";
+import type { PastHandoff, PastRevision } from "../../runtime/rollback/history_entries.ts";
 
 /** A supervisor event as it appears in the API's event stream, with its log level and message. */
 type StreamedEvent = RecordedFact & { readonly level: string; readonly message: string };
@@ -93,18 +95,18 @@ const service = z.looseObject(
       } satisfies Shape<DrainingStatus>,
     )).describe("the draining epochs, newest first, whichever supervisor started them"),
     hasUdpListeners: z.boolean().optional().describe("whether UDP listeners limit the service to one draining epoch"),
-    verdict: z.looseObject(
+    probation: z.looseObject(
       {
         epoch: count,
-        handoff: count,
-        outcome: z.enum(["awaited", "good", "bad", "none"]).describe("none means inconclusive"),
-        inMs: ms.optional().describe("time left in the evaluation window"),
-        why: z.string().optional().describe("the statistics behind the verdict"),
+        handoff: count.optional(),
+        outcome: z.enum(["running", "passed", "failed", "unknown"]),
+        endsInMs: ms.optional(),
+        why: z.string().optional().describe("the reason for the outcome"),
         agoMs: ms.optional(),
-        back: z.looseObject({ kind: z.enum(["follows", "serves"]), epoch: count.optional() }).optional()
-          .describe("after a bad verdict, whether the rollback is pending or already serving as `epoch`"),
-      } satisfies Shape<VerdictStatus>,
-    ).optional().describe("evaluation of the traffic after the last handoff (`verdict_window`)"),
+        rollback: z.looseObject({ kind: z.enum(["pending", "done"]), epoch: count.optional() }).optional()
+          .describe("the automatic rollback of a failed change, and the epoch that it has started"),
+      } satisfies Shape<ProbationStatus>,
+    ).optional().describe("the probation of the newest change"),
     gate: z.looseObject({
       lock: z.enum(["none", "held", "kept"]),
       forMs: ms.optional(),
@@ -130,7 +132,8 @@ const service = z.looseObject(
       mark: z.string().optional().describe(
         "identifies the fleet gate's approval of this bootstrap, if the approval had a mark",
       ),
-      agoMs: ms,
+      rolledBackFile: z.string().optional().describe("the file that differs from what runs, after a rollback"),
+      agoMs: ms.optional(),
     })),
     watch: z.array(z.looseObject({ subject: z.string(), mode: z.string(), content: z.string() })),
     exitCode: z.int().optional(),
@@ -145,6 +148,7 @@ const config = z.looseObject(
     path: z.string().optional(),
     differences: z.array(z.looseObject({ field: z.string(), running: value.optional(), file: value.optional() }))
       .optional().describe("fields that differ between the running configuration and the file"),
+    isRolledBack: z.boolean().optional().describe("whether the content of the file was rolled back"),
     refused: z.looseObject({ name: z.string(), detail: z.string(), wallMs: ms }).optional()
       .describe("why the current content of the file was refused"),
   } satisfies Shape<ConfigSummary>,
@@ -173,13 +177,27 @@ const change = z.looseObject(
           connections: count.optional().describe(
             "for a dry run, the open connections of the epoch that would be replaced or stopped",
           ),
-          outcome: z.enum(["live", "drained", "verdict"]).optional(),
+          outcome: z.enum(["live", "drained", "probation"]).optional(),
         } satisfies Shape<ServiceOutcome & { readonly outcome?: WaitStage }>,
       ),
     ),
     digest: z.string().describe("digest and ETag of the resulting configuration"),
     persisted: z.boolean().describe("whether epochd.yaml matches the resulting configuration"),
   } satisfies Shape<Omit<ChangeDone, "kind">>,
+);
+
+const binary = z.looseObject({ sha256: z.string(), path: z.string(), version: z.string().optional() });
+const difference = z.looseObject(
+  {
+    bootstrap: z.looseObject({
+      from: z.string(),
+      to: z.string(),
+      diff: z.string().optional().describe("for a dry run, the unified diff"),
+      whyNoDiff: z.string().optional(),
+    }).optional(),
+    binary: z.looseObject({ from: binary, to: binary }).optional(),
+    slot: z.looseObject({ from: z.string().optional(), to: z.string().optional() }).optional(),
+  } satisfies Shape<ServiceDifference>,
 );
 
 /** The schemas that operations refer to by name. */
@@ -202,6 +220,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       handoffs: z.array(z.looseObject(
         {
           kind: z.literal("handoff"),
+          revision: count.optional().describe("the revision that the new epoch ran"),
           service: z.string(),
           handoff: count.optional().describe("handoff number; absent for a takeover from another supervisor"),
           from: z.int(),
@@ -232,18 +251,17 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
           pid: count.optional().describe("pid of the supervisor that wrote the entry"),
         } satisfies Shape<PastHandoff>,
       )),
-      configurations: z.array(z.looseObject(
+      revisions: z.array(z.looseObject(
         {
-          kind: z.literal("configuration"),
+          kind: z.literal("revision"),
           id: count,
-          digest: z.string(),
           at: z.iso.datetime(),
           who: z.string(),
           source: z.string(),
           why: z.string(),
           reason: z.string().optional().describe("the reason given by the requester"),
-          running: z.boolean(),
-        } satisfies Shape<PastConfig>,
+          state: z.enum(["running", "replaced", "rolled_back"]),
+        } satisfies Shape<PastRevision>,
       )),
       refusals: z.array(z.looseObject(
         {
@@ -282,9 +300,11 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   Restarted: z.looseObject({
     service: z.string(),
     request: z.string().optional().describe("request id; absent for a dry run"),
-    outcome: z.enum(["planned", "accepted", "live", "drained", "verdict"]),
-    verdict: z.enum(["good", "none"]).optional().describe("a bad verdict is returned as the refusal verdict_bad"),
-    why: z.string().optional().describe("the statistics behind the verdict"),
+    outcome: z.enum(["planned", "accepted", "live", "drained", "probation"]),
+    probation: z.enum(["passed", "unknown"]).optional().describe(
+      "a failure is returned as the refusal probation_failed",
+    ),
+    why: z.string().optional().describe("the reason for the probation's outcome"),
     waiting: waitsFor,
     connections: count.optional().describe("open connections; absent if Envoy did not respond"),
     drainTimeMs: ms.optional(),
@@ -296,8 +316,8 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   Terminating: z.looseObject({ service: z.string(), epoch: count }),
   Switched: z.looseObject({
     service: z.string(),
-    outcome: z.enum(["unchanged", "accepted", "live", "drained", "verdict"]),
-    verdict: z.enum(["good", "none"]).optional(),
+    outcome: z.enum(["unchanged", "accepted", "live", "drained", "probation"]),
+    probation: z.enum(["passed", "unknown"]).optional(),
     why: z.string().optional(),
     digest: z.string().optional().describe("absent for the installed binary"),
     version: z.string().optional(),
@@ -313,7 +333,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       service: z.string(),
       directory: z.string(),
       installed: z.string().describe("envoy_path, which runs if there is no `current` link"),
-      trial: z.looseObject({ to: z.string().optional(), live: z.boolean() }).optional(),
+      probation: z.looseObject({ to: z.string().optional(), live: z.boolean() }).optional(),
       binaries: z.array(z.looseObject(
         {
           digest: z.string(),
@@ -328,7 +348,10 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       )),
     } satisfies Shape<BinaryList & { readonly service: string }>,
   ),
-  Rollback: z.strictObject({ to: z.union([z.string(), z.int()]).optional() }),
+  RolledBack: change.extend({
+    revision: count.optional().describe("the restored revision; absent if `to` names a binary"),
+    differences: z.record(z.string(), difference).describe("the services that get a new epoch"),
+  }),
   Service: serviceSchema,
   Services: z.record(z.string(), serviceSchema),
   Status: z.looseObject(

@@ -37,6 +37,9 @@ function renderServiceCard(name, service) {
   if (service.hasUdpListeners) section.append(createElement("p", "soft", "UDP listeners: only one epoch can drain, and it runs until its deadline"));
   const { liveForMs = Infinity } = service.epochs.find(({ role }) => role === "newest") ?? {};
   // Hide refusals from before the serving epoch became LIVE.
+  for (const { refusal, rolledBackFile } of service.refused.filter(({ rolledBackFile }) => rolledBackFile)) {
+    section.append(createElement("p", "notice warn", rolledBackFile + " differs from what runs, because it was rolled back: " + refusal.detail));
+  }
   for (const { refusal, agoMs } of service.refused.filter(({ agoMs }) => agoMs <= liveForMs)) {
     section.append(createElement("p", "notice warn", "Refused " + formatDuration(agoMs) + " ago (" + refusal.name + "): " + refusal.detail));
   }

@@ -9,7 +9,7 @@ import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, getWaitTimeoutMs } from "./wait.ts";
 
-/** The HTTP status for each reason to reject a binary upload or rollback. All other reasons are 409. */
+/** The HTTP status for each reason to reject a binary upload. All other reasons are 409. */
 const statuses: Partial<Record<RefusalName, number>> = {
   binary_too_large: 413,
   digest_differs: 422,
@@ -17,11 +17,10 @@ const statuses: Partial<Record<RefusalName, number>> = {
   signature_invalid: 422,
   signature_missing: 422,
   size_differs: 422,
-  stored_binary_unknown: 404,
   upload_broken: 400,
 };
 
-/** Returns the handlers that list, upload and roll back Envoy binaries, keyed by operation id. */
+/** Returns the handlers that list and upload Envoy binaries, keyed by operation id. */
 export function binaryHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
   const { binaries, control } = context;
   const unknown = (name: string) => unknownServiceResponse(name, Object.keys(control.status().services));
@@ -37,11 +36,6 @@ export function binaryHandlers(context: ApiContext): Readonly<Record<string, Rou
       const upload = parseUpload(call);
       if (upload instanceof Response) return upload;
       return await handleBinarySwitchRequest(context, call, (options) => binaries.push(call.name, upload, options)) ??
-        unknown(call.name);
-    },
-    rollbackBinary: async (call) => {
-      const to = call.query.to === "" ? undefined : call.query.to;
-      return await handleBinarySwitchRequest(context, call, (options) => binaries.rollBack(call.name, to, options)) ??
         unknown(call.name);
     },
   };

@@ -14,9 +14,11 @@ import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/paramet
 import { problemResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, getWaitTimeoutMs, type OutcomeWaiter } from "./wait.ts";
+import { toPastHandoffs, toPastRevisions } from "../../runtime/rollback/history_entries.ts";
+import { socketClient } from "../auth/client_identity.ts";
 
 /**
- * Returns the handlers that read, change, reload and roll back the configuration and list its history, keyed by
+ * Returns the handlers that read, change and reload the configuration, roll back and list the history, keyed by
  * operation id.
  */
 export function configHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
@@ -61,34 +63,19 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
         (options) => configuration.rereadFileAndRestartAllServices({ ...options, source: "reload" }),
       ),
     rollback: (call) => {
-      const { to, ...others } = (call.body ?? {}) as Readonly<Record<string, unknown>>;
-      const isName = to === undefined || typeof to === "string" || (typeof to === "number" && Number.isInteger(to));
-      if (!isName || Object.keys(others).length > 0) {
-        const detail = 'invalid body: expected {"to": NUMBER or DIGEST}, or no body';
-        return problemResponse({ status: 400, name: "bad_parameter", detail });
-      }
-      const target = to === undefined ? undefined : String(to);
-      return handleConfigChange(
-        context,
-        call,
-        (options) => configuration.rollback(target, { ...options, source: "rollback" }),
-      );
+      const { query, identity } = call;
+      const scope = { to: query.to || undefined, service: query.service || undefined };
+      const how = { drained: query.drained === "true", mayReadBootstraps: identity.subject === socketClient.subject };
+      return handleConfigChange(context, call, (options) => context.rollback.run({ ...options, ...scope, ...how }));
     },
     history: async ({ request, query: { kind } }) => {
-      const [entries, handoffs] = await Promise.all([
-        kind === "handoff" ? [] : configuration.history(),
-        kind === "configuration" ? [] : context.telemetry.handoffs(MAX_HANDOFFS),
+      const [revisions, handoffs] = await Promise.all([
+        context.revisions.list(),
+        kind === "revision" ? [] : context.telemetry.handoffs(MAX_HANDOFFS),
       ]);
-      const runs = entries.findIndex(({ digest }) => digest === configuration.digest);
       const body = {
-        handoffs: handoffs.map((entry) => ({ kind: "handoff", ...entry })),
-        configurations: entries.map(({ document: _, wallMs, ...entry }, at) => ({
-          kind: "configuration",
-          ...entry,
-          at: new Date(wallMs).toISOString(),
-          // A restored configuration has several entries with the same digest. Mark only the newest as running.
-          running: at === runs,
-        })),
+        handoffs: toPastHandoffs(handoffs, revisions),
+        revisions: kind === "handoff" ? [] : toPastRevisions(revisions),
         refusals: kind === "handoff" ? [] : configuration.refusals.map((entry) => ({ kind: "refusal", ...entry })),
       };
       return addEtagOrRespondNotModified(request, digestJson(body), jsonResponse(body));
@@ -175,16 +162,19 @@ async function waitForRestartsAndRespond(
       : await outcomeWaiter.waitForOutcome(name, request, until, getWaitTimeoutMs(context, name, until));
     return [name, outcome] as const;
   }));
+  const isRollback = "differences" in appliedChange;
+  const applied = isRollback ? "the rollback was accepted" : "the configuration was applied";
   const late = outcomes.find(([, outcome]) => outcome === undefined);
   if (late !== undefined) {
     if (clientDisconnected.aborted) {
       return problemResponse({ status: 503, name: "closing", detail: "the API is shutting down", service: late[0] });
     }
-    const detail = `the configuration was applied, but service ${late[0]} had no outcome within ${
+    const detail = `${applied}, but service ${late[0]} had no outcome within ${
       getWaitTimeoutMs(context, late[0], until) / 1000
     } s`;
     return problemResponse({ status: 504, name: "wait_timeout", detail, service: late[0] });
   }
+  if (isRollback) await context.rollback.whenFinished();
   const services = { ...body.services } as Record<string, unknown>;
   for (const [name, outcome] of outcomes) {
     const { kind, ...values } = outcome!;
@@ -199,7 +189,9 @@ async function waitForRestartsAndRespond(
     return problemResponse({
       status: 409,
       name: "handoff_failed",
-      detail: `the configuration was applied, but the new epoch of service ${failed[0]} failed: ${detail}`,
+      detail: isRollback
+        ? `service ${failed[0]} was not rolled back, because its new epoch failed: ${detail}`
+        : `${applied}, but the new epoch of service ${failed[0]} failed: ${detail}`,
       refusal: name,
       service: failed[0],
     });

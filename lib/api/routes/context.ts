@@ -9,6 +9,8 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { Binaries } from "../../runtime/binaries/binaries.ts";
 import type { Configuration } from "../../runtime/configuration/configuration.ts";
 import type { Control } from "../../runtime/control.ts";
+import type { RevisionHistory } from "../../runtime/rollback/revision_history.ts";
+import type { Rollback } from "../../runtime/rollback/rollback.ts";
 import type { UpgradeControl } from "../../runtime/upgrade/upgrade_status.ts";
 import type { Identify, Identity } from "../auth/client_identity.ts";
 import type { HttpProblem } from "../../http/problem_json.ts";
@@ -35,6 +37,8 @@ export interface ApiContext {
   readonly configuration: Configuration;
   readonly telemetry: TelemetrySource;
   readonly binaries: Binaries;
+  readonly revisions: RevisionHistory;
+  readonly rollback: Rollback;
   /** Absent if this supervisor cannot be upgraded. */
   readonly upgrade?: UpgradeControl;
   readonly limits: RouteLimits;

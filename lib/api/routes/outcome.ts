@@ -9,11 +9,11 @@ import type { RecordedFact } from "../../observe/record.ts";
 
 /**
  * The stage of a restart to wait for. `accepted`: it is queued or running. `live`: the new epoch is serving. `drained`:
- * the predecessor has also exited. `verdict`: the new epoch's traffic has been compared with the predecessor's.
+ * the predecessor has also exited. `probation`: the new epoch's probation is over.
  */
 export type WaitStage = "accepted" | WaitFlagValue;
 /** The values of `--wait`. */
-export type WaitFlagValue = "live" | "drained" | "verdict";
+export type WaitFlagValue = "live" | "drained" | "probation";
 
 export type Outcome =
   | { readonly kind: "accepted" }
@@ -26,10 +26,10 @@ export type Outcome =
     readonly drainedMs: number;
   }
   | {
-    readonly kind: "verdict";
+    readonly kind: "probation";
     readonly from: number;
     readonly to: number;
-    readonly verdict: "good" | "none";
+    readonly probation: "passed" | "unknown";
     readonly why: string;
   }
   | { readonly kind: "refused"; readonly refusal: Refusal };
@@ -58,16 +58,14 @@ export function createRestartOutcomeMatcher(
       case "handoff_live":
         tookMs = fact.tookMs;
         from = fact.from;
-        if (until === "verdict") {
-          return fact.verdictInMs === undefined ? buildTrafficCheckDisabledOutcome(fact) : undefined;
-        }
-        return until === "drained" ? undefined : { kind: "live", from, to: fact.to, tookMs };
-      case "epoch_judged":
-        if (until !== "verdict") return undefined;
-        if (fact.outcome === "bad") return { kind: "refused", refusal: refusal("verdict_bad", fact.why) };
-        return { kind: "verdict", from, to: fact.epoch, verdict: fact.outcome, why: fact.why };
+        if (until === "drained" || (until === "probation" && fact.probationMs !== undefined)) return undefined;
+        return { kind: "live", from, to: fact.to, tookMs };
+      case "probation_ended":
+        if (until !== "probation") return undefined;
+        if (fact.outcome === "failed") return { kind: "refused", refusal: refusal("probation_failed", fact.why) };
+        return { kind: "probation", from, to: fact.epoch, probation: fact.outcome, why: fact.why };
       case "handoff_done":
-        if (until === "verdict") return undefined;
+        if (until === "probation") return undefined;
         return {
           kind: "drained",
           from: fact.from,
@@ -81,8 +79,4 @@ export function createRestartOutcomeMatcher(
         return until === "accepted" ? { kind: "accepted" } : undefined;
     }
   };
-}
-
-function buildTrafficCheckDisabledOutcome({ from, to }: { readonly from: number; readonly to: number }): Outcome {
-  return { kind: "verdict", from, to, verdict: "none", why: "verdict_window is 0s, traffic is not compared" };
 }

@@ -23,14 +23,14 @@ export async function listBinariesCommand(options: BinariesOptions, terminal: Te
     terminal.out(`${JSON.stringify(response.value)}\n`);
     return exitCode.ok;
   }
-  const { binaries, trial, installed } = response.value;
+  const { binaries, probation, installed } = response.value;
   const rows = binaries.map((binary) => [
     binary.digest.slice(0, 16),
     binary.version ?? "unknown",
     (binary.sizeBytes / 1_000_000).toFixed(1),
     new Date(binary.atMs).toISOString().slice(0, 19).replace("T", " "),
     binary.signed ? "yes" : "no",
-    getBinaryStatusLabels(binary, trial?.to).join(", "),
+    getBinaryStatusLabels(binary, probation?.to).join(", "),
   ]);
   for (const line of formatTable([["DIGEST", "VERSION", "MB", "ADDED (UTC)", "SIGNED", ""], ...rows])) {
     terminal.out(`${line.trimEnd()}\n`);
@@ -42,12 +42,12 @@ export async function listBinariesCommand(options: BinariesOptions, terminal: Te
 
 function getBinaryStatusLabels(
   { digest, running, current, previous }: StoredBinary,
-  unconfirmedDigest: string | undefined,
+  digestOnProbation: string | undefined,
 ): readonly string[] {
   return [
     ...(running ? ["running"] : []),
     ...(current ? ["current"] : []),
     ...(previous ? ["previous"] : []),
-    ...(digest === unconfirmedDigest ? ["on trial"] : []),
+    ...(digest === digestOnProbation ? ["on probation"] : []),
   ];
 }

@@ -13,7 +13,7 @@ import type { Terminal } from "../output/terminal.ts";
 
 type SetExitCode = (code: number) => void;
 
-export interface SwitchFlags {
+interface SwitchFlags {
   readonly wait?: true | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
@@ -38,7 +38,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     .option("--service <NAME>", "name of the service; required if there are several")
     .option(
       "--force",
-      "proceed even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource",
+      "proceed even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource; also skip the error check of the probation",
     )
     .option(
       "--drained",
@@ -72,8 +72,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
     });
 }
 
-/** Converts the flags shared by `push` and `rollback --binary` into command options. */
-export function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
+function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
   const { wait, service, force, drained, json, reason } = flags;
   return {
     socket: getApiSocketPath(flags),

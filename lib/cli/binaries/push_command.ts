@@ -1,5 +1,5 @@
 /**
- * `epochd push` and `epochd rollback --binary`, which switch a running service to another Envoy binary.
+ * `epochd push`, which switches a running service to another Envoy binary.
  *
  * @module
  */
@@ -79,28 +79,11 @@ export async function pushBinaryCommand(options: PushOptions, terminal: Terminal
   }
 }
 
-/** Runs `epochd rollback --binary` and resolves to the exit code. */
-export async function rollBackBinaryCommand(
-  options: SwitchCommandOptions & { readonly to?: string },
-  terminal: Terminal,
-): Promise<number> {
-  const { to, force, drained } = options;
-  if (to !== undefined && !/^([0-9a-f]{4,64}|installed)$/.test(to)) {
-    terminal.err(`error: --to ${sanitiseLine(to)}: expected 4 to 64 lower-case hex digits of a sha256, or installed\n`);
-    return exitCode.usage;
-  }
-  return await requestBinarySwitch(
-    options,
-    terminal,
-    (client, service) => client.rollBackBinary(service, { force, drained, to }),
-  );
-}
-
 async function requestBinarySwitch(
   options: SwitchCommandOptions,
   terminal: Terminal,
   sendRequest: (client: Client, service: string) => ReturnType<Client["push"]>,
-  errorPrefix?: string,
+  errorPrefix: string,
 ): Promise<number> {
   const client = createApiClient(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
@@ -140,7 +123,7 @@ async function reportBinarySwitch(
     terminal.out(json ? `${JSON.stringify(response)}\n` : `${message}\n`);
     return exitCode.ok;
   }
-  if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on trial\n`);
+  if (!json) terminal.out(`${createPainter(terminal.colour)("dim", "checked")}: ${what} is current, on probation\n`);
   const extraJson = { digest, version };
   return await waitForRestarts(
     [{ service, request }],

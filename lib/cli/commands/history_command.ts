@@ -1,25 +1,26 @@
 /**
- * `epochd history`: lists past handoffs and configurations, from a running supervisor or a state directory.
+ * `epochd history`: lists past handoffs and revisions, from a running supervisor or a state directory.
  *
  * @module
  */
 
 import { describeError } from "../../base/errors.ts";
-import {
-  createApiClient,
-  type History,
-  type PastConfig,
-  type PastHandoff,
-  type PastRefusal,
-} from "../../api/client/client.ts";
+import { createApiClient, type History, type PastRefusal } from "../../api/client/client.ts";
 import { HandoffHistoryFile } from "../../observe/handoff_history/history_file.ts";
 import { formatCount, formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
+import { RevisionsFile } from "../../adapters/files/revisions_file.ts";
+import {
+  type PastHandoff,
+  type PastRevision,
+  toPastHandoffs,
+  toPastRevisions,
+} from "../../runtime/rollback/history_entries.ts";
 
-export const historyKinds = ["all", "handoff", "configuration"] as const;
+export const historyKinds = ["all", "handoff", "revision"] as const;
 
 export interface HistoryOptions {
   readonly socket: string;
@@ -29,11 +30,11 @@ export interface HistoryOptions {
   readonly last: number;
   /** Omit entries before this time, in Unix milliseconds. */
   readonly sinceMs?: number;
-  /** Read the handoff history from this directory instead of querying a supervisor. */
+  /** Read the history from this directory instead of querying a supervisor. */
   readonly stateDir?: string;
 }
 
-type HistoryItem = PastHandoff | PastConfig | PastRefusal;
+type HistoryItem = PastHandoff | PastRevision | PastRefusal;
 
 /** Runs `epochd history` and resolves to the exit code. */
 export async function historyCommand(options: HistoryOptions, terminal: Terminal): Promise<number> {
@@ -61,18 +62,19 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
   }
   const file = new HandoffHistoryFile({ directory: stateDir, onError: () => {} });
   const entries = await file.readNewestEntries(options.last);
-  return { handoffs: entries.map((entry) => ({ kind: "handoff", ...entry })), configurations: [], refusals: [] };
+  const revisions = await new RevisionsFile(stateDir).read();
+  return { handoffs: toPastHandoffs(entries, revisions), revisions: toPastRevisions(revisions), refusals: [] };
 }
 
-/** Filters handoffs, configurations and refusals and merges them into one list, newest first. */
+/** Filters handoffs, revisions and refusals and merges them into one list, newest first. */
 function filterAndSortHistory(
-  { handoffs, configurations, refusals }: History,
+  { handoffs, revisions, refusals }: History,
   options: HistoryOptions,
 ): readonly HistoryItem[] {
   const { kind, service, last, sinceMs = 0 } = options;
   const all: readonly HistoryItem[] = [
-    ...(kind === "configuration" ? [] : handoffs.filter((entry) => service === undefined || entry.service === service)),
-    ...(kind === "handoff" ? [] : [...configurations, ...refusals]),
+    ...(kind === "revision" ? [] : handoffs.filter((entry) => service === undefined || entry.service === service)),
+    ...(kind === "handoff" ? [] : [...revisions, ...refusals]),
   ];
   return all.filter((past) => Date.parse(getTimestamp(past)) >= sinceMs).toSorted((a, b) =>
     getTimestamp(b).localeCompare(getTimestamp(a))
@@ -84,16 +86,17 @@ function getTimestamp(past: HistoryItem): string {
   return past.kind === "handoff" ? past.beganAt : past.at;
 }
 
-const TABLE_HEADER = ["TIME (UTC)", "WHAT", "OUTCOME", "BY", "WHO", "DETAILS"];
+const TABLE_HEADER = ["ID", "TIME (UTC)", "WHAT", "OUTCOME", "BY", "WHO", "DETAILS"];
 
 function toTableRow(past: HistoryItem): readonly string[] {
   const time = getTimestamp(past).slice(0, 19).replace("T", " ");
-  if (past.kind === "configuration") {
-    const { id, source, who, why, reason, running } = past;
+  if (past.kind === "revision") {
+    const { id, source, who, why, reason, state } = past;
     return [
+      `${id}${state === "running" ? " *" : ""}`,
       time,
-      `configuration ${id}`,
-      running ? "runs" : "replaced",
+      "revision",
+      state.replace("_", " "),
       source,
       sanitiseLine(who),
       sanitiseLine(appendReason(why, reason)),
@@ -102,8 +105,9 @@ function toTableRow(past: HistoryItem): readonly string[] {
   if (past.kind === "refusal") {
     const { source, who, refusal } = past;
     return [
+      "-",
       time,
-      "configuration",
+      source === "rollback" ? "rollback" : "configuration",
       "refused",
       source,
       sanitiseLine(who),
@@ -112,6 +116,7 @@ function toTableRow(past: HistoryItem): readonly string[] {
   }
   const { service, from, to, slot, outcome, source, peer, who = "" } = past;
   return [
+    String(past.revision ?? "-"),
     time,
     `${service} ${from} -> ${to}${slot === undefined ? "" : ` (slot ${slot})`}`,
     outcome.replace("_", " "),

@@ -75,15 +75,15 @@ function addEventsCommand(program: Command, terminal: Terminal, setExitCode: Set
 
 function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("history").description(
-    "show recent handoffs and configuration changes",
+    "show recent handoffs, and the revisions that `epochd rollback` can restore",
   )
     .addOption(
-      new Option("--kind <KIND>", "type of entry to show").choices(["all", "handoff", "configuration"]).default("all"),
+      new Option("--kind <KIND>", "type of entry to show").choices(["all", "handoff", "revision"]).default("all"),
     )
     .option("--service <NAME>", "show only this service's handoffs")
     .addOption(sinceOption())
     .addOption(createLastCountOption("maximum number of entries to show (default 30, or all with --since)"))
-    .option("--state-dir <DIR>", "read the handoff history from this state directory instead of a running supervisor")
+    .option("--state-dir <DIR>", "read the history from this state directory instead of a running supervisor")
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
     .addHelpText("after", historyExamples)

@@ -32,7 +32,7 @@ export function defineTakeoverCommand(command: Command, terminal: Terminal, setE
     .option("--service <NAME>", "name of the service; required if there are several")
     .option(
       "--force",
-      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one",
+      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
     )
     .option(
       "--drained",

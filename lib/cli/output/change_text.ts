@@ -10,7 +10,7 @@ interface WaitResult {
   readonly from?: number;
   readonly to?: number;
   readonly tookMs?: number;
-  readonly verdict?: string;
+  readonly probation?: string;
 }
 
 const actions = {
@@ -21,29 +21,49 @@ const actions = {
   remove: "is drained and stopped",
 } as const;
 
+/** Whether the caller has waited for a probation whose result is unknown. */
+export function hasUnknownProbation({ services }: ConfigChangeResponse): boolean {
+  return Object.values(services).some((service) => (service as WaitResult).probation === "unknown");
+}
+
 /** Formats the result of a configuration change: the changed settings and the effect on each service. */
 export function formatConfigChange(changed: ConfigChangeResponse, terminal: Terminal): string {
   const paint = createPainter(terminal.colour);
-  const { dryRun, verdict, changes, services, persisted } = changed;
+  const { dryRun, verdict, persisted } = changed;
+  if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this configuration is already running\n`;
+  const head = dryRun
+    ? `${paint("yellow", "would be applied")} (${verdict.replace("_", " ")}), nothing was changed`
+    : `${paint("green", "applied")} (${verdict.replace("_", " ")})${persisted ? "" : ", not saved to epochd.yaml"}`;
+  return `${[head, ...formatChangeLines(changed)].join("\n")}\n`;
+}
+
+/** Formats each changed setting, then the effect on each service, as indented lines. */
+export function formatChangeLines(
+  { changes, services }: ConfigChangeResponse,
+  isColdRestart = false,
+): readonly string[] {
   const fields = changes.map(({ field, running, asked, lifecycle }) =>
     `  ${field}: ${formatSettingValue(running)} -> ${formatSettingValue(asked)} (${lifecycle})`
   );
   const named = Object.entries(services).filter(([, { action }]) => action !== "none").map(([name, service]) => {
-    const { outcome, from, to, tookMs, verdict } = service as WaitResult;
+    const { outcome, from, to, tookMs, probation } = service as WaitResult;
     const connections = service.connections === undefined
       ? ""
       : `, ${formatCount(service.connections, "connection")} open`;
     const epochs = outcome === undefined
       ? ""
       : `: epoch ${to} is serving${tookMs === undefined ? "" : ` after ${formatDuration(tookMs)}`}${
-        outcome === "drained" ? `, epoch ${from} has exited` : verdict === undefined ? "" : `, verdict: ${verdict}`
+        outcome === "drained"
+          ? `, epoch ${from} has exited`
+          : probation === undefined
+          ? ""
+          : `, probation: ${probation}`
       }`;
     const queued = service.waiting === undefined ? "" : `, queued: ${explainQueuedRestart(service.waiting)}`;
-    return `  ${name} ${actions[service.action]}${connections}${epochs}${queued}`;
+    const action = isColdRestart && service.action === "hot_restart"
+      ? "is drained and restarted"
+      : actions[service.action];
+    return `  ${name} ${action}${connections}${epochs}${queued}`;
   });
-  if (verdict === "unchanged") return `${paint("green", "nothing to do")}: this configuration is already running\n`;
-  const head = dryRun
-    ? `${paint("yellow", "would be applied")} (${verdict.replace("_", " ")}), nothing was changed`
-    : `${paint("green", "applied")} (${verdict.replace("_", " ")})${persisted ? "" : ", not saved to epochd.yaml"}`;
-  return `${[head, ...fields, ...named].join("\n")}\n`;
+  return [...fields, ...named];
 }

@@ -19,6 +19,7 @@ export function toMonitoringCheck({ services, config, stopping }: SupervisorStat
     ...(service.ready && service.note !== undefined ? [`${name}: ${service.note}`] : []),
     ...currentRefusals(service).map(({ refusal }) => `${name} refused ${refusal.name}: ${refusal.detail}`),
   ]);
+  if (config?.isRolledBack) warning.push(`${config.path} differs from what runs: it was rolled back`);
   if (config?.refused !== undefined) {
     const { path = "epochd.yaml", refused } = config;
     warning.push(`${path} was not applied (${refused.name}): ${refused.detail}`);

@@ -31,11 +31,11 @@ function formatFleet({ name, status }: NamedStatus, nowMs: number, paint: Paint)
     member.bootstrap ?? "-",
     member.epoch === undefined ? "-" : `${member.epoch}${member.drains ? " (drains)" : ""}`,
     member.liveAt === undefined ? "-" : formatDuration(Math.max(0, nowMs - Date.parse(member.liveAt))),
-    member.verdict ?? "-",
+    member.probation ?? "-",
     String(member.refusals ?? "-"),
     sanitiseLine(member.problem ?? ""),
   ]);
-  const titles = ["NODE", "STATE", "ENVOY", "BOOTSTRAP", "EPOCH", "LIVE FOR", "VERDICT", "REFUSED", ""];
+  const titles = ["NODE", "STATE", "ENVOY", "BOOTSTRAP", "EPOCH", "LIVE FOR", "PROBATION", "REFUSED", ""];
   const [first = "", ...lines] = formatTable([titles, ...rows]);
   const coloured = lines.map((line, at) => {
     const { state, envoy, bootstrap } = members[at]!;

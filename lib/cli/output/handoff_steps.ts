@@ -36,7 +36,7 @@ export function createEventToProgressStepMapper(
     if (subject !== service) return undefined;
     if ("requests" in fact) {
       if (!fact.requests.includes(request)) return undefined;
-      if (fact.kind !== "epoch_judged") stage = getStageAfter(fact.kind);
+      if (fact.kind !== "probation_ended") stage = getStageAfter(fact.kind);
       if (fact.kind === "handoff_live") predecessor = fact.from;
     }
     // The predecessors of other handoffs may be draining too, and exit at any time.
@@ -60,7 +60,7 @@ function getStageAfter(kind: Kind): Stage {
 
 /** For each stage, the events that are shown as steps and the label of the activity that follows each. */
 const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
-  elsewhere: { handoff_done: "", epoch_judged: "" },
+  elsewhere: { hand_back_requested: "waiting for the other slot", handoff_done: "", probation_ended: "" },
   waiting: { trigger_accepted: "waiting", trigger_coalesced: "waiting", trigger_deferred: "waiting" },
   running: {
     handoff_began: "preflight",
@@ -79,7 +79,7 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
   },
   draining: {
     handoff_live: "draining",
-    epoch_judged: "draining",
+    probation_ended: "draining",
     predecessor_empty: "exiting",
     drain_cut: "exiting",
   },

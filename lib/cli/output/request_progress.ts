@@ -91,13 +91,13 @@ function printRestartOutcome(
     const before = `epoch ${outcome.from} ${options.drained === true ? "has already exited" : "is draining"}`;
     const what = `epoch ${outcome.to} is LIVE after ${formatDuration(outcome.tookMs)}, ${before}`;
     terminal.out(`${label}${paint("green", "done")}: ${what}\n`);
-  } else if (outcome.kind === "verdict") {
-    const what = outcome.verdict === "good" ? paint("green", "good") : paint("yellow", "no verdict");
+  } else if (outcome.kind === "probation") {
+    const what = paint(outcome.probation === "passed" ? "green" : "yellow", `probation ${outcome.probation}`);
     terminal.out(`${label}${what}: epoch ${outcome.to} is serving: ${sanitiseLine(outcome.why)}\n`);
   } else if (outcome.kind === "drained") {
     terminal.out(
       `${label}${paint("green", "done")}: epoch ${outcome.to} is serving, epoch ${outcome.from} has exited\n`,
     );
   }
-  return exitCode.ok;
+  return outcome.kind === "probation" && outcome.probation === "unknown" ? exitCode.refused : exitCode.ok;
 }

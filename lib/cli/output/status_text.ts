@@ -5,8 +5,8 @@ import {
   type DrainingStatus,
   type EpochStatus,
   isHealthyStandby,
+  type ProbationStatus,
   type ServiceStatus,
-  type VerdictStatus,
 } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { extractEnvoyReleaseNumber } from "../../core/model/epoch.ts";
@@ -37,11 +37,12 @@ function formatConfigDrift(config: ConfigSummary | undefined, paint: Paint): str
     config?.differences?.map(({ field, running, file }) =>
       `  ${field} is ${formatSettingValue(running)}, but ${formatSettingValue(file)} in the file`
     ) ?? [];
-  const { path = "epochd.yaml", refused } = config ?? {};
+  const { path = "epochd.yaml", refused, isRolledBack } = config ?? {};
+  const remedy = isRolledBack ? ": it was rolled back; change the file, or run `epochd reload` to apply it again" : "";
   return [
     ...(differences.length === 0
       ? []
-      : [paint("yellow", `${path} differs from the running configuration`), ...differences]),
+      : [`${paint("yellow", `${path} differs from what runs`)}${remedy}`, ...differences]),
     ...(refused === undefined
       ? []
       : [paint("yellow", `${path} was not applied (${refused.name})`), `  ${sanitiseLine(refused.detail)}`]),
@@ -62,7 +63,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
   if (service.draining.length > 0) lines.push(...formatDrainingTable(service.draining).map((row) => `  ${row}`));
   if (service.hasUdpListeners) lines.push("  UDP listeners: only one epoch can drain, and it runs until its deadline");
-  if (service.verdict !== undefined) lines.push(`  ${formatErrorRateVerdict(service.verdict, paint)}`);
+  if (service.probation !== undefined) lines.push(`  ${formatProbation(service.probation, paint)}`);
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
@@ -74,14 +75,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
     const since = `has waited ${formatDuration(forMs)}`;
     lines.push(`  a restart triggered by ${sources.join(", ")} ${since}: ${explainQueuedRestart(service.waiting)}`);
   }
-  for (const { refusal, agoMs, bootstrapDigest, binaryDigest } of currentRefusals(service)) {
-    const of = [
-      ...(bootstrapDigest === undefined ? [] : [`bootstrap ${shortDigest(bootstrapDigest)}`]),
-      ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
-    ];
-    const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
-    lines.push(`  refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}`);
-  }
+  lines.push(...currentRefusals(service).map((refused) => `  ${formatRefusal(refused, paint)}`));
   for (const { subject, mode, content } of service.watch) {
     lines.push(
       `  watching the ${subject === "binary" ? "executable" : subject} by ${formatWatchMode(mode)}: ${
@@ -92,25 +86,29 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   return lines.join("\n");
 }
 
-function formatErrorRateVerdict(
-  { epoch, outcome, inMs, why = "", agoMs = 0, back }: VerdictStatus,
-  paint: Paint,
-): string {
-  if (outcome === "awaited") {
-    const when = inMs === undefined ? "once enough requests are counted" : `in ${formatDuration(inMs)}`;
-    return `verdict on epoch ${epoch} ${when}`;
+function formatRefusal(refused: ServiceStatus["refused"][number], paint: Paint): string {
+  const { refusal, agoMs = 0, bootstrapDigest, binaryDigest, rolledBackFile } = refused;
+  if (rolledBackFile !== undefined) {
+    const what = paint("yellow", `${sanitiseLine(rolledBackFile)} differs from what runs`);
+    const why = refusal.name === "rolled_back" ? "on request" : `(${sanitiseLine(refusal.detail)})`;
+    return `${what}: it was rolled back ${why}; change the file, or run \`epochd restart\` to apply it again`;
   }
-  const word = {
-    good: paint("green", "good verdict"),
-    none: paint("yellow", "no verdict"),
-    bad: paint("red", "bad verdict"),
-  };
-  const consequence = back === undefined
-    ? ""
-    : back.kind === "serves"
-    ? `; rolled back in epoch ${back.epoch}`
-    : "; rolling back";
-  return `${word[outcome]} on epoch ${epoch}, ${formatDuration(agoMs)} ago: ${sanitiseLine(why)}${consequence}`;
+  const of = [
+    ...(bootstrapDigest === undefined ? [] : [`bootstrap ${shortDigest(bootstrapDigest)}`]),
+    ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
+  ];
+  const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
+  return `refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}`;
+}
+
+function formatProbation(status: ProbationStatus, paint: Paint): string {
+  const { epoch, outcome, endsInMs = 0, why = "", agoMs = 0, rollback } = status;
+  if (outcome === "running") return `epoch ${epoch} is on probation for another ${formatDuration(endsInMs)}`;
+  const colour = ({ passed: "green", unknown: "yellow", failed: "red" } as const)[outcome];
+  const consequence = rollback &&
+    (rollback.kind === "done" ? `; rolled back in epoch ${rollback.epoch}` : "; rolling back");
+  const result = `${paint(colour, outcome)}, ${formatDuration(agoMs)} ago`;
+  return `probation of epoch ${epoch}: ${result}: ${sanitiseLine(why)}${consequence ?? ""}`;
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Client, createApiClient, type History, type PastHandoff } from "../../api/client/client.ts";
+import { type Client, createApiClient, type History } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { summarizeDrain } from "../../observe/draining_text.ts";
@@ -17,6 +17,7 @@ import { type Interrupt, onInterrupt } from "../interrupt.ts";
 import { formatEpochConnections, formatStatus } from "./status_text.ts";
 import { formatTable } from "./table.ts";
 import { createPainter, type Paint, type Terminal } from "./terminal.ts";
+import type { PastHandoff } from "../../runtime/rollback/history_entries.ts";
 
 const POLL_INTERVAL_MS = 1_000;
 const SHOWN_HANDOFFS = 8;
@@ -60,7 +61,7 @@ async function pollAndRender(
   { json }: WatchOptions,
   terminal: Terminal,
 ): Promise<number> {
-  let history: History = { handoffs: [], configurations: [], refusals: [] };
+  let history: History = { handoffs: [], revisions: [], refusals: [] };
   let handoffs = "";
   let historyUntilMs = 0;
   for (;;) {

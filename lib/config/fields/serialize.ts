@@ -7,7 +7,7 @@
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { formatDuration } from "../../base/duration.ts";
 import type { FieldDescription } from "../../settings/field.ts";
-import type { CrashBudget, Rollback } from "../../settings/scalars.ts";
+import type { CrashBudget } from "../../settings/scalars.ts";
 import { type ConfigFields, sectionFields } from "./schema.ts";
 import { resolveStateDir } from "../../settings/service_config.ts";
 import { serviceFieldDescriptions } from "../../settings/service_schema.ts";
@@ -60,7 +60,6 @@ function serializeValue(unit: "ms" | undefined, value: unknown): SerializedValue
 }
 
 function formatStructuredSetting(value: object): SerializedValue {
-  if ("withinMs" in value || ("kind" in value && value.kind === "off")) return formatRollbackSetting(value as Rollback);
   if ("percent" in value) return `${value.percent}%`;
   if ("windowMs" in value) {
     const { restarts, windowMs } = value as CrashBudget;
@@ -68,8 +67,4 @@ function formatStructuredSetting(value: object): SerializedValue {
   }
   if ("text" in value) return String(value.text);
   return formatAddress(value as AdminAddress);
-}
-
-function formatRollbackSetting(rule: Rollback): string {
-  return rule.kind === "off" ? "off" : `on-crash-within ${formatDuration(rule.withinMs)}`;
 }

@@ -9,6 +9,17 @@ import type { SerializedValue } from "../fields/serialize.ts";
 import type { ChangeImpact, FieldChange, ServiceAction } from "./lifecycle.ts";
 import type { Problem } from "./problem.ts";
 
+/** What caused a configuration change. `probation` is an automatic rollback; `failed_rollback` reverts a `rollback`. */
+export type ConfigSource =
+  | "signal"
+  | "file"
+  | "reload"
+  | "put"
+  | "patch"
+  | "rollback"
+  | "failed_rollback"
+  | "probation";
+
 /** Why a configuration change was refused. These names are part of the API, like the core's refusal names. */
 export type ConfigRefusalName =
   | "config_file_changed"
@@ -18,6 +29,7 @@ export type ConfigRefusalName =
   | "etag_differs"
   | "history_unknown"
   | "preflight_failed"
+  | "rollback_not_now"
   | "service_leaving"
   | "static_parameter"
   | "stopping"
@@ -65,13 +77,18 @@ export interface ChangeDone {
   readonly persisted: boolean;
 }
 
-export type ChangeOutcome = ChangeDone | { readonly kind: "refused"; readonly refusal: ConfigRefusal };
+export interface ChangeRefused {
+  readonly kind: "refused";
+  readonly refusal: ConfigRefusal;
+}
+
+export type ChangeOutcome = ChangeDone | ChangeRefused;
 
 /** Builds the outcome of a refused configuration change. */
 export function buildRefusedChangeOutcome(
   name: ConfigRefusalName,
   detail: string,
   more: Omit<ConfigRefusal, "name" | "detail"> = {},
-): { readonly kind: "refused"; readonly refusal: ConfigRefusal } {
+): ChangeRefused {
   return { kind: "refused", refusal: { name, detail, ...more } };
 }

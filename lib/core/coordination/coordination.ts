@@ -6,11 +6,13 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Epoch } from "../model/epoch.ts";
+import { type Epoch, snapshotName } from "../model/epoch.ts";
 import type { OwnerSlot } from "../model/peer_observation.ts";
 import type { Phase, State } from "../model/state.ts";
 import { HEARTBEAT_MS, KILL_AFTER_MS, PEER_POLL_MS } from "../model/timing.ts";
 import { readyEpoch } from "../status/readiness.ts";
+import { buildRollbackFieldsForOwnerFile } from "../probation/hand_back.ts";
+import { rollbackPlan } from "../probation/rollback.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { buildRejectionRecord } from "../envoys/rejections.ts";
@@ -94,7 +96,7 @@ function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | u
   const { settings: { slot }, state } = b;
   const { plan } = epoch;
   if (slot === undefined) return undefined;
-  const bootstrap = plan.bootstrapPath.slice(plan.bootstrapPath.lastIndexOf("/") + 1);
+  const bootstrap = snapshotName(rollbackPlan(state) ?? plan);
   const { settled } = state.desiredSlot;
   const traffic = baselineTraffic(b, epoch);
   return {
@@ -102,13 +104,15 @@ function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | u
     bootstrap,
     settled,
     ...(isAwaitingTakeover(state) && { leaves: true }),
+    ...buildRollbackFieldsForOwnerFile(state, b.settings),
     traffic,
   };
 }
 
 function hasOwnerFileSlotEntryChanged(before: State, after: State): boolean {
   return before.desiredSlot.settled !== after.desiredSlot.settled ||
-    isAwaitingTakeover(before) !== isAwaitingTakeover(after);
+    isAwaitingTakeover(before) !== isAwaitingTakeover(after) || before.handBack !== after.handBack ||
+    before.rolledBack !== after.rolledBack || before.probation?.step.kind !== after.probation?.step.kind;
 }
 
 /** Whether the service is shutting down and waiting for a peer to take over. False during a cold restart. */

@@ -8,39 +8,52 @@
 import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { StartGoal, Takeover } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import type { PodSlot } from "../model/peer_observation.ts";
+import type { PodSlot } from "../model/pod_slot.ts";
 import { MAX_REFUSED, type Stopping } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
-import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
+import { type Change, failProbationAfterCrash, probationMsAfter } from "../probation/probation.ts";
+import { adoptRolledBackBootstrap, handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { trackDrainingEpoch } from "../drain/draining.ts";
 
 /** Records the peer's epoch as draining now that `epoch` is LIVE, and reports a takeover if that started `epoch`. */
-export function onPeerSucceeded(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): void {
+export function onPeerSucceeded(b: StepBuilder, { takeover, peerEpoch }: StartGoal, epoch: Epoch): Change | undefined {
   const isTracked = b.state.draining.some(({ number }) => number === peerEpoch);
   const hasDrain = peerEpoch !== undefined && !isTracked;
   if (hasDrain) trackDrainingEpoch(b, { number: peerEpoch, handoff: takeover?.handoff, takeover }, epoch);
-  if (takeover === undefined) return;
-  const { handoff, from, traffic } = takeover;
+  if (takeover === undefined) return undefined;
+  const { handoff, from, traffic, handBackTo, handBack } = takeover;
+  if (handBack !== undefined) adoptRolledBackBootstrap(b, handBack.rolledBack);
   const of = { handoff: handoff.id, from, to: epoch.number, requests: handoff.requests };
   b.report({
     kind: "handoff_live",
     ...of,
     tookMs: b.nowMs - handoff.beganAtMs,
     ...(!hasDrain && { drainedFirst: true }),
-    ...timeUntilVerdictField(b.settings, handoff),
+    probationMs: probationMsAfter(handoff, b.settings),
   });
-  beginErrorRateCheck(b, handoff, undefined, epoch, traffic);
   if (!hasDrain) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
+  return { handoff, baseline: traffic, handBackTo };
 }
 
 /** Reports a failed takeover from the pod's other Envoy container, and returns this container to standby. */
 export function failTakeoverAndReturnToStandby(
   b: StepBuilder,
-  { handoff, from, isPeerStopping }: Takeover,
+  takeover: Takeover,
   reason: Refusal,
 ): void {
+  const { handoff, isPeerStopping, handBack } = takeover;
+  reportTakeoverFailed(b, takeover, reason);
+  b.requestPhase({
+    kind: "stand_by",
+    mayStartAtMs: b.settings.slot?.failover ? b.nowMs : Infinity,
+    refusal: reason,
+    ...((isPeerStopping || handBack !== undefined) && { misses: handoff.tries + 1 }),
+  });
+}
+
+function reportTakeoverFailed(b: StepBuilder, { handoff, from }: Takeover, reason: Refusal): void {
   const { id, requests, beganAtMs } = handoff;
   const tookMs = b.nowMs - beganAtMs;
   b.report({
@@ -54,13 +67,6 @@ export function failTakeoverAndReturnToStandby(
   });
   const entry = { refusal: reason, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
   b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
-  const mayStartAtMs = b.settings.slot?.failover ? b.nowMs : Infinity;
-  b.requestPhase({
-    kind: "stand_by",
-    mayStartAtMs,
-    refusal: reason,
-    ...(isPeerStopping && { misses: handoff.tries + 1 }),
-  });
 }
 
 /**
@@ -84,22 +90,30 @@ export function stopEnvoyForOtherContainerTakeover(b: StepBuilder, epoch: Epoch,
 }
 
 /**
- * Fails a takeover whose new Envoy died while the Envoy of the pod's other container was still draining. That container
- * then restarts its own binary and bootstrap.
+ * Leaves the next start to the pod's other container after the serving Envoy has died: because that rolls back a
+ * takeover, or as a failover while the other container's Envoy still drains. This container starts only if that one
+ * does not.
+ *
+ * @param takeover The takeover that started `epoch`, if its predecessor is still draining.
  */
-export function failTakeoverAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover): void {
-  // The takeover is reported as failed, so it must not be reported as done when the other epoch exits.
-  const forget = { handoff: undefined, takeover: undefined };
-  b.set({ draining: b.state.draining.map((one) => one.takeover === takeover ? { ...one, ...forget } : one) });
+export function standByAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, takeover: Takeover | undefined): void {
+  const isRolledBack = isCrashHandedBack(b);
+  b.set({ retry: undefined });
+  dropQueuedTriggers(b, refusal("superseded", "the other slot of this pod is taking over"));
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"), {
     kind: "serving_epoch_died",
     epoch: epoch.number,
     exit,
-    answer: "failover",
+    answer: isRolledBack ? "rollback" : "failover",
   });
-  failTakeoverAndReturnToStandby(
-    b,
-    takeover,
-    refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`),
-  );
+  failProbationAfterCrash(b, epoch, exit, isRolledBack);
+  const reason = refusal("child_died", `epoch ${epoch.number} died soon after LIVE: ${formatExit(exit)}`);
+  if (takeover !== undefined) {
+    // The takeover is reported as failed, so it must not be reported as done when the other epoch exits.
+    const forget = { handoff: undefined, takeover: undefined };
+    b.set({ draining: b.state.draining.map((one) => one.takeover === takeover ? { ...one, ...forget } : one) });
+    reportTakeoverFailed(b, takeover, reason);
+  }
+  handBackAfterFailedProbation(b, epoch);
+  b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, refusal: reason });
 }

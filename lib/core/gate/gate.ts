@@ -4,13 +4,13 @@
  * @module
  */
 
-import type { Epoch, Plan } from "../model/epoch.ts";
+import type { Plan } from "../model/epoch.ts";
 import type { ApprovalRequest, FleetLockState, GateRecord, GateResponse, GateState } from "../model/gate.ts";
 import type { Handoff } from "../model/envoys.ts";
-import type { Refusal, RefusedBootstrap } from "../model/refusal.ts";
-import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
+import type { Refusal } from "../model/refusal.ts";
+import type { QueuedTriggers, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS, GATE_PROBATION_MS } from "../model/timing.ts";
+import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS } from "../model/timing.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
@@ -22,21 +22,10 @@ function updateGate(b: StepBuilder, gate: GateState, patch: Partial<GateState>):
  * Enables the fleet's rollout gate before the first start, and inherits any fleet lock that the previous supervisor
  * held.
  */
-export function onGateRecordLoaded(b: StepBuilder, { lock, approved, isByDigest }: GateRecord): void {
+export function onGateRecordLoaded(b: StepBuilder, { lock, isByDigest }: GateRecord): void {
   const held: FleetLockState | undefined = lock &&
     { ...lock, sinceMs: b.nowMs, isCertain: true, isInherited: true, failedReleases: 0 };
-  b.set({
-    gate: {
-      request: undefined,
-      lock: held,
-      activity: "none",
-      digest: undefined,
-      isOnProbation: false,
-      approved,
-      isByDigest,
-    },
-    firstSnapshot: approved ?? b.state.firstSnapshot,
-  });
+  b.set({ gate: { request: undefined, lock: held, activity: "none", digest: undefined, isByDigest } });
 }
 
 /** Returns whether the queued triggers may start as far as the gate is concerned. If not, requests approval. */
@@ -56,12 +45,10 @@ export function consumeOrRequestGateApproval(b: StepBuilder, pending: QueuedTrig
   const lock: FleetLockState = gate.lock ?? { sinceMs: b.nowMs, isCertain: false, failedReleases: 0 };
   updateGate(b, gate, { request, lock, activity: "asking" });
   const serving = currentServingEpoch(b.state)?.plan.bootstrapDigest;
-  const refused = gate.isByDigest && pending.when === "changed" ? rolledBackBootstraps(b.state) : [];
-  b.addEffects({
-    kind: "request_approval",
-    serving,
-    ...(refused.length === 0 ? {} : { refused }),
-  });
+  // Other changes, such as a new certificate, go ahead with the last good bootstrap.
+  const isOnlyBootstrap = pending.when === "changed" && pending.sources.every((source) => source === "bootstrap");
+  const rolledBack = gate.isByDigest && isOnlyBootstrap ? b.state.rolledBack.bootstrap : undefined;
+  b.addEffects({ kind: "request_approval", serving, rolledBack });
   return false;
 }
 
@@ -72,11 +59,13 @@ export function needsFleetLock({ gate }: State, { isGated }: QueuedTriggers): bo
 
 /** Whether the preflight found a different bootstrap from the one that the gate approved. */
 export function bootstrapChangedSinceApproval(
-  { gate }: State,
+  { gate, rolledBack }: State,
   { isGated }: Handoff,
   { bootstrapDigest }: Plan,
 ): boolean {
-  return isGated === true && gate?.digest !== undefined && gate.digest !== bootstrapDigest;
+  // The gate reads the file, whereas the preflight uses the last good bootstrap in place of a rolled-back one.
+  const isSubstitute = gate?.digest === rolledBack.bootstrap?.digest;
+  return isGated === true && gate?.digest !== undefined && gate.digest !== bootstrapDigest && !isSubstitute;
 }
 
 /** Handles the gate's response to an approval request. */
@@ -89,7 +78,6 @@ export function onGateResponse(b: StepBuilder, response: GateResponse): void {
       // An approval that names a bootstrap digest does not come with a fleet lock.
       const held = response.digest === undefined && lock ? { ...lock, isCertain: true, isInherited: false } : undefined;
       updateGate(b, gate, { activity: "none", lock: held, digest: response.digest, mark: response.mark });
-      if (response.isAgain && response.digest !== undefined) unblockRolledBackBootstrap(b, response.digest);
       return markApproved(b, false);
     }
     case "closed": {
@@ -178,14 +166,14 @@ export function releaseUnneededFleetLock(b: StepBuilder): void {
 }
 
 function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: FleetLockState): boolean {
-  const { gate, phase, retry } = state;
+  const { gate, phase, probation, retry } = state;
   if (isReleased && phase.kind !== "replacing") return true;
   if (keptFor !== undefined) return false;
   // A start that is refused, for example because the base id is in use, must not release the running supervisor's lock.
   if (isInherited && (phase.kind === "stopping" || phase.kind === "ended")) return false;
   switch (phase.kind) {
     case "serving":
-      return !gate?.request && !gate?.isOnProbation && !mayStillBeRolledBack(state) && !retry?.isGated;
+      return !gate?.request && (probation === undefined || probation.step.kind === "ended") && !retry?.isGated;
     case "stopping":
       return phase.after === undefined;
     case "handing_over":
@@ -200,14 +188,6 @@ function canReleaseLock(state: State, { keptFor, isReleased, isInherited }: Flee
     case "replacing":
       return false;
   }
-}
-
-/**
- * Whether the serving epoch may still be rolled back: its error rates are being checked, or its new binary is being
- * watched for an early crash.
- */
-function mayStillBeRolledBack({ trial, verdict }: State): boolean {
-  return trial !== undefined || (verdict !== undefined && verdict.step.kind !== "over");
 }
 
 /** Handles the result of releasing the fleet lock. A failed release is retried with backoff. */
@@ -233,7 +213,7 @@ export function forceReleaseFleetLock(b: StepBuilder): void {
   updateGate(b, gate, { lock: { sinceMs, failedReleases, isCertain: true, isReleased: true } });
 }
 
-/** Keeps the fleet lock after a failed handoff or an early crash, so that no other node applies the change. */
+/** Keeps the fleet lock after a failed handoff or probation, so that no other node applies the change. */
 export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
   const { detail } = failure;
   const { gate } = b.state;
@@ -252,71 +232,9 @@ export function stopKeepingFleetLockForFailure(b: StepBuilder): void {
 }
 
 /**
- * Starts the period in which a newly LIVE epoch is watched for an early crash. Until it ends, other nodes wait and a
- * restart uses the previous bootstrap.
+ * Stops keeping a lock that the previous supervisor kept, because the failed change was reverted before this one
+ * started. No file change would ever release it.
  */
-export function beginCrashWatchBeforeNextNode(b: StepBuilder, { plan }: Epoch, isRequested: boolean): void {
-  if (isRequested) stopKeepingFleetLockForFailure(b);
-  const { gate } = b.state;
-  if (gate === undefined) return;
-  updateGate(b, gate, { isOnProbation: true });
-  b.setTimer("proving", Math.max(GATE_PROBATION_MS, b.settings.rollbackWithinMs));
-  // The approved bootstrap has started successfully, so reset its count of failed starts.
-  if (bootstrapSnapshotFileName(plan) === gate.approved) {
-    b.addEffects({ kind: "save_approved_bootstrap", bootstrap: gate.approved });
-  }
-}
-
-/**
- * Ends the period in which the new epoch is watched for a crash, and saves the serving bootstrap as the one for the
- * next start.
- *
- * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
- */
-export function endCrashWatchAndSaveApprovedBootstrap(b: StepBuilder, runsWatchedFiles: boolean): void {
-  const { gate } = b.state;
-  const newest = currentServingEpoch(b.state);
-  if (gate === undefined) return;
-  if (mayStillBeRolledBack(b.state)) return b.setTimer("proving", GATE_PROBATION_MS);
-  const approved = newest === undefined ? gate.approved : bootstrapSnapshotFileName(newest.plan);
-  updateGate(b, gate, { isOnProbation: false, approved });
-  // The failed change was reverted before this supervisor started, so no file change will ever release the inherited
-  // fleet lock.
-  if (runsWatchedFiles && gate.lock?.isInherited) stopKeepingFleetLockForFailure(b);
-  if (approved !== undefined && approved !== gate.approved) {
-    b.addEffects({ kind: "save_approved_bootstrap", bootstrap: approved });
-  }
-}
-
-/**
- * Makes other nodes wait longer, for `gate_wait`, because the check of the new epoch's error rates was inconclusive.
- */
-export function extendCrashWatchBeforeNextNode(b: StepBuilder): void {
-  if (b.state.gate?.isOnProbation) b.setTimer("proving", b.settings.gateWaitMs);
-}
-
-function bootstrapSnapshotFileName({ bootstrapPath }: Plan): string {
-  return bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
-}
-
-/** Returns the digest of the approved bootstrap that the next start may use, as a list of zero or one. */
-export function approvedDigests({ gate }: State): readonly string[] {
-  return gate?.approved === undefined ? [] : [gate.approved.split(".", 1)[0]!];
-}
-
-/** Returns the bootstraps that served on this node and were rolled back, for the gate and the next supervisor. */
-export function rolledBackBootstraps({ refused }: State): readonly RefusedBootstrap[] {
-  return refused.flatMap(({ hasServed, bootstrapDigest: digest, refusal, mark }) =>
-    hasServed && digest !== undefined ? [{ digest, refusal, mark }] : []
-  );
-}
-
-/** Forgets that a bootstrap was rolled back, so that it may be started again. */
-export function unblockRolledBackBootstrap(b: StepBuilder, digest: string): void {
-  b.set({ refused: b.state.refused.filter((one) => !one.hasServed || one.bootstrapDigest !== digest) });
-}
-
-/** Whether the gate may approve this rolled-back bootstrap again, in which case the change stays queued. */
-export function canBeApprovedAgain({ gate }: State, { hasServed }: RefusedContent): boolean {
-  return hasServed === true && gate?.isByDigest === true;
+export function releaseInheritedLockOfRevertedChange(b: StepBuilder): void {
+  if (b.state.gate?.lock?.isInherited) stopKeepingFleetLockForFailure(b);
 }

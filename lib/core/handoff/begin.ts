@@ -12,8 +12,8 @@ import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
 import { spawnChild } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { mayStartNewBinaryNeedingCrashWatch } from "../probation/trial.ts";
-import { countRollbackAttempt, pendingRollback } from "../probation/judgement.ts";
+import { queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
+import { restartablePlans, substitutesForRolledBackFiles } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { doWatchedFilesMatchCurrentPlan, dropRequests } from "../triggers/triggers.ts";
 import { cutDrainingEpoch, pollDrainingEpochs } from "../drain/draining.ts";
@@ -23,7 +23,7 @@ import { cutDrainingEpoch, pollDrainingEpochs } from "../drain/draining.ts";
  * files and nothing has changed.
  */
 export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTriggers): void {
-  const source = pending.sources[0] ?? "signal";
+  const source = pending.rollbackTo === undefined ? pending.sources[0] ?? "signal" : "rollback";
   if (pending.when === "changed" && doWatchedFilesMatchCurrentPlan(b.state)) {
     b.set({ retry: undefined });
     return dropRequests(
@@ -34,9 +34,8 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
     );
   }
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
-  const { requests, when, force, drained, isGated } = pending;
-  const onTrial = mayStartNewBinaryNeedingCrashWatch(b.settings, pending);
-  const handoff = createHandoff(b, { source, requests, when, force, tries, onTrial, drained, isGated });
+  const { requests, when, force, drained, isGated, rollbackTo } = pending;
+  const handoff = createHandoff(b, { source, requests, when, force, tries, drained, isGated, rollbackTo });
   const attempt = b.allocateAttemptId();
   enterReplacingPhase(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
   b.addEffects({
@@ -45,21 +44,31 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
     depth: "full",
     // A cold restart does not use the hot restart protocol, so the versions need not match.
     hotRestartVersion: drained ? undefined : phase.epoch.hotRestartVersion,
-    provenKeys: b.state.proven.map((plan) => plan.key),
+    provenKeys: restartablePlans(b.state).map(({ key }) => key),
+    ...(rollbackTo === undefined
+      ? substitutesForRolledBackFiles(b.state)
+      : { snapshot: rollbackTo.snapshot, binary: rollbackTo.binary }),
     ...(force ? { force } : {}),
   });
 }
 
 /**
- * Starts a handoff without a preflight, to a plan (binary and bootstrap) that has already served: the current plan if
- * nothing reads the UDP sockets, or the previous plan if the current one raised the error rate.
+ * Starts a handoff without a preflight, to a plan that has already served: the current one if nothing reads the UDP
+ * sockets (`recovery`), or the last good one after a failed `probation`.
  */
-export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
-  const back = pendingRollback(b.state);
-  countRollbackAttempt(b);
-  const handoff = createRecoveryHandoff(b, back === undefined ? "recovery" : "verdict");
+export function beginRecoveryHandoff(
+  b: StepBuilder,
+  phase: Serving,
+  source: "recovery" | "probation",
+  plan: Plan,
+): void {
+  const drained = source === "probation" ? b.state.probation?.needsColdRestart : undefined;
+  const handoff = createHandoff(b, { source, requests: [], when: "always", force: false, tries: 0, drained });
   const attempt = b.allocateAttemptId();
-  const { plan } = back ?? phase.epoch;
+  if (drained) {
+    const replacing = enterReplacingPhase(b, phase, handoff, { kind: "counting", attempt, plan });
+    return queryConnectionCountBeforeColdRestart(b, replacing, attempt, plan);
+  }
   const isRepairing = b.state.needsSegmentRepair;
   enterReplacingPhase(b, phase, handoff, {
     kind: "awaiting_control_plane",
@@ -72,17 +81,12 @@ export function beginRecoveryHandoff(b: StepBuilder, phase: Serving): void {
   else lockAndSpawnSuccessor(b, plan, lastKnownResources(b.state, phase.epoch)?.last);
 }
 
-/** Creates the record of a handoff that epochd starts by itself. */
-function createRecoveryHandoff(b: StepBuilder, source: "recovery" | "verdict"): Handoff {
-  return createHandoff(b, { source, requests: [], when: "always", force: false, tries: 0, onTrial: false });
-}
-
 function createHandoff(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
   b.set({ handoffs: b.state.handoffs + 1 });
   return { ...handoff, id: b.state.handoffs, beganAtMs: b.nowMs };
 }
 
-function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): void {
+function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): Replacing {
   const { epoch: from, health } = phase;
   b.report({
     kind: "handoff_began",
@@ -92,8 +96,10 @@ function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, s
     source: handoff.source,
     requests: handoff.requests,
   });
-  b.setPhase({ kind: "replacing", from, health, handoff, step });
+  const replacing = { kind: "replacing", from, health, handoff, step } as const;
+  b.setPhase(replacing);
   scheduleTrafficSampleNow(b);
+  return replacing;
 }
 
 /**

@@ -89,10 +89,10 @@ function applyRefusalPolicy(
     recordRefusal(b, handoff, reason, checked);
   }
   // Handoffs with these trigger sources are never retried. A failed push or rollback switches the binary back and
-  // reports to its caller. A rollback for a raised error rate has its own backoff, and a retry would start the bad
+  // reports to its caller. An automatic rollback has its own backoff, and a retry would start the bad
   // configuration again.
   const { source, when, tries, isGated } = handoff;
-  const isSingleAttempt = source === "push" || source === "rollback" || source === "verdict";
+  const isSingleAttempt = source === "push" || source === "rollback" || source === "probation";
   if (retry === "on_xds_update") {
     const isNeeded = !isSingleAttempt && b.state.pending === undefined;
     b.set({ retry: isNeeded ? { when, tries, isGated } : undefined });

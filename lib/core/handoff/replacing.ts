@@ -25,8 +25,8 @@ import { trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
-import { beginCrashWatchOfNewBinary } from "../probation/trial.ts";
-import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
+import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
+import { baselineTraffic } from "../probation/sampling.ts";
 import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
@@ -308,12 +308,11 @@ function onSuccessorLive(
     to: epoch.number,
     requests: handoff.requests,
     tookMs: b.nowMs - handoff.beganAtMs,
-    ...timeUntilVerdictField(b.settings, handoff),
+    probationMs: probationMsAfter(handoff, b.settings),
   });
-  beginCrashWatchOfNewBinary(b, handoff, from.plan, epoch.plan);
-  beginErrorRateCheck(b, handoff, from, epoch);
   trackDrainingEpoch(b, { number: from.number, process: from, handoff }, epoch);
-  enterServingAtLive(b, { epoch, compare: predecessorResources, isRequested: !isRecoveryHandoff(handoff) });
+  const change = { handoff, baseline: baselineTraffic(b, from) };
+  enterServingAtLive(b, { epoch, compare: predecessorResources, change });
 }
 
 function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: Exit): void {
@@ -323,10 +322,13 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
       b.report(buildEpochExitedFact(b, phase.from, exit, "newest"));
       return stopAfterEnvoyQuit(b, { child: pendingSuccessorCleanup(step)?.child, newest: undefined });
     }
-    if (step.kind === "initialising") return continueWithoutParent(b, phase, step, exit);
+    if (step.kind === "initialising" && !isStoredBinaryOnProbation(b.state)) {
+      return continueWithoutParent(b, phase, step, exit);
+    }
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
-    if (step.kind === "aborting") killChild(b, step.child);
-    const when = "refusal" in step ? "after its successor had failed" : "before its successor was started";
+    if (step.kind === "aborting" || step.kind === "initialising") killChild(b, step.child);
+    const stage = step.kind === "initialising" ? "LIVE" : "started";
+    const when = "refusal" in step ? "after its successor had failed" : `before its successor was ${stage}`;
     const reason = refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`);
     reportHandoffFailedAndRevertBinary(b, phase, reason);
     return onServingEpochDied(b, phase.from, exit, pendingSuccessorCleanup(step));

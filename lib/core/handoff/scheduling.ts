@@ -5,8 +5,9 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
-import { pendingRollback } from "../probation/judgement.ts";
+import type { QueuedTriggers, WaitReason } from "../model/state.ts";
+import { handBackAfterFailedProbation, handBackOnRequest } from "../probation/hand_back.ts";
+import { rollbackPlan, takeRollbackAttempt } from "../probation/rollback.ts";
 import { beginHandoff, beginRecoveryHandoff } from "./begin.ts";
 import { drainTimeEndMs, remainingDrainingEpochs } from "../drain/draining.ts";
 import { consumeOrRequestGateApproval } from "../gate/gate.ts";
@@ -15,11 +16,21 @@ import { dequeueTriggers, dropQueuedChangeIfKnownInvalid } from "../triggers/tri
 /** Starts a pending rollback, a recovery or the queued handoff if nothing blocks it. Otherwise records why it waits. */
 export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const { phase, pending, unreadUdpAttempt } = b.state;
-  const back = pendingRollback(b.state);
-  if (back !== undefined && phase.kind === "serving") return startErrorRateRollback(b, phase, back.notBeforeMs);
+  if (phase.kind === "serving") {
+    handBackAfterFailedProbation(b, phase.epoch);
+    if (b.state.handBack !== undefined) return pending && deferTriggers(b, pending, "handoff");
+  }
+  if (phase.kind === "serving" && rollbackPlan(b.state) !== undefined) {
+    const plan = phase.health.kind === "hung" ? undefined : takeRollbackAttempt(b);
+    if (plan !== undefined) return beginRecoveryHandoff(b, phase, "probation", plan);
+    // Only a cold restart can replace a hung epoch, so it does not wait for the rollback.
+    if (rollbackPlan(b.state) !== undefined && !pending?.drained) {
+      return pending && deferTriggers(b, pending, "handoff");
+    }
+  }
   if (phase.kind === "serving" && phase.epoch.attempt === unreadUdpAttempt && phase.health.kind === "answering") {
     b.set({ unreadUdpAttempt: undefined });
-    beginRecoveryHandoff(b, phase);
+    beginRecoveryHandoff(b, phase, "recovery", phase.epoch.plan);
     return startQueuedHandoffIfUnblocked(b);
   }
   if (pending === undefined) return;
@@ -32,18 +43,11 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
   // A successor needs the serving epoch's sockets, which a hung epoch does not hand over.
   if (phase.health.kind === "hung" && !pending.drained) return deferTriggers(b, pending, "hung");
-  const isRollback = pending.isConfigRollback || pending.sources.includes("rollback");
-  const drainMs = pending.drained || isRollback ? 0 : timeUntilRoomToDrainMs(b);
+  const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
   if (!consumeOrRequestGateApproval(b, pending)) return deferTriggers(b, pending, "gate");
-  beginHandoff(b, phase, dequeueTriggers(b, pending));
-}
-
-/** Starts the rollback of an epoch with too many errors as soon as possible. Queued triggers wait behind it. */
-function startErrorRateRollback(b: StepBuilder, phase: Serving, notBeforeMs: number): void {
-  const { pending } = b.state;
-  if (b.nowMs >= notBeforeMs && phase.health.kind === "answering") beginRecoveryHandoff(b, phase);
-  else if (pending !== undefined) deferTriggers(b, pending, "handoff");
+  const triggers = dequeueTriggers(b, pending);
+  if (!handBackOnRequest(b, phase.epoch, triggers)) beginHandoff(b, phase, triggers);
 }
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */

@@ -1,6 +1,6 @@
 /**
  * Cold restart (`epochd restart --drained`): the serving epoch drains and exits, then epoch 0 of the new plan starts.
- * It closes connections and briefly refuses new ones, so it only runs on explicit request.
+ * It closes connections and briefly refuses new ones, so it only runs on request, or to roll back a cold restart.
  *
  * @module
  */
@@ -13,8 +13,9 @@ import type { Phase, Replacing, Stopping } from "../model/state.ts";
 import { MAX_REFUSED } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { drainTimeoutMs } from "../envoys/termination.ts";
-import { beginErrorRateCheck, timeUntilVerdictField } from "../probation/judgement.ts";
-import { beginCrashWatchOfNewBinary, revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
+import { revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
+import { type Change, probationMsAfter } from "../probation/probation.ts";
+import { baselineTraffic } from "../probation/sampling.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function queryConnectionCountBeforeColdRestart(
@@ -43,10 +44,6 @@ export function beginColdRestartDrain(
     timeoutMs: drainTimeoutMs(b, from),
     requests: handoff.requests,
   });
-  // Keep the old binary for a rollback: its file may have been replaced, and its process will have exited by then.
-  const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = from;
-  const keepDigests = [...new Set([digest, ...b.state.proven.map((one) => one.binaryDigest)])];
-  b.addEffects({ kind: "keep_binary", attempt, digest, path, keepDigests });
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
@@ -67,16 +64,12 @@ export function startEpochZeroAfterDrain(b: StepBuilder, drained: ColdRestart): 
   b.requestPhase({ kind: "start_afresh", goal });
 }
 
-/**
- * Reports a cold restart as both LIVE and done, since no predecessor is left to drain, and starts the checks that may
- * still roll it back.
- */
+/** Reports a cold restart as both LIVE and done, since no predecessor is left to drain. */
 export function reportColdRestartLive(
   b: StepBuilder,
-  { handoff, from, plan, sinceMs, endedAtMs }: ColdRestart,
+  { handoff, from, sinceMs, endedAtMs }: ColdRestart,
   to: number,
-): void {
-  beginCrashWatchOfNewBinary(b, handoff, from.plan, plan);
+): Change {
   const of = { handoff: handoff.id, from: from.number, to, requests: handoff.requests };
   b.report(
     {
@@ -84,11 +77,11 @@ export function reportColdRestartLive(
       ...of,
       tookMs: b.nowMs - handoff.beganAtMs,
       drainedFirst: true,
-      ...timeUntilVerdictField(b.settings, handoff),
+      probationMs: probationMsAfter(handoff, b.settings),
     },
     { kind: "handoff_done", ...of, drainedMs: (endedAtMs ?? b.nowMs) - sinceMs },
   );
-  beginErrorRateCheck(b, handoff, from, { number: to, plan });
+  return { handoff, baseline: baselineTraffic(b, from) };
 }
 
 /** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */

@@ -5,18 +5,17 @@
  */
 
 import { REVIVAL_TRIES } from "../model/timing.ts";
-import type { Epoch, Plan } from "../model/epoch.ts";
+import type { Plan } from "../model/epoch.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
-import { verdictRollbackPlan } from "../probation/judgement.ts";
-import { rollbackPlanForNewBinary } from "../probation/trial.ts";
+import { rollbackPlan } from "../probation/rollback.ts";
 import { remainingDrainingEpochs } from "../drain/draining.ts";
 
-/** The action after the serving epoch has died. `back` is the binary and bootstrap to roll back to, if any. */
+/** The action after the serving epoch has died. `lastGood` is the plan to roll back to, if any. */
 export type RecoveryDecision =
   /** Start the same epoch number again, so that the draining epochs keep their connections. */
-  | { readonly kind: "revive"; readonly back: Plan | undefined; readonly tries: number }
-  | { readonly kind: "roll_back"; readonly back: Plan }
+  | { readonly kind: "revive"; readonly lastGood: Plan | undefined; readonly tries: number }
+  | { readonly kind: "roll_back"; readonly lastGood: Plan }
   /** Do what the `on_crash` setting says; see {@link CrashDecision}. */
   | { readonly kind: "crash" };
 
@@ -26,14 +25,14 @@ export type CrashDecision =
   | { readonly kind: "exit" | "budget_used_up" };
 
 /** Chooses between restarting the dead epoch next to the draining ones, rolling back, and applying `on_crash`. */
-export function decideRecovery(state: State, settings: Settings, nowMs: number, epoch: Epoch): RecoveryDecision {
-  const trial = rollbackPlanForNewBinary(state, epoch);
-  const back = trial?.back ?? verdictRollbackPlan(state, epoch) ?? crashRollbackPlan(state, settings, nowMs, epoch);
-  const tries = back === undefined ? state.revivals : 0;
+export function decideRecovery(state: State): RecoveryDecision {
+  const lastGood = rollbackPlan(state);
+  const isCold = lastGood !== undefined && state.probation?.needsColdRestart === true;
+  const tries = lastGood === undefined ? state.revivals : 0;
   // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted for as long as the drain lasts.
-  const mayRevive = remainingDrainingEpochs(state).length > 0 && tries < REVIVAL_TRIES && trial?.afresh !== true;
-  if (mayRevive) return { kind: "revive", back, tries };
-  return back === undefined ? { kind: "crash" } : { kind: "roll_back", back };
+  const mayRevive = remainingDrainingEpochs(state).length > 0 && tries < REVIVAL_TRIES && !isCold;
+  if (mayRevive) return { kind: "revive", lastGood, tries };
+  return lastGood === undefined ? { kind: "crash" } : { kind: "roll_back", lastGood };
 }
 
 /**
@@ -47,14 +46,4 @@ export function decideActionAfterCrash(state: State, settings: Settings, nowMs: 
   const recent = state.crashesAtMs.filter((atMs) => nowMs - atMs < crashWindowMs);
   if (recent.length >= crashBudget) return { kind: "budget_used_up" };
   return { kind: onCrash === "restart" ? "restart" : "failover", crashesAtMs: [...recent, nowMs] };
-}
-
-function crashRollbackPlan(
-  { proven }: State,
-  { rollbackWithinMs }: Settings,
-  nowMs: number,
-  epoch: Epoch,
-): Plan | undefined {
-  if (rollbackWithinMs === 0 || nowMs - epoch.liveAtMs > rollbackWithinMs) return undefined;
-  return proven.find((plan) => plan.key !== epoch.plan.key);
 }

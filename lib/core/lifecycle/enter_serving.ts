@@ -4,18 +4,19 @@
  * @module
  */
 
-import type { Epoch } from "../model/epoch.ts";
-import type { Inventory } from "../model/event.ts";
+import { digestInPlan, digestOfSnapshot, type Epoch } from "../model/epoch.ts";
+import type { Inventory, WatchedFile } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Health } from "../model/envoys.ts";
+import { type Health, isRecoveryHandoff } from "../model/envoys.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
 import { startPollingLoadedResources } from "../envoys/inventory.ts";
-import { approvedDigests, beginCrashWatchBeforeNextNode } from "../gate/gate.ts";
-import { recheckWatchedFiles } from "../triggers/triggers.ts";
-import { rollbackCandidate } from "../probation/judgement.ts";
+import { stopKeepingFleetLockForFailure } from "../gate/gate.ts";
+import { isRefusalFor, recheckWatchedFiles } from "../triggers/triggers.ts";
+import { markBinarySwitchCommitted } from "../probation/binary_symlinks.ts";
+import { liftRollback, restartablePlans } from "../probation/last_good.ts";
+import { type Change, probationMsAfter, updateProbationAtCommit } from "../probation/probation.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
-import { isRefusalFor, saveRolledBackBootstraps } from "../probation/refused_plans.ts";
 import { hasOwnDrainingEpoch } from "../envoys/running.ts";
 
 /** The epoch that enters the `serving` phase, and what is already known about it. */
@@ -24,8 +25,8 @@ export interface ServingEntry {
   readonly revivals?: number;
   readonly health?: Health;
   readonly compare?: Inventory;
-  /** True if a trigger requested this epoch. False for a recovery or rollback, which only restores an earlier plan. */
-  readonly isRequested?: boolean;
+  /** Absent if no handoff of this supervisor has started the epoch. */
+  readonly change?: Change;
 }
 
 /** Enters the `serving` phase and starts its timers. Every path into that phase must call this. */
@@ -41,36 +42,56 @@ export function enterServing(b: StepBuilder, entry: ServingEntry): void {
   scheduleTrafficSampleNow(b);
 }
 
-/**
- * Enters the `serving` phase with an epoch that just became LIVE, records its binary and bootstrap as known good and
- * prunes old bootstrap snapshots.
- */
+/** Enters the `serving` phase with an epoch that was just committed, and begins its probation if it needs one. */
 export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
-  const { plan } = entry.epoch;
-  const proven = [plan, ...b.state.proven.filter((p) => p.key !== plan.key)].slice(0, 2);
-  const { refused } = b.state;
+  const { epoch, change } = entry;
   b.set({
-    proven,
     revivals: entry.revivals ?? 0,
-    firstSnapshot: undefined,
+    firstStart: undefined,
     stopDrainsAtMs: undefined,
-    refused: refused.filter((one) => !isRefusalFor(one, plan)),
-    ...(entry.isRequested ? { requestedLiveAtMs: b.nowMs } : {}),
+    refused: b.state.refused.filter((one) => !isRefusalFor(one, epoch.plan)),
   });
+  liftRollbackOfAppliedFiles(b, entry);
+  if (change !== undefined && !isRecoveryHandoff(change.handoff)) {
+    b.set({ requestedLiveAtMs: b.nowMs });
+    // A change that leaves out the rolled-back bootstrap says nothing about it, and the other nodes would get it next.
+    if (b.state.rolledBack.bootstrap === undefined) stopKeepingFleetLockForFailure(b);
+    markBinarySwitchCommitted(b, change.handoff);
+  }
+  updateProbationAtCommit(b, epoch, change);
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
-  if (!hasOwnDrainingEpoch(b.state)) delayReadinessUntilListeners(b, entry.epoch);
+  if (!hasOwnDrainingEpoch(b.state)) delayReadinessUntilListeners(b, epoch);
   enterServing(b, entry);
   b.addEffects({ kind: "query_udp_listeners" });
-  // These plans may be started again by a rollback, so their files must be kept.
-  const kept = [...proven, ...[b.state.trial?.before, rollbackCandidate(b.state)].filter((plan) => plan !== undefined)];
-  const digests = [...kept.map((p) => p.bootstrapDigest), ...approvedDigests(b.state)];
-  b.addEffects({ kind: "prune_snapshots", keepDigests: [...new Set(digests)] });
-  if (refused.some(({ hasServed }) => hasServed)) saveRolledBackBootstraps(b, plan);
-  if (b.settings.rollbackWithinMs > 0 || b.settings.binaryTrialMs > 0 || b.settings.verdict !== undefined) {
-    const { attempt, plan: { binaryDigest: digest, binaryPath: path } } = entry.epoch;
-    const keepDigests = [...new Set(kept.map((p) => p.binaryDigest))];
-    b.addEffects({ kind: "keep_binary", attempt, digest, path, keepDigests });
-  }
-  beginCrashWatchBeforeNextNode(b, entry.epoch, entry.isRequested === true);
+  keepFilesOfRestartablePlans(b, epoch);
   recheckWatchedFiles(b);
+}
+
+/** Forgets the rollback of each file that this epoch has read again. Unwatched files change without an event. */
+function liftRollbackOfAppliedFiles(b: StepBuilder, { epoch: { plan }, change }: ServingEntry): void {
+  const { lastGood = plan, probation } = b.state;
+  const hasReadFiles = change !== undefined && probationMsAfter(change.handoff, b.settings) !== undefined;
+  liftRollback(b, (subject, { digest }) => {
+    const running = digestInPlan(plan, subject);
+    // A failed plan that is only restarted, for example after a crash, stays rolled back.
+    if (running === digest) return hasReadFiles || plan.key !== probation?.plan.key;
+    return hasReadFiles && running !== digestInPlan(lastGood, subject);
+  });
+}
+
+function keepFilesOfRestartablePlans(b: StepBuilder, { attempt, plan }: Epoch): void {
+  const plans = [plan, ...restartablePlans(b.state)];
+  const digestsOf = (subject: WatchedFile) => [...new Set(plans.map((one) => digestInPlan(one, subject)))];
+  const handBackTo = b.state.probation?.handBackTo;
+  const ofOtherSlot = handBackTo === undefined ? [] : [digestOfSnapshot(handBackTo)];
+  b.addEffects(
+    { kind: "prune_snapshots", keepDigests: [...new Set([...digestsOf("bootstrap"), ...ofOtherSlot])] },
+    {
+      kind: "keep_binary",
+      attempt,
+      digest: plan.binaryDigest,
+      path: plan.binaryPath,
+      keepDigests: digestsOf("binary"),
+    },
+  );
 }

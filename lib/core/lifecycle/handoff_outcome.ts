@@ -2,7 +2,7 @@ import type { Refusal } from "../model/refusal.ts";
 import type { Replacing } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { holdLockAfterFailure } from "../gate/gate.ts";
-import { revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
+import { revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 
 /**
  * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the

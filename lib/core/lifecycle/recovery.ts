@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Child, type Epoch, type Exit, formatExit, type Plan } from "../model/epoch.ts";
+import { type Child, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { InitialisingChild, Replacing } from "../model/state.ts";
@@ -27,12 +27,13 @@ import {
   signalDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { blockRolledBackPlan } from "../probation/refused_plans.ts";
+import { restartablePlans } from "../probation/last_good.ts";
 import { enterStopping, markServiceEnded } from "./shutdown.ts";
 import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
-import { holdLockAfterFailure } from "../gate/gate.ts";
-import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
-import { failErrorRateCheckOfDeadEpoch } from "../probation/judgement.ts";
+import { failTakeoverAndReturnToStandby, standByAfterCrash } from "../coordination/takeover.ts";
+import { handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
+import { failProbationAfterCrash } from "../probation/probation.ts";
+import { rollbackPlan } from "../probation/rollback.ts";
 import { hasOwnDrainingEpoch } from "../envoys/running.ts";
 import { inheritKeptSockets } from "./kept_sockets.ts";
 
@@ -52,22 +53,35 @@ export function onServingEpochDied(
   exit: Exit,
   cleanup?: PendingCleanup,
 ): void {
+  const isHandedBack = isCrashHandedBack(b);
+  if (isHandedBack && cleanup === undefined) return standByAfterCrash(b, epoch, exit, undefined);
   b.set({ retry: undefined });
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
-  keepFleetLockAfterEarlyCrash(b, epoch.number, exit);
-  const decision = decideRecovery(b.state, b.settings, b.nowMs, epoch);
-  failErrorRateCheckOfDeadEpoch(b, epoch, exit);
-  const back = decision.kind === "crash" ? undefined : decision.back;
-  if (back !== undefined) blockCrashedPlanFromRestarting(b, epoch, exit, back);
+  failProbationAfterCrash(b, epoch, exit, true);
+  handBackAfterFailedProbation(b, epoch);
+  if (!isHandedBack) return replaceDeadEpoch(b, epoch, exit, cleanup);
+  b.report({ kind: "serving_epoch_died", epoch: epoch.number, exit, answer: "rollback" });
+  const goal = { plan: rollbackPlan(b.state) ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
+  startAfterCleanup(b, { ...goal, cause: "crash", number: 0, defersToOtherSlot: true }, cleanup);
+}
+
+function replaceDeadEpoch(
+  b: StepBuilder,
+  epoch: Pick<Epoch, "number" | "plan">,
+  exit: Exit,
+  cleanup?: PendingCleanup,
+): void {
+  const decision = decideRecovery(b.state);
+  const lastGood = decision.kind === "crash" ? undefined : decision.lastGood;
   const tries = decision.kind === "revive" ? decision.tries : 0;
-  const goal = { plan: back ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
+  const goal = { plan: lastGood ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
   switch (decision.kind) {
     case "revive":
       b.report({
         kind: "serving_epoch_died",
         epoch: epoch.number,
         exit,
-        answer: back === undefined ? "revival" : "rollback",
+        answer: lastGood === undefined ? "revival" : "rollback",
       });
       return startAfterCleanup(b, { ...goal, cause: "revival", number: epoch.number }, cleanup);
     case "roll_back":
@@ -75,12 +89,6 @@ export function onServingEpochDied(
       return startAfterCleanup(b, { ...goal, cause: "crash", number: 0 }, cleanup);
     case "crash":
       return restartFailOverOrExitAfterCrash(b, { ...goal, cause: "crash", number: 0 }, epoch.number, exit, cleanup);
-  }
-}
-
-function keepFleetLockAfterEarlyCrash(b: StepBuilder, epoch: number, exit: Exit): void {
-  if (b.state.gate?.isOnProbation) {
-    holdLockAfterFailure(b, refusal("child_died", `epoch ${epoch} died soon after LIVE: ${formatExit(exit)}`));
   }
 }
 
@@ -121,18 +129,10 @@ export function continueWithoutParent(b: StepBuilder, phase: Replacing, step: In
     exit,
     answer: "revival",
   });
+  // The rollback follows unless the successor brings another plan and becomes LIVE.
+  failProbationAfterCrash(b, phase.from, exit, true);
   const goal: StartGoal = { cause: "revival", number, plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries: 0 };
   b.setPhase({ kind: "starting", goal, step: { ...step, predecessor: undefined } });
-}
-
-function blockCrashedPlanFromRestarting(
-  b: StepBuilder,
-  { number, plan }: Pick<Epoch, "number" | "plan">,
-  exit: Exit,
-  rollbackPlan: Plan,
-): void {
-  const reason = refusal("child_died", `died soon after LIVE: ${formatExit(exit)}`);
-  blockRolledBackPlan(b, plan, reason, `epoch ${number} died`, rollbackPlan);
 }
 
 /** Starts the epoch that `goal` describes. In cross-pod mode, a revival acquires handoff.lock first. */
@@ -174,6 +174,11 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     return failTakeoverAndReturnToStandby(b, goal.takeover, reason);
   }
   if (reason.name === "successor_incomplete") return markServiceEnded(b, 4, `${reason.name}: ${reason.detail}`);
+  // A successor that continued without its parent has failed, so the parent's rollback is due.
+  const lastGood = rollbackPlan(b.state);
+  if (goal.cause === "revival" && goal.plan !== undefined && lastGood !== undefined && goal.plan.key !== lastGood.key) {
+    return replaceDeadEpoch(b, { number: goal.number, plan: goal.plan }, exit);
+  }
   const tries = goal.tries + 1;
   const mayRetry = goal.cause === "join" || (goal.cause === "revival" && b.state.draining.length > 0);
   if (mayRetry && tries < REVIVAL_TRIES) {
@@ -185,8 +190,8 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     return markServiceEnded(b, reason.name === "live_timeout" ? 4 : 1, `${reason.name}: ${reason.detail}`);
   }
   // Restart with a binary and bootstrap that have been LIVE before, if there are any.
-  const { proven } = b.state;
-  const plan = proven.find(({ key }) => key === goal.plan?.key) ?? proven[0] ?? goal.plan;
+  const served = restartablePlans(b.state);
+  const plan = served.find(({ key }) => key === goal.plan?.key) ?? served[0] ?? goal.plan;
   restartFailOverOrExitAfterCrash(
     b,
     { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined },
@@ -247,6 +252,7 @@ export function rejoinPeerAfterCrash(b: StepBuilder, epoch: Epoch, exit: Exit, p
   b.set({ retry: undefined });
   b.report(buildEpochExitedFact(b, epoch, exit, "newest"));
   b.report({ kind: "serving_epoch_died", epoch: number, exit, answer: "revival" });
+  failProbationAfterCrash(b, epoch, exit, false);
   const restartGoal: StartGoal = { cause: "join", number, plan, peerEpoch, gapSinceMs: b.nowMs, tries };
   b.requestPhase({ kind: "join", tries, restartGoal });
 }

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Exit, formatExit } from "../model/epoch.ts";
+import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
@@ -27,6 +27,7 @@ import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
 import { acceptingEpochs, hasOwnDrainingEpoch } from "../envoys/running.ts";
 import { continueAbort } from "../envoys/abort.ts";
+import { restartablePlans, withLastGoodBinary } from "../probation/last_good.ts";
 import { fallBackToEpochZero } from "./kept_sockets.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
@@ -54,14 +55,14 @@ export function beginFirstStart(
     takeover,
   };
   b.setPhase({ kind: "starting", goal, step: { kind: "preflight", attempt, beganAtMs: b.nowMs } });
-  const from = snapshot ?? b.state.firstSnapshot;
-  b.set({ firstSnapshot: undefined });
+  const substitutes = withLastGoodBinary(b.state, snapshot === undefined ? b.state.firstStart : { snapshot });
+  b.set({ firstStart: undefined });
   b.addEffects({
     kind: "preflight",
     attempt,
     depth: "first",
     provenKeys: [],
-    snapshot: from,
+    ...substitutes,
   });
 }
 
@@ -83,7 +84,7 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
         // Exit code 0 is a request to quit only if the process has shown that it is an Envoy.
         const isEnvoy = step.lastResponse !== undefined ||
-          b.state.proven.some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
+          restartablePlans(b.state).some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
         if (isEnvoy && step.predecessor === undefined && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
         const why = buildChildDiedRefusal(step, event.exit);
         return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
@@ -149,16 +150,7 @@ function handleEventWhileEnvoyInitialises(
     case "going":
       return b.setPhase({ ...phase, step: outcome.seen });
     case "live":
-      if (goal.gapSinceMs !== undefined) {
-        b.report({ kind: "service_gap", epoch: outcome.epoch.number, durationMs: b.nowMs - goal.gapSinceMs });
-      }
-      if (goal.drained !== undefined) reportColdRestartLive(b, goal.drained, outcome.epoch.number);
-      onPeerSucceeded(b, goal, outcome.epoch);
-      return enterServingAtLive(b, {
-        epoch: outcome.epoch,
-        isRequested: goal.cause === "drained" || goal.takeover !== undefined,
-        revivals: goal.cause === "revival" ? goal.tries + 1 : goal.cause === "join" ? goal.tries : undefined,
-      });
+      return onEpochLive(b, goal, outcome.epoch);
     case "aborted":
       return b.setPhase({ ...phase, step: outcome.step });
     case "not_spawned":
@@ -170,6 +162,19 @@ function handleEventWhileEnvoyInitialises(
   }
 }
 
+function onEpochLive(b: StepBuilder, goal: StartGoal, epoch: Epoch): void {
+  if (goal.gapSinceMs !== undefined) {
+    b.report({ kind: "service_gap", epoch: epoch.number, durationMs: b.nowMs - goal.gapSinceMs });
+  }
+  const coldRestart = goal.drained && reportColdRestartLive(b, goal.drained, epoch.number);
+  const takeover = onPeerSucceeded(b, goal, epoch);
+  enterServingAtLive(b, {
+    epoch,
+    change: coldRestart ?? takeover,
+    revivals: goal.cause === "revival" ? goal.tries + 1 : goal.cause === "join" ? goal.tries : undefined,
+  });
+}
+
 function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
   const fallback = reason.name === "child_died" ? fallBackToEpochZero(goal) : undefined;
@@ -177,7 +182,8 @@ function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: numbe
   if (goal.cause === "first" && reason.name === "child_died") {
     const diagnosis = b.allocateAttemptId();
     b.setPhase({ ...phase, step: { kind: "diagnosing", attempt: diagnosis, beganAtMs: b.nowMs, exit } });
-    return b.addEffects({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [] });
+    const substitutes = withLastGoodBinary(b.state);
+    return b.addEffects({ kind: "preflight", attempt: diagnosis, depth: "full", provenKeys: [], ...substitutes });
   }
   // Only an epoch with a parent needs the INITIALIZING flag cleared. Epoch 0 recreates the shared memory.
   const hasParent = goal.cause === "revival" || goal.cause === "join";

@@ -7,8 +7,7 @@
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
 import type { PeerQuery, Published } from "./peer_observation.ts";
-import type { RefusedBootstrap } from "./refusal.ts";
-import type { TrafficQuery } from "./traffic.ts";
+import type { RolledBackFile, RolledBackFiles, Substitutes } from "./probation.ts";
 
 /** Signals sent to Envoy. SIGUSR1 reopens its access logs. SIGTERM makes it exit within a second, without draining. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";
@@ -19,7 +18,7 @@ export type Effect =
    * Read, hash, snapshot and check the bootstrap and binary. Depth `first` runs only the cheap checks, since nothing is
    * serving yet. Depth `full` also checks the binary and its hot restart version, and runs `envoy --mode validate`.
    */
-  | {
+  | Substitutes & {
     readonly kind: "preflight";
     readonly attempt: number;
     readonly depth: "first" | "full";
@@ -36,8 +35,6 @@ export type Effect =
      * match it.
      */
     readonly proven?: string;
-    /** The file name of a snapshot to use instead of the configured bootstrap, if it still exists. */
-    readonly snapshot?: string;
   }
   /** Cancel a preflight and kill its processes. */
   | { readonly kind: "cancel_preflight"; readonly attempt: number }
@@ -89,7 +86,7 @@ export type Effect =
   /** Ask the newest Envoy whether it has UDP listeners. Every preflight does this too. */
   | { readonly kind: "query_udp_listeners" }
   /** Query an epoch's request and error counters. */
-  | ({ readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress } & TrafficQuery)
+  | { readonly kind: "query_traffic"; readonly attempt: number; readonly admin: AdminAddress }
   | { readonly kind: "query_connections"; readonly attempt: number; readonly admin: AdminAddress }
   /** Check an epoch's process and sockets. This works without its admin endpoint. */
   | {
@@ -150,19 +147,18 @@ export type Effect =
    * has changed them since. `current` then points to `path`. Without a push, revert only if it points to `died`.
    */
   | { readonly kind: "undo_links"; readonly why: string; readonly path?: string; readonly died?: string }
-  /** Save the rolled-back bootstraps. The next supervisor starts the snapshot `good` instead of any of them. */
-  | { readonly kind: "save_rolled_back"; readonly refused: readonly RefusedBootstrap[]; readonly good: string }
-  /** Read the list of rolled-back bootstraps that the pod's other Envoy container has saved. */
-  | { readonly kind: "read_rolled_back" }
+  /** Save the last good bootstrap and binary, which the next supervisor starts instead of rolled-back files. */
+  | Required<Pick<Substitutes, "snapshot" | "binary">> & {
+    readonly kind: "save_last_good";
+    readonly rolledBack: RolledBackFiles;
+  }
   /**
-   * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. `refused` lists
-   * rolled-back bootstraps, which need a new approval.
+   * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. A `rolledBack` bootstrap
+   * needs a new one.
    */
-  | { readonly kind: "request_approval"; readonly serving?: string; readonly refused?: readonly RefusedBootstrap[] }
+  | { readonly kind: "request_approval"; readonly serving?: string; readonly rolledBack?: RolledBackFile }
   | { readonly kind: "release_fleet_lock" }
   /** Save that the fleet lock is kept after a failure, so that the next supervisor keeps it too. */
   | { readonly kind: "save_fleet_lock"; readonly why: string }
-  /** Save the file name of the approved snapshot that the next supervisor starts with. */
-  | { readonly kind: "save_approved_bootstrap"; readonly bootstrap: string }
   | { readonly kind: "set_timer"; readonly name: TimerName; readonly afterMs: number }
   | { readonly kind: "clear_timer"; readonly name: TimerName };

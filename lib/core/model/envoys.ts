@@ -7,7 +7,8 @@
 import type { AdminAddress, Epoch, Plan } from "./epoch.ts";
 import type { TriggerSource } from "./event.ts";
 import type { StartCause } from "./fact.ts";
-import type { Traffic } from "./traffic.ts";
+import type { HandBackRequest, RollbackTarget } from "./probation.ts";
+import type { Baseline } from "./traffic.ts";
 import type { CutReason, EpochUsage } from "./draining.ts";
 
 /** A handoff that has started. Ids count up from 1. */
@@ -22,17 +23,13 @@ export interface Handoff {
   readonly isGated?: boolean;
   /** The number of earlier attempts, if this is a retry. */
   readonly tries: number;
-  /**
-   * True if a new binary started by this handoff is put on probation, that is, rolled back if it crashes soon after
-   * LIVE.
-   */
-  readonly onTrial: boolean;
+  readonly rollbackTo?: RollbackTarget;
   readonly beganAtMs: number;
 }
 
 /** Whether epochd started this handoff itself, to restore a plan that has already served. */
 export function isRecoveryHandoff({ source }: Pick<Handoff, "source">): boolean {
-  return source === "recovery" || source === "verdict";
+  return source === "recovery" || source === "probation";
 }
 
 /** A draining epoch of this supervisor, of a peer, or of none. */
@@ -126,5 +123,16 @@ export interface Takeover {
    * The recent traffic of the Envoy in the pod's other container, as the baseline for checking the new epoch's error
    * rates.
    */
-  readonly traffic?: Traffic;
+  readonly traffic?: Baseline;
+  /** The bootstrap snapshot that the other container serves again if this takeover is rolled back. */
+  readonly handBackTo?: string;
+  /** Set if this takeover is itself a rollback, which the other container has asked for. */
+  readonly handBack?: HandBackRequest;
+}
+
+/** A rollback that waits for the pod's other container to take over from epoch `from`. */
+export interface PendingHandBack {
+  readonly handoff: Handoff;
+  readonly from: number;
+  readonly request: HandBackRequest;
 }

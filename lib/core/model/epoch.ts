@@ -28,6 +28,8 @@ export interface Plan {
    */
   readonly derivedBootstrapPath?: string;
   readonly binaryPath: string;
+  /** Set if the binary is in the binary store, and not at `envoy_path`. */
+  readonly isBinaryStored?: true;
   /** Where users reach the admin of the serving epoch. A port 0 is replaced when the plan is spawned. */
   readonly admin: AdminAddress;
   /** The sockets that epochd binds or keeps for this plan. The core does not read them. */
@@ -45,6 +47,21 @@ export interface Plan {
    */
   readonly drainTimeMs?: number;
   readonly parentShutdownTimeMs?: number;
+}
+
+/** Returns the file name of the plan's bootstrap snapshot, which is the same in every pod. */
+export function snapshotName({ bootstrapPath }: Plan): string {
+  return bootstrapPath.slice(bootstrapPath.lastIndexOf("/") + 1);
+}
+
+/** Returns the digest of a bootstrap from the file name of its snapshot. */
+export function digestOfSnapshot(name: string): string {
+  return name.split(".", 1)[0]!;
+}
+
+/** Returns the digest of the plan's bootstrap or binary. */
+export function digestInPlan(plan: Plan, subject: "bootstrap" | "binary"): string {
+  return subject === "bootstrap" ? plan.bootstrapDigest : plan.binaryDigest;
 }
 
 /** The exit status of a process. */

@@ -6,9 +6,11 @@
 
 import type { AdminAddress, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateRecord, GateResponse } from "./gate.ts";
-import type { Refusal, RefusedBootstrap } from "./refusal.ts";
-import type { PeerObservation, PodSlot } from "./peer_observation.ts";
-import type { TrafficCounters } from "./traffic.ts";
+import type { Refusal } from "./refusal.ts";
+import type { PeerObservation } from "./peer_observation.ts";
+import type { PodSlot } from "./pod_slot.ts";
+import type { RollbackTarget, RolledBackFiles, Substitutes, WatchedFile } from "./probation.ts";
+import type { Traffic } from "./traffic.ts";
 import type { Subscription } from "./xds.ts";
 import type { ObservedEpoch } from "./draining.ts";
 
@@ -17,9 +19,10 @@ import type { ObservedEpoch } from "./draining.ts";
  *
  * - `files`: a file that the bootstrap references changed.
  * - `recovery`, `retry`: epochd itself.
- * - `push`, `rollback`: a switch of the binary.
+ * - `push`: an uploaded binary.
+ * - `rollback`: `epochd rollback`.
  * - `slot`: the file that names the pod's serving container, or the shutdown of the pod's other container.
- * - `verdict`: the rollback of an epoch with too many errors.
+ * - `probation`: the rollback after a failed probation.
  */
 export type TriggerSource =
   | "signal"
@@ -33,7 +36,7 @@ export type TriggerSource =
   | "rollback"
   | "retry"
   | "slot"
-  | "verdict";
+  | "probation";
 
 /** A request for a new epoch. */
 export interface Trigger {
@@ -50,8 +53,12 @@ export interface Trigger {
    * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
    */
   readonly drained?: boolean;
-  /** Set if it restores an earlier configuration. It then does not wait for draining epochs. */
-  readonly isConfigRollback?: boolean;
+  /** What to restore. A rollback waits neither for the gate nor for draining epochs. */
+  readonly rollbackTo?: RollbackTarget;
+  /** Set if the binary store's symlinks were changed for this request. */
+  readonly isBinarySwitch?: boolean;
+  /** Set if an API request only changes settings, and so does not ask for rolled-back files to be applied again. */
+  readonly isSettingsChange?: boolean;
   /** Make this container (slot) of the pod serve instead of the other one. */
   readonly takeover?: boolean;
   /** Wait for the approval of the fleet's gate, if there is one. */
@@ -60,8 +67,7 @@ export interface Trigger {
   readonly jitter: number;
 }
 
-/** A file that epochd can watch for changes. */
-export type WatchedFile = "bootstrap" | "binary";
+export type { WatchedFile };
 
 /** The current content of a watched file: its digest, or why it cannot be used. */
 export type Content =
@@ -140,10 +146,9 @@ export const TIMER_NAMES = [
   "observe_peers",
   "poll",
   "pre_drain",
-  "proving",
+  "probation",
   "retry",
   "traffic",
-  "trial",
   "watchdog",
 ] as const;
 
@@ -170,18 +175,11 @@ export type EventData =
   /** The slot file names which of the pod's two Envoy containers should serve, or none. */
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
   /**
-   * Bootstraps that the previous supervisor or the pod's other Envoy container rolled back. `first` is the snapshot to
-   * start instead.
+   * The files that the previous supervisor or the pod's other Envoy container rolled back. Before `start`, also what
+   * the first epoch runs instead of the configured files.
    */
-  | {
-    readonly kind: "refused_found";
-    readonly refused: readonly RefusedBootstrap[];
-    readonly first?: string;
-  }
-  /**
-   * The fleet lock and the approved bootstrap, as the previous supervisor saved them. Sent before `start` if the fleet
-   * has a gate.
-   */
+  | { readonly kind: "last_good_found"; readonly rolledBack: RolledBackFiles; readonly firstStart?: Substitutes }
+  /** The fleet lock as the previous supervisor saved it. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
   | { readonly kind: "gate_response"; readonly response: GateResponse }
   | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
@@ -252,9 +250,7 @@ export type EventData =
     readonly kind: "traffic";
     readonly attempt: number;
     readonly sentAtMs: number;
-    readonly traffic: TrafficCounters | undefined;
-    /** False if a later stats flush may still add counters of an older epoch to this Envoy's. */
-    readonly isAlone: boolean;
+    readonly traffic: Traffic | undefined;
   }
   | {
     readonly kind: "draining_observed";
@@ -269,7 +265,8 @@ export type EventData =
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
   | { readonly kind: "marker"; readonly problem: string | undefined }
   | { readonly kind: "binary_not_kept"; readonly attempt: number; readonly problem: string }
-  | { readonly kind: "links_written" }
+  /** A switch is still pending if a failed push was reverted to a binary that is on probation. */
+  | { readonly kind: "links_written"; readonly hasPendingSwitch?: boolean }
   | { readonly kind: "handoff_lock"; readonly attempt: number; readonly taken: boolean; readonly problem?: string }
   | { readonly kind: "peers_observed"; readonly sentAtMs: number; readonly observation: PeerObservation }
   | { readonly kind: "published"; readonly problem: string | undefined }

@@ -7,7 +7,8 @@
 
 import type { Exit } from "./epoch.ts";
 import type { TriggerSource, ValidationShortcut, WatchedFile, WatchMode } from "./event.ts";
-import type { PodSlot } from "./peer_observation.ts";
+import type { PodSlot } from "./pod_slot.ts";
+import type { ProbationResult } from "./probation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { CutReason } from "./draining.ts";
 
@@ -67,6 +68,16 @@ export type Fact =
     readonly requests: readonly string[];
     /** The container that takes over, if this is a handoff between the pod's two Envoy containers. */
     readonly slot?: PodSlot;
+    /** Why the probation failed in the other container, if this handoff rolls its takeover back. */
+    readonly why?: string;
+  }
+  /** The pod's other container is asked to take over from `epoch`. The usual outcome facts of a handoff follow. */
+  | {
+    readonly kind: "hand_back_requested";
+    readonly handoff: number;
+    readonly epoch: number;
+    readonly source: TriggerSource;
+    readonly requests: readonly string[];
   }
   | {
     readonly kind: "preflight_passed";
@@ -128,11 +139,8 @@ export type Fact =
     readonly requests: readonly string[];
     readonly tookMs: number;
     readonly drainedFirst?: true;
-    /**
-     * The shortest time until the new epoch's error rates are judged, if that check is enabled. An `epoch_judged` fact
-     * always follows.
-     */
-    readonly verdictInMs?: number;
+    /** The length of the probation, if the epoch has one. A `probation_ended` fact then follows. */
+    readonly probationMs?: number;
   }
   /** The predecessor has exited. */
   | {
@@ -160,21 +168,14 @@ export type Fact =
     readonly isAborted: boolean;
   }
   | { readonly kind: "successor_unchecked"; readonly epoch: number; readonly why: string }
-  /**
-   * The result of comparing a new epoch's error rates with its predecessor's. `isRolledBack` is set if a rollback
-   * follows.
-   */
-  | {
-    readonly kind: "epoch_judged";
+  /** `isRolledBack` is set if an automatic rollback follows. */
+  | ProbationResult & {
+    readonly kind: "probation_ended";
     readonly epoch: number;
-    readonly handoff: number;
+    readonly handoff?: number;
     readonly requests: readonly string[];
-    readonly outcome: "good" | "bad" | "none";
-    readonly why: string;
     readonly isRolledBack?: true;
   }
-  /** The epoch after the rollback has as many errors, so the rolled-back bootstrap may be tried again. */
-  | { readonly kind: "verdict_withdrawn"; readonly epoch: number; readonly handoff: number; readonly why: string }
   | { readonly kind: "segment_repaired"; readonly cleared: boolean }
   | { readonly kind: "segment_repair_failed"; readonly detail: string }
   /**

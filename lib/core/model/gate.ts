@@ -1,6 +1,6 @@
 /**
- * Types for the fleet's gate, which decides when each node may apply a change, as one node sees it: approval requests,
- * the fleet lock and the approved bootstrap.
+ * Types for the fleet's gate, which decides when each node may apply a change, as one node sees it: approval requests
+ * and the fleet lock.
  *
  * @module
  */
@@ -20,8 +20,6 @@ export type GateResponse =
 export interface GateRecord {
   /** Present if the node may hold the fleet lock. `keptFor` is the failure for which it keeps the lock. */
   readonly lock?: { readonly keptFor?: string } | undefined;
-  /** The snapshot file name of the last approved bootstrap that ran without crashing soon after LIVE. */
-  readonly approved?: string;
   /** Set if the gate approves bootstraps by digest instead of granting locks. */
   readonly isByDigest?: true;
 }
@@ -70,8 +68,4 @@ export interface GateState {
   readonly digest: string | undefined;
   readonly mark?: string;
   readonly isByDigest?: true;
-  /** True while the serving epoch is new and being watched for an early crash, during which other nodes must wait. */
-  readonly isOnProbation: boolean;
-  /** The snapshot file name of the last bootstrap that ran without crashing soon after LIVE. */
-  readonly approved: string | undefined;
 }

@@ -5,12 +5,11 @@
  */
 
 import type { AdminAddress, Identity } from "./epoch.ts";
-import type { Traffic } from "./traffic.ts";
+import type { Baseline } from "./traffic.ts";
 import type { RejectionRecord } from "./xds.ts";
 import type { ObservedEpoch } from "./draining.ts";
-
-/** One of the two containers of a pod that can run Envoy. */
-export type PodSlot = "a" | "b";
+import type { PodSlot } from "./pod_slot.ts";
+import type { HandBackRequest, RolledBackFile } from "./probation.ts";
 
 /** The part of owner.json that describes which of the pod's two containers (slots) is serving. */
 export interface OwnerSlot {
@@ -20,15 +19,29 @@ export interface OwnerSlot {
    * further takeover.
    */
   readonly settled?: PodSlot;
-  /** The file name of the bootstrap snapshot that the serving container runs. */
+  /** The file name of the bootstrap snapshot that the serving container runs, or is rolling back to. */
   readonly bootstrap: string;
   /** True if the serving container is shutting down, so that the pod's standby container may take over. */
   readonly leaves?: boolean;
   /**
-   * The serving container's traffic in the last `verdict_window`. After a takeover, the pod's other container compares
+   * The bootstrap snapshot that this container serves again if a takeover from it is rolled back. Absent while its own
+   * takeover is on probation.
+   */
+  readonly lastGood?: string;
+  /** The bootstrap that was rolled back, which a takeover must not apply. */
+  readonly rolledBack?: RolledBackFile;
+  /**
+   * The bootstrap snapshot that the standby container starts if the serving Envoy dies, even without failover. Present
+   * as long as a crash would roll the takeover back.
+   */
+  readonly fallback?: string;
+  /** Set while the serving container asks the standby container to take over again. */
+  readonly handBack?: HandBackRequest;
+  /**
+   * The serving container's recent traffic. After a takeover, the pod's other container compares
    * its error rates with it.
    */
-  readonly traffic?: Traffic;
+  readonly traffic?: Baseline;
 }
 
 /** The content of owner.json, in which the serving supervisor describes itself to its peers. */

@@ -6,7 +6,8 @@
  */
 
 import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
-import type { PeerObservation, PodSlot } from "./peer_observation.ts";
+import type { PeerObservation } from "./peer_observation.ts";
+import type { PodSlot } from "./pod_slot.ts";
 import type { Refusal } from "./refusal.ts";
 import type { StartGoal, Takeover } from "./envoys.ts";
 import type { RejectionRecord } from "./xds.ts";
@@ -150,7 +151,7 @@ export interface StandingBy {
   readonly gapSinceMs: number | undefined;
   /** The preflight check that shows whether this standby container could take over. */
   readonly check: StandbyCheck;
-  /** The number of consecutive failed attempts to take over from the pod's other container while it shuts down. */
+  /** The number of consecutive failed attempts at a takeover that the pod's other container has asked for. */
   readonly misses: number;
   readonly drained?: DrainedTakeover;
 }

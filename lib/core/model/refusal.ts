@@ -30,11 +30,13 @@ export type RefusalName =
   | "internal_error"
   | "live_timeout"
   | "no_other_slot"
+  | "probation_failed"
   | "push_busy"
   | "push_not_now"
   | "refused_before"
   | "resource_invalid"
   | "resource_rejected"
+  | "rolled_back"
   | "segment_foreign"
   | "segment_missing"
   | "shared_memory_unusable"
@@ -53,22 +55,13 @@ export type RefusalName =
   | "superseded_by_crash"
   | "superseded"
   | "unchanged"
-  | "upload_broken"
-  | "verdict_bad";
+  | "upload_broken";
 
 /** An expected failure, with a stable name and an explanation for the user. */
 export interface Refusal {
   readonly name: RefusalName;
   /** One line that says what was refused, with the offending value and what is expected. */
   readonly detail: string;
-}
-
-/** A bootstrap that served and was rolled back, as saved in the state directory. */
-export interface RefusedBootstrap {
-  readonly digest: string;
-  readonly refusal: Refusal;
-  /** The id of the gate's approval for it, if the approval had one. */
-  readonly mark?: string;
 }
 
 /** Creates a refusal from its name and a one-line explanation. */

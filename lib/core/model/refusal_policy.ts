@@ -50,12 +50,13 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   bootstrap_missing: FAILED,
   bootstrap_unreadable: FAILED,
   hot_restart_version_differs: FAILED,
+  probation_failed: FAILED,
   resource_invalid: FAILED,
+  rolled_back: FAILED,
   segment_foreign: FAILED,
   segment_missing: FAILED,
   shared_memory_unusable: FAILED,
   superseded_by_crash: FAILED,
-  verdict_bad: FAILED,
 
   // The change failed, but may work on another attempt.
   address_in_use: TRANSIENT,

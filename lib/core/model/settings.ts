@@ -1,6 +1,5 @@
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import type { PodSlot } from "./peer_observation.ts";
-import type { VerdictSettings } from "./traffic.ts";
+import type { PodSlot } from "./pod_slot.ts";
 
 /**
  * The settings that the core's decisions depend on. Durations are in milliseconds.
@@ -12,7 +11,7 @@ export interface Settings
   extends Omit<ServiceConfig, keyof ComputedSettings | ConvertedSettingName>, ComputedSettings {}
 
 /** Settings that the core sees only as a part of one of the `ComputedSettings`. */
-type ConvertedSettingName = "rollback" | "slotFailover" | Extract<keyof ServiceConfig, `verdict${string}`>;
+type ConvertedSettingName = "slotFailover";
 
 /** Constants, and values that lib/config/core_settings.ts computes from one or more settings. */
 interface ComputedSettings {
@@ -25,17 +24,8 @@ interface ComputedSettings {
   /** Maximum number of restarts in place within `crashWindowMs`. */
   readonly crashBudget: number;
   readonly crashWindowMs: number;
-  /**
-   * A new binary or bootstrap is rolled back if its epoch crashes within this time after LIVE. 0 disables the rollback.
-   */
-  readonly rollbackWithinMs: number;
-  /**
-   * A new binary from the binary store is rolled back if its epoch crashes within this time after LIVE. 0 if there is
-   * no store.
-   */
-  readonly binaryTrialMs: number;
-  /** Thresholds of the error rate check on a new epoch. Undefined if the check is disabled. */
-  readonly verdict?: VerdictSettings;
+  /** By how much the share of failures may rise during a probation. 0.02 means two percentage points. */
+  readonly maxErrorIncrease: number;
   /** Whether the supervisor exits or waits for SIGTERM after a peer has taken over. */
   readonly whenSuperseded: "wait" | "exit";
   /**

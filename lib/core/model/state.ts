@@ -12,14 +12,23 @@ import {
   type StandingBy,
   type Superseded,
 } from "./peer_phases.ts";
-import type { CheckedPredecessor, ColdRestart, DrainingEpoch, Handoff, Health, StartGoal } from "./envoys.ts";
+import type {
+  CheckedPredecessor,
+  ColdRestart,
+  DrainingEpoch,
+  Handoff,
+  Health,
+  PendingHandBack,
+  StartGoal,
+} from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
 import type { Orphan } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
-import type { ErrorRateCheck, Samples } from "./traffic.ts";
+import type { Probation, RollbackTarget, RolledBackFiles, Substitutes } from "./probation.ts";
+import type { TrafficHistory } from "./traffic.ts";
 import type { Rejection } from "./xds.ts";
 
 /** Why queued triggers cannot start their handoff yet. */
@@ -32,7 +41,7 @@ export interface QueuedTriggers {
   readonly when: "always" | "changed";
   readonly force: boolean;
   readonly drained?: boolean;
-  readonly isConfigRollback?: boolean;
+  readonly rollbackTo?: RollbackTarget;
   /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;
   readonly sinceMs: number;
@@ -217,33 +226,19 @@ export interface Stopping {
 export interface RefusedContent {
   readonly refusal: Refusal;
   readonly bootstrapDigest: string | undefined;
-  /** Undefined if the refusal applies with any binary. */
   readonly binaryDigest: string | undefined;
   readonly atMs: number;
   readonly tries: number;
-  /** Set if the bootstrap served and was rolled back. The next supervisor must not start it either. */
-  readonly hasServed?: true;
-  /** The id of the gate's approval for this change. */
-  readonly mark?: string;
-}
-
-/** A new Envoy binary that is LIVE and still on probation: it is rolled back if it crashes. */
-export interface BinaryTrial {
-  readonly binaryDigest: string;
-  /** The binary and bootstrap to roll back to. */
-  readonly before: Plan;
-  /** True if the new binary was started by a cold restart, so that a rollback needs one too. */
-  readonly drained: boolean;
 }
 
 /**
  * A push or rollback of the Envoy binary that has changed the binary store's `current` and `previous` symlinks.
- * `asked`: its epoch is not LIVE yet. `settling`: link writes are in progress, and no preflight may read the links
+ * `requested`: its epoch is not LIVE yet. `settling`: link writes are in progress, and no preflight may read the links
  * until they finish.
  */
 export type BinarySwitch =
-  | { readonly kind: "asked"; readonly request: string }
-  | { readonly kind: "on_trial" }
+  | { readonly kind: "requested"; readonly request: string }
+  | { readonly kind: "on_probation" }
   | { readonly kind: "settling"; readonly writes: number };
 
 /** The complete state of one service between two events. */
@@ -276,18 +271,14 @@ export interface State {
   readonly retry:
     | { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean }
     | undefined;
-  /**
-   * The last two plans (binary and bootstrap) that were LIVE, newest first: the running plan and the rollback target.
-   */
-  readonly proven: readonly Plan[];
-  readonly trial: BinaryTrial | undefined;
+  /** The newest plan whose probation is over and did not fail, or else the first one. Undefined until an epoch serves. */
+  readonly lastGood: Plan | undefined;
+  readonly probation: Probation | undefined;
+  readonly rolledBack: RolledBackFiles;
+  readonly handBack?: PendingHandBack;
   readonly switched: BinarySwitch | undefined;
-  /**
-   * Traffic samples of the serving epoch over the last `verdict_window`, for comparing error rates across a handoff.
-   */
-  readonly traffic: Samples | undefined;
-  /** The error rate check of the epoch that the last handoff started. */
-  readonly verdict: ErrorRateCheck | undefined;
+  /** The serving epoch's recent traffic, with which its successor's is compared. */
+  readonly traffic: TrafficHistory | undefined;
   /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
   /** How many times the serving epoch has been restarted while older ones were draining. */
@@ -320,8 +311,8 @@ export interface State {
   readonly listenerHealth: ListenerHealth | undefined;
   readonly staleEvents: number;
   readonly desiredSlot: DesiredSlot;
-  /** The file name of a snapshot that the first start uses instead of the configured bootstrap. */
-  readonly firstSnapshot: string | undefined;
+  /** What the first start uses instead of the configured bootstrap and binary. */
+  readonly firstStart: Substitutes | undefined;
   /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
   readonly gate: GateState | undefined;
 }
@@ -373,11 +364,11 @@ export const initialState: State = {
   earlyRefusal: undefined,
   refused: [],
   requestedLiveAtMs: 0,
-  proven: [],
-  trial: undefined,
+  lastGood: undefined,
+  probation: undefined,
+  rolledBack: {},
   switched: undefined,
   traffic: undefined,
-  verdict: undefined,
   crashesAtMs: [],
   revivals: 0,
   draining: [],
@@ -390,6 +381,6 @@ export const initialState: State = {
   reopenWanted: false,
   staleEvents: 0,
   desiredSlot: NO_DESIRED_SLOT,
-  firstSnapshot: undefined,
+  firstStart: undefined,
   gate: undefined,
 };

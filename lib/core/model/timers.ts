@@ -19,14 +19,13 @@ export function allowedTimers(state: State): readonly TimerName[] {
   ];
 }
 
-function timersAllowedForTriggers({ debouncing, gate, pending, retry, trial }: State): readonly TimerName[] {
+function timersAllowedForTriggers({ debouncing, gate, pending, retry, probation }: State): readonly TimerName[] {
   return [
     ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
     ...timersIf(pending !== undefined, "jitter"),
     ...timersIf(retry !== undefined, "retry"),
-    ...timersIf(trial !== undefined, "trial"),
+    ...timersIf(probation !== undefined && probation.step.kind !== "ended", "probation"),
     ...timersIf(gate?.activity === "backoff", "gate"),
-    ...timersIf(gate?.isOnProbation === true, "proving"),
   ];
 }
 

@@ -1,126 +1,125 @@
 /**
- * Types for an Envoy's traffic counters, and for the verdict on whether a new epoch has more errors than its
- * predecessor.
+ * Types for an epoch's traffic counters, and for the check of whether its clients see more errors than before.
  *
  * @module
  */
 
-import type { Plan } from "./epoch.ts";
+/** The kinds of failure that are counted, the most informative first. traffic_stats.ts derives them from statistics. */
+export const SIGNALS = [
+  "responses",
+  "client_errors",
+  "missing_clusters",
+  "denials",
+  "upstream_responses",
+  "grpc_statuses",
+  "resets",
+  "unanswered",
+  "cancellations",
+  "tcp_connections",
+  "tcp_upstreams",
+  "connections",
+  "unused_connections",
+] as const;
 
-/** A count of operations, of which `bad` failed. */
-export interface FailureCount {
-  readonly all: number;
-  readonly bad: number;
-}
-
-/** The error rates that a verdict compares, the most informative first. */
-export const SIGNALS = ["requests", "upstreamRequests", "handshakes", "upstreamConnections"] as const;
-
-/** The name of an error rate that a verdict compares. */
+/** A kind of failure. */
 export type Signal = typeof SIGNALS[number];
 
-/** Everything that a verdict compares. */
-export const MEASUREMENTS = [...SIGNALS, "slowRequests", "failedListeners"] as const;
-
-/** The name of something that a verdict compares. */
-export type Measurement = typeof MEASUREMENTS[number];
-
-/** Completed requests, of which `bad` took `thresholdMs` or longer. */
-export interface SlowRequests extends FailureCount {
-  readonly thresholdMs: number;
+/** A number of finished operations, of which `failed` failed. */
+export interface FailureCount {
+  readonly total: number;
+  readonly failed: number;
 }
 
-/** An Envoy's traffic counters, either since its start or for one period. */
-export interface Traffic extends Readonly<Record<Signal, FailureCount>> {
-  /** Absent if it was not queried, or is not comparable with another epoch's. */
-  readonly slowRequests?: SlowRequests;
-  /** The number of listeners that failed to be created since the start. */
-  readonly failedListeners: number;
-  /** The measurements that are incomplete, because Envoy hides some of their statistics. Absent if there are none. */
-  readonly hidden?: readonly Measurement[];
+/** The operations of one signal in one scope. */
+export interface Count extends FailureCount {
+  /** What was counted, as it appears in messages: for example `stat_prefix ingress_http` or `cluster backend`. */
+  readonly scope: string;
+  readonly signal: Signal;
+  /** The first address of the listener, if the scope is a listener or a part of one. */
+  readonly listener?: string;
+  /** The operations that have begun and are not in `total` yet. It may include those of other scopes and epochs. */
+  readonly pending?: number;
 }
 
-/** The traffic of a new epoch during the window after LIVE in which its error rates are checked. */
-export interface JudgedTraffic extends Traffic {
-  /** The same traffic, split into the two halves of the window. */
-  readonly halves: readonly Traffic[];
+/** A listener, identified by its addresses, because names and stat prefixes can change without harm to clients. */
+export interface Listener {
+  /** As `127.0.0.1:80`, `[::]:80` or `unix:/run/envoy.sock`. */
+  readonly addresses: readonly string[];
+  /** Whether clients are connected to it, in this epoch or in a draining one. */
+  readonly hasConnections?: boolean;
 }
 
-/** The optional, more expensive parts of a traffic query. */
-export interface TrafficQuery {
-  /** Also return the stats flush counter, which shows when the parent's counters were last merged. */
-  readonly withFlush?: true;
-  /** Also count the requests that took at least this long. */
-  readonly slowRequestMs?: number;
+/** An epoch's own counters since its start, without those that it has merged from draining epochs. */
+export interface Traffic {
+  readonly counts: readonly Count[];
+  /** Absent if they could not be listed. */
+  readonly listeners?: readonly Listener[];
+  /** Why some failures cannot be counted. */
+  readonly hidden?: string;
 }
 
-/** An Envoy's traffic counters at one moment. */
-export interface TrafficCounters extends Traffic {
-  /** A counter that increases only at each stats flush. Absent if it was not requested. */
-  readonly flush?: number;
+/** The traffic between two samples. Counts that did not change are left out. */
+export interface TrafficInterval {
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly counts: readonly Count[];
 }
 
-/** A traffic query's result, with a timestamp. */
-export interface Sample extends TrafficCounters {
-  readonly atMs: number;
-  /** True if no stats flush after this sample adds counters of an older epoch. */
-  readonly isAlone: boolean;
-}
-
-/** The samples of the epoch identified by `attempt`, oldest first. */
-export interface Samples {
+/** The recent traffic of the epoch identified by `attempt`. */
+export interface TrafficHistory {
   readonly attempt: number;
-  readonly all: readonly Sample[];
+  readonly last: Traffic;
+  /** Oldest first, without gaps. Older intervals are longer. */
+  readonly intervals: readonly TrafficInterval[];
 }
 
-/** The result of comparing error rates. `none` means inconclusive. `why` is one line with the numbers. */
-export interface Verdict {
-  readonly outcome: "good" | "bad" | "none";
-  readonly why: string;
+/** The operations of one signal in one scope during the last `durationMs` of the predecessor. */
+export interface BaselineCount extends Count {
+  readonly durationMs: number;
+  /** The rate of successes in the quietest part of that time. */
+  readonly leastSuccessesPerSecond: number;
 }
 
-/** The settings for comparing a new epoch's error rates with its predecessor's. */
-export interface VerdictSettings {
-  /**
-   * How long after LIVE the new epoch's traffic is observed. The baseline is an equally long period before the handoff.
-   */
-  readonly windowMs: number;
-  readonly minRequests: number;
-  /** How much the error ratio may exceed the predecessor's. 0.02 means two percentage points. */
-  readonly maxErrorRatio: number;
-  /** The duration from which a request counts as slow. 0 disables this check. */
-  readonly slowRequestMs: number;
+/** The limit of counts and of listeners in a baseline, which is written to owner.json every second. */
+export const MAX_BASELINE_ENTRIES = 2_000;
+
+/** The predecessor's recent traffic, which a new epoch is compared with. It is published in owner.json. */
+export interface Baseline {
+  readonly counts: readonly BaselineCount[];
+  /** The listeners that had traffic. */
+  readonly listeners: readonly Listener[];
 }
 
-/** The progress of the error rate check of one new epoch, including any rollback. */
-export interface ErrorRateCheck {
-  readonly epoch: number;
-  readonly plan: Plan;
-  readonly handoff: number;
-  readonly requests: readonly string[];
-  /** The predecessor's traffic, if it is known. */
-  readonly before: Traffic | undefined;
-  /** The binary and bootstrap to roll back to. Undefined if they are unchanged or cannot be reached by a handoff. */
-  readonly back: Plan | undefined;
-  readonly step:
-    | { readonly kind: "window"; readonly untilMs: number }
-    /** The epoch had too many errors, and a rollback to the earlier binary and bootstrap follows. */
-    | {
-      readonly kind: "going_back";
-      readonly verdict: Verdict;
-      readonly atMs: number;
-      readonly tries: number;
-      readonly notBeforeMs: number;
-    }
-    /**
-     * The error rate check is finished. If it caused a rollback, `back` is the number of the rollback's epoch, whose
-     * traffic at `reviewAtMs` shows whether the rollback was justified.
-     */
-    | {
-      readonly kind: "over";
-      readonly verdict: Verdict;
-      readonly atMs: number;
-      readonly back?: number;
-      readonly reviewAtMs?: number;
-    };
+/** The state of a sequential test. */
+export interface SequentialTest {
+  /** The log-likelihood ratio for each alternative of sequential_test.ts. */
+  readonly evidence: readonly number[];
+  /** The operations since the evidence was last zero. */
+  readonly recent: FailureCount;
+  /** How many operations the predecessor would have finished successfully in that time, at its quietest. */
+  readonly usualSuccesses: number;
+}
+
+/** A count of the new epoch, summed over the samples, with its test. */
+export interface CheckedCount extends Count {
+  /** The highest value of `pending` so far. */
+  readonly peakPending: number;
+  /** When the last operation finished, or else when the check began. */
+  readonly activeAtMs: number;
+  readonly before: BaselineCount | undefined;
+  /** The highest share of failures that is acceptable. At 1 or more, this count cannot fail. */
+  readonly limit: number;
+  readonly test: SequentialTest;
+}
+
+/** The progress of the error check of one epoch. */
+export interface ErrorCheck {
+  readonly baseline: Baseline | undefined;
+  readonly beganAtMs: number;
+  readonly last?: { readonly atMs: number; readonly traffic: Traffic };
+  readonly counts: readonly CheckedCount[];
+  /** One test for each signal over all its scopes, which finds an outage of many quiet listeners sooner. */
+  readonly combined: Readonly<Partial<Record<Signal, SequentialTest>>>;
+  /** The addresses of the baseline's listeners that no sample has shown yet. */
+  readonly missingAddresses: readonly string[];
 }

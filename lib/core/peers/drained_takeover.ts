@@ -13,14 +13,19 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
 import { refusal } from "../model/refusal.ts";
-import { beginJoining } from "./joining.ts";
+import { beginJoining, substitutesForJoin } from "./joining.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 
 /**
  * Starts a takeover by cold restart with a preflight. The pod's serving container is not asked to stop its Envoy until
  * that has passed.
  */
-export function beginTakeoverByColdRestart(b: StepBuilder, phase: StandingBy, takeover: Takeover): void {
+export function beginTakeoverByColdRestart(
+  b: StepBuilder,
+  phase: StandingBy,
+  takeover: Takeover,
+  seen: PeerObservation,
+): void {
   const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
   b.setPhase({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
@@ -32,6 +37,7 @@ export function beginTakeoverByColdRestart(b: StepBuilder, phase: StandingBy, ta
     depth: "full",
     provenKeys: [],
     joining: true,
+    ...substitutesForJoin(b, takeover, seen),
     ...force,
   });
 }

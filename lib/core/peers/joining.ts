@@ -10,7 +10,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { Plan } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { Joining } from "../model/peer_phases.ts";
-import type { StartGoal } from "../model/envoys.ts";
+import type { StartGoal, Takeover } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import {
   CONTROL_PLANE_POLL_MS,
@@ -31,6 +31,9 @@ import { markServiceEnded } from "../lifecycle/shutdown.ts";
 import { failTakeoverAndReturnToStandby } from "../coordination/takeover.ts";
 import { findPeerRejections, rejectionRefusal } from "../envoys/rejections.ts";
 import { acceptingEpochs } from "../envoys/running.ts";
+import type { Substitutes } from "../model/probation.ts";
+import { learnRolledBackBootstrap } from "../probation/hand_back.ts";
+import { substitutesForRolledBackFiles, withLastGoodBinary } from "../probation/last_good.ts";
 
 type StepOf<K extends Joining["step"]["kind"]> = Extract<Joining["step"], { kind: K }>;
 
@@ -62,8 +65,6 @@ export function beginJoining(
     step: { kind: "locking" },
   });
   b.addEffects({ kind: "take_handoff_lock", attempt, waitMs: b.settings.liveTimeoutMs });
-  const { slot, verdict, rollbackWithinMs } = b.settings;
-  if (slot !== undefined && (verdict !== undefined || rollbackWithinMs > 0)) b.addEffects({ kind: "read_rolled_back" });
 }
 
 /** Handles an event while this supervisor looks for a peer's epoch. */
@@ -162,6 +163,7 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
  */
 function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
   const { restartGoal, tries, takeover } = phase;
+  if (restartGoal === undefined) learnRolledBackBootstrap(b, seen);
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
     const todo = "a different base id needs its own state directory, or a rollout that deletes the old pod first";
@@ -215,7 +217,8 @@ function isReplacedByLivePod(seen: PeerObservation): boolean {
  */
 function startWithoutPeer(b: StepBuilder, { takeover, gapSinceMs }: Joining, { owner }: PeerObservation): void {
   b.addEffects({ kind: "adopt" });
-  beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && owner?.slot?.bootstrap });
+  const snapshot = takeover?.handBack?.snapshot ?? owner?.slot?.fallback ?? owner?.slot?.bootstrap;
+  beginFirstStart(b, { takeover, gapSinceMs, snapshot: b.settings.slot && snapshot });
 }
 
 /** Adopts the peer's concurrency, which must be equal in all epochs, and requests the preflight. */
@@ -233,21 +236,34 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   // Trust the configuration fingerprint in owner.json only if the admin endpoint confirms that this epoch is serving.
   const proven = decideJoin(seen)?.by === "admin" && owner?.epoch === identity?.epoch ? owner?.proof : undefined;
   const { takeover } = phase;
-  // A requested takeover uses the current bootstrap, as a restart does. A failover, or a takeover from a container that
-  // is shutting down, keeps that container's bootstrap.
-  const kept = b.settings.slot && seen.owner?.slot?.bootstrap;
-  const snapshot = takeover === undefined ? kept ?? b.state.firstSnapshot : takeover.isPeerStopping ? kept : undefined;
   b.addEffects({
     kind: "preflight",
     attempt,
     depth: "full",
     provenKeys: [],
     joining: true,
-    snapshot,
+    ...substitutesForJoin(b, takeover, seen),
     ...(takeover?.handoff.force ? { force: true } : {}),
     hotRestartVersion,
     proven,
   });
+}
+
+/**
+ * Chooses the bootstrap of a container that succeeds the pod's other one. A requested takeover uses the current file,
+ * unless that was rolled back. A failover, or a takeover from a container that is shutting down, keeps that container's.
+ */
+export function substitutesForJoin(
+  b: StepBuilder,
+  takeover: Takeover | undefined,
+  seen: PeerObservation,
+): Substitutes | undefined {
+  const other = b.settings.slot && seen.owner?.slot;
+  if (takeover?.isPeerStopping === false && takeover.handBack === undefined) {
+    return substitutesForRolledBackFiles(b.state, { snapshot: other?.lastGood ?? other?.bootstrap });
+  }
+  const snapshot = takeover?.handBack?.snapshot ?? (takeover ? undefined : other?.fallback) ?? other?.bootstrap;
+  return withLastGoodBinary(b.state, snapshot === undefined ? b.state.firstStart : { snapshot });
 }
 
 function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"deciding">, seen: PeerObservation): void {
@@ -284,7 +300,9 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
     ? published !== undefined || owner?.epoch !== epoch
     : (published?.rejections.length ?? 0) > 0;
   const admin = seen.epochs[0]?.admin ?? owner?.admin ?? plan.admin;
-  if (step.controlPlane === "unasked" && needsXdsCheck) {
+  // A rollback does not wait for the epoch that it replaces, whose xDS problems may be the very reason for it.
+  const isAutomaticRollback = phase.takeover?.handBack?.source === "probation";
+  if (step.controlPlane === "unasked" && needsXdsCheck && !isAutomaticRollback) {
     const nextStep = {
       kind: "awaiting_control_plane",
       plan,
@@ -308,7 +326,8 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
 
 /** Whether this start would terminate a draining epoch before its `drain_time`. It never waits if nothing serves. */
 function mustWaitForRoomToDrain({ settings }: StepBuilder, { takeover }: Joining, seen: PeerObservation): boolean {
-  if (takeover?.isPeerStopping || takeover?.handoff.force || acceptingEpochs(seen).length === 0) return false;
+  const isUrgent = takeover?.isPeerStopping || takeover?.handoff.force || takeover?.handBack !== undefined;
+  if (isUrgent || acceptingEpochs(seen).length === 0) return false;
   const draining = seen.epochs.filter(({ drainingForMs }) => drainingForMs !== undefined);
   return draining.some(({ drainingForMs = 0, sharesUdp }, index) =>
     (sharesUdp || index >= settings.maxDrainingEpochs - 1) && drainingForMs < settings.drainTimeMs

@@ -7,8 +7,9 @@
 import { RECHECK_FIRST_MS, RECHECK_MAX_MS } from "../model/timing.ts";
 import { type StandbyCheck, standbyPreflightAttempt, type StandingBy } from "../model/peer_phases.ts";
 import type { Refusal } from "../model/refusal.ts";
-import type { PodSlot } from "../model/peer_observation.ts";
+import type { PodSlot } from "../model/pod_slot.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
+import { withLastGoodBinary } from "../probation/last_good.ts";
 
 /**
  * Whether a preflight is due: the content has changed, or a failed one should be repeated. A full disk or a missing
@@ -38,7 +39,15 @@ export function beginStandbyPreflight(b: StepBuilder, phase: StandingBy): void {
     ? { ...last, recheck: { ...last.recheck, attempt } }
     : { kind: "running", attempt, seenAtMs };
   b.setPhase({ ...phase, check });
-  b.addEffects({ kind: "preflight", attempt, depth: "full", provenKeys: [], joining: true, hotRestartVersion });
+  b.addEffects({
+    kind: "preflight",
+    attempt,
+    depth: "full",
+    provenKeys: [],
+    joining: true,
+    hotRestartVersion,
+    ...withLastGoodBinary(b.state),
+  });
 }
 
 /** Records the result of the standby container's preflight. A repeated refusal is reported only once. */

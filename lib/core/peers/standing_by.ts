@@ -7,7 +7,7 @@
 
 import type { Event, TriggerSource } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { PeerObservation } from "../model/peer_observation.ts";
+import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
 import type { Settings } from "../model/settings.ts";
 import {
   type StandbyCheck,
@@ -16,7 +16,7 @@ import {
   type StandingBy,
 } from "../model/peer_phases.ts";
 import type { Takeover } from "../model/envoys.ts";
-import { backoffMs, SLOT_PRECEDENCE_MS, STANDBY_POLL_MS } from "../model/timing.ts";
+import { backoffMs, ROLLBACK_TRIES, SLOT_PRECEDENCE_MS, STANDBY_POLL_MS } from "../model/timing.ts";
 import {
   containerPreferredToStartEnvoy,
   isRequestedBySlotFile,
@@ -38,6 +38,7 @@ import {
 } from "./standby_check.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 import { acceptingEpochs } from "../envoys/running.ts";
+import { finishHandBack, learnRolledBackBootstrap } from "../probation/hand_back.ts";
 import { reviveOwnDrainingEpoch } from "../lifecycle/recovery.ts";
 
 /** The `--slot` settings: which of the pod's two Envoy containers this is, and whether failover is on. */
@@ -86,6 +87,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
       );
     case "peers_observed":
       if (event.sentAtMs < phase.sinceMs) return;
+      learnRolledBackBootstrap(b, event.observation);
       if (drained !== undefined) {
         return drained.plan &&
           startEnvoyOnceOtherContainerHasStopped(b, phase, { ...drained, plan: drained.plan }, event.observation);
@@ -116,8 +118,10 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
     : undefined;
   const epoch = identity?.epoch ?? published ?? phase.epoch;
   const hasFailed = phase.check.kind === "unable" && refusalPolicy(phase.check.refusal).decidedBy === "start";
+  const other = owner?.slot?.name !== slot.name && seen.sameBoot === true ? owner?.slot : undefined;
   const now: StandingBy = {
     ...phase,
+    misses: other?.leaves || other?.handBack ? phase.misses : 0,
     epoch,
     hotRestartVersion: identity?.hotRestartVersion ?? phase.hotRestartVersion,
     isServed: true,
@@ -127,23 +131,36 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
   };
   b.setPhase(now);
   if (!phase.isServed) b.report({ kind: "standby_began", slot: slot.name, epoch });
-  const { requested } = b.state.desiredSlot;
-  const traffic = owner?.slot?.traffic;
-  if (requested !== undefined) {
-    return beginTakeover(b, now, { ...requested, source: "api", isPeerStopping: false, traffic });
-  }
-  const byName = { source: "slot", requests: [], force: false, traffic } as const;
-  if (isRequestedBySlotFile(b, owner)) return beginTakeover(b, now, { ...byName, isPeerStopping: false });
-  const isPeerStopping = owner?.slot?.leaves === true && owner.slot.name !== slot.name && seen.sameBoot === true;
-  // Back off after a failed takeover. An immediate retry would fail again and delay the shutdown of the pod's other
-  // container.
-  const mayTry = phase.misses === 0 || b.nowMs - phase.sinceMs >= backoffMs(phase.misses);
-  if (isPeerStopping && mayTry && slot.failover && phase.check.kind !== "unable") {
-    return beginTakeover(b, now, { ...byName, isPeerStopping });
-  }
+  if (owner !== undefined && other !== undefined) finishHandBack(b, owner);
+  const cause = findTakeoverCause(b, now, slot, owner, other);
+  if (cause !== undefined) return beginTakeover(b, now, cause, seen);
   if (isStandbyPreflightDue(b, now.check) || needsPreflightForNewHotRestartVersion(phase, now.hotRestartVersion)) {
     beginStandbyPreflight(b, now);
   }
+}
+
+/** Returns why this container must take over now, if it must. `other` is what the serving container has published. */
+function findTakeoverCause(
+  b: StepBuilder,
+  { misses, sinceMs, check }: StandingBy,
+  slot: Slot,
+  owner: Owner | undefined,
+  other: OwnerSlot | undefined,
+): TakeoverCause | undefined {
+  const { requested } = b.state.desiredSlot;
+  const { traffic, lastGood: handBackTo, handBack, leaves } = other ?? {};
+  // Back off after a failed takeover. An immediate retry would fail again, and delay a shutdown of the other container.
+  const mayTry = misses === 0 || b.nowMs - sinceMs >= backoffMs(misses);
+  // Each cold restart closes connections, and a user who has asked for the rollback decides about another attempt.
+  const maxTries = handBack?.source === "probation" && !handBack.drained ? ROLLBACK_TRIES : 1;
+  if (handBack !== undefined && mayTry && misses < maxTries) {
+    const { source, drained, force = false } = handBack;
+    return { source, requests: [], force, drained, ...requested, isPeerStopping: false, handBack };
+  }
+  const change = { source: "slot", requests: [], force: false, isPeerStopping: false, traffic } as const;
+  if (requested !== undefined) return { ...change, ...requested, source: "api", handBackTo };
+  if (isRequestedBySlotFile(b, owner)) return { ...change, handBackTo };
+  return leaves && mayTry && slot.failover && check.kind !== "unable" ? { ...change, isPeerStopping: true } : undefined;
 }
 
 /**
@@ -154,19 +171,22 @@ function startEnvoyFromStandbyWhenDue(
   b: StepBuilder,
   phase: StandingBy,
   slot: Slot,
-  { owner, isStopRequested, epochs }: PeerObservation,
+  seen: PeerObservation,
 ): void {
+  const { owner, isStopRequested, epochs } = seen;
   const { requested } = b.state.desiredSlot;
   if (requested !== undefined) {
     const { requests, force } = requested;
-    return beginTakeover(b, phase, { requests, force, source: "api", isPeerStopping: false });
+    return beginTakeover(b, phase, { requests, force, source: "api", isPeerStopping: false }, seen);
   }
   if (isRequestedBySlotFile(b, owner)) {
-    return beginTakeover(b, phase, { source: "slot", requests: [], force: false, isPeerStopping: false });
+    return beginTakeover(b, phase, { source: "slot", requests: [], force: false, isPeerStopping: false }, seen);
   }
   const isFirst = containerPreferredToStartEnvoy(b.state.desiredSlot, owner) === slot.name;
+  const isRollback = owner?.slot?.fallback !== undefined && owner.slot.name !== slot.name &&
+    phase.check.kind !== "unable";
   // Start Envoy after the delay even if failover is disabled, because kubelet may never start the other container.
-  const mayStartAtMs = phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
+  const mayStartAtMs = isRollback ? b.nowMs : phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.setPhase({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });
   // Do not start Envoy while the pod's other container is taking over by cold restart.
@@ -182,7 +202,7 @@ function startEnvoyFromStandbyWhenDue(
   else reviveOwnDrainingEpoch(b, own, gapSinceMs ?? b.nowMs);
 }
 
-type TakeoverCause = Pick<Takeover, "isPeerStopping" | "traffic"> & {
+type TakeoverCause = Omit<Takeover, "handoff" | "from"> & {
   readonly source: TriggerSource;
   readonly requests: readonly string[];
   readonly force: boolean;
@@ -192,7 +212,8 @@ type TakeoverCause = Pick<Takeover, "isPeerStopping" | "traffic"> & {
 function beginTakeover(
   b: StepBuilder,
   phase: StandingBy,
-  { isPeerStopping, traffic, ...asked }: TakeoverCause,
+  { isPeerStopping, traffic, handBackTo, handBack, ...asked }: TakeoverCause,
+  seen: PeerObservation,
 ): void {
   markSlotFileHandled(b);
   cancelStandbyPreflight(b, phase);
@@ -203,14 +224,13 @@ function beginTakeover(
     id: b.state.handoffs,
     when: "always",
     tries: phase.misses,
-    onTrial: false,
     beganAtMs: b.nowMs,
   } as const;
   const from = phase.epoch ?? 0;
-  const takeover = { handoff, from, isPeerStopping, traffic };
+  const takeover = { handoff, from, isPeerStopping, traffic, handBackTo, handBack };
   const to = asked.drained ? 0 : from + 1;
   const slot = b.settings.slot?.name;
-  b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot });
-  if (asked.drained) beginTakeoverByColdRestart(b, phase, takeover);
+  b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot, why: handBack?.why });
+  if (asked.drained) beginTakeoverByColdRestart(b, phase, takeover, seen);
   else beginJoining(b, 0, { takeover });
 }

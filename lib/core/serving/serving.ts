@@ -23,8 +23,9 @@ import { PEER_POLL_FAST_MS, REVIVAL_TRIES } from "../model/timing.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
-import { failTakeoverAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
+import { standByAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
+import { abandonOverdueHandBack, isCrashHandedBack } from "../probation/hand_back.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
@@ -76,8 +77,11 @@ function onServingEpochExited(b: StepBuilder, { epoch }: Serving, exit: Exit): v
   }
   if (!hasPeerPredecessor) return onServingEpochDied(b, epoch, exit);
   const { number, takeover } = predecessor;
-  if (takeover?.isPeerStopping === false && number === epoch.number - 1 && b.settings.slot?.failover === true) {
-    return failTakeoverAfterCrash(b, epoch, exit, takeover);
+  const ownTakeover = number === epoch.number - 1 ? takeover : undefined;
+  // After a hand-back, the other container has what was just rolled back.
+  const isOtherProven = ownTakeover?.isPeerStopping === false && ownTakeover.handBack === undefined;
+  if (isCrashHandedBack(b) || (isOtherProven && b.settings.slot?.failover === true)) {
+    return standByAfterCrash(b, epoch, exit, ownTakeover);
   }
   // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted forever.
   const isJoined = number === epoch.number - 1 && revivals < REVIVAL_TRIES;
@@ -93,6 +97,7 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (seen.isStopRequested && slot !== undefined) {
     return stopEnvoyForOtherContainerTakeover(b, epoch, slot.name);
   }
+  abandonOverdueHandBack(b, seen);
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ProbationResult } from "../model/probation.ts";
 import type { Refusal } from "../model/refusal.ts";
 import type { Role } from "../model/fact.ts";
 import type { TriggerSource, WatchMode } from "../model/event.ts";
@@ -60,24 +61,19 @@ export interface WaitingStatus {
   readonly refusal?: Refusal;
 }
 
-/** The result of comparing a new epoch's error rates with its predecessor's. */
-export interface VerdictStatus {
+/** The probation of the newest change. */
+export interface ProbationStatus {
   readonly epoch: number;
-  readonly handoff: number;
-  readonly outcome: "awaited" | "good" | "bad" | "none";
-  /**
-   * The time left until the new epoch's error rates are judged. Absent once the window is extended to collect more
-   * requests.
-   */
-  readonly inMs?: number;
-  /** A one-line explanation with the measured numbers. Present once there is a verdict. */
+  /** Absent if no handoff of this supervisor started the epoch. */
+  readonly handoff?: number;
+  readonly outcome: "running" | ProbationResult["outcome"];
+  /** Present while it is running. */
+  readonly endsInMs?: number;
+  /** One line that explains the outcome, and (`agoMs`) the time since the end. */
   readonly why?: string;
   readonly agoMs?: number;
-  /**
-   * The state of the rollback of an epoch with too many errors. Absent if there is no earlier configuration or the
-   * rollback failed.
-   */
-  readonly back?: { readonly kind: "follows" } | { readonly kind: "serves"; readonly epoch: number };
+  /** The automatic rollback of a failed change. Absent if there is none, or it did not succeed. */
+  readonly rollback?: { readonly kind: "pending" } | { readonly kind: "done"; readonly epoch: number };
 }
 
 /** The status of one service at one moment. */
@@ -106,11 +102,8 @@ export interface ServiceStatus {
   readonly draining: readonly DrainingStatus[];
   /** Set if Envoy has UDP listeners, so that only one epoch can drain at a time. */
   readonly hasUdpListeners?: true;
-  /**
-   * The result of the error rate check after the last handoff. Absent if `verdict_window` is 0s or there has been no
-   * handoff.
-   */
-  readonly verdict?: VerdictStatus;
+  /** Absent before the first change, and after `epochd rollback`. */
+  readonly probation?: ProbationStatus;
   /** This node's fleet lock. Absent without a gate. */
   readonly gate?: {
     /** `kept`: a change failed on this node, which keeps the lock so that no other node follows. */
@@ -139,9 +132,12 @@ export interface ServiceStatus {
     readonly refusal: Refusal;
     readonly bootstrapDigest?: string;
     readonly binaryDigest?: string;
+    /** The path of the file, if its content served and was rolled back, so that it differs from what runs. */
+    readonly rolledBackFile?: string;
     /** The id of the gate's approval for this change, if the approval had one. */
     readonly mark?: string;
-    readonly agoMs: number;
+    /** Absent for a rolled-back file, because the rollback may be older than this supervisor. */
+    readonly agoMs?: number;
     /** `false` if the refusal is obsolete: a later requested epoch is LIVE, or the watched file has changed. */
     readonly isCurrent?: false;
   }[];

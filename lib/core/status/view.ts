@@ -8,10 +8,10 @@ import type { DrainingEpoch } from "../model/envoys.ts";
 import { drainDeadlineMs } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
-import type { DrainingStatus, EpochStatus, ServiceStatus, VerdictStatus } from "./status.ts";
+import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
 import { runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
-import { pendingRollback } from "../probation/judgement.ts";
+import type { Probation } from "../model/probation.ts";
 
 /** Derives the status of a service from its state. `nowMs` is on the monotonic clock of the events. */
 export function deriveStatus(state: State, nowMs: number): ServiceStatus {
@@ -26,20 +26,13 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     epochs: runningEnvoys(state).map(([child, role]) => epochStatus(child, role, nowMs)),
     draining: state.draining.map((entry) => drainingStatus(state, entry, nowMs)),
     hasUdpListeners: state.hasUdpListeners || undefined,
-    verdict: state.verdict && verdictStatus(state, state.verdict, nowMs),
+    probation: state.probation && probationStatus(state.probation, nowMs),
     ...gateStatus(state, nowMs),
     ...loadedResourcesStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
     waiting: pending && queuedTriggersStatus(state, pending, nowMs),
-    refused: state.refused.map((refused) => ({
-      refusal: refused.refusal,
-      bootstrapDigest: refused.bootstrapDigest,
-      binaryDigest: refused.binaryDigest,
-      mark: refused.mark,
-      agoMs: nowMs - refused.atMs,
-      isCurrent: isRefusalCurrent(state, refused) ? undefined : false,
-    })),
+    refused: [...rolledBackFilesStatus(state), ...state.refused.map((one) => refusalStatus(state, one, nowMs))],
     watch: (["bootstrap", "binary"] as const).flatMap((subject) => {
       const mode = state.watch[subject];
       if (mode === undefined) return [];
@@ -49,6 +42,23 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     }),
     exitCode: phase.kind === "ended" ? phase.exitCode : undefined,
   };
+}
+
+type RefusalStatus = ServiceStatus["refused"][number];
+
+function rolledBackFilesStatus({ rolledBack }: State): readonly RefusalStatus[] {
+  return Object.entries(rolledBack).map(([subject, { path, digest, refusal, mark }]) => ({
+    refusal,
+    ...(subject === "bootstrap" ? { bootstrapDigest: digest } : { binaryDigest: digest }),
+    rolledBackFile: path,
+    mark,
+  }));
+}
+
+function refusalStatus(state: State, refused: RefusedContent, nowMs: number): RefusalStatus {
+  const { refusal, bootstrapDigest, binaryDigest, atMs } = refused;
+  const isCurrent = isRefusalCurrent(state, refused) ? undefined : false;
+  return { refusal, bootstrapDigest, binaryDigest, agoMs: nowMs - atMs, isCurrent };
 }
 
 /**
@@ -132,22 +142,20 @@ function drainingStatus(state: State, entry: DrainingEpoch, nowMs: number): Drai
   };
 }
 
-function verdictStatus(
-  state: State,
-  { epoch, handoff, step }: NonNullable<State["verdict"]>,
-  nowMs: number,
-): VerdictStatus {
-  if (step.kind === "window") {
-    const inMs = step.untilMs - nowMs;
-    return { epoch, handoff, outcome: "awaited", inMs: inMs < 0 ? undefined : inMs };
+function probationStatus({ epoch, handoff, step }: Probation, nowMs: number): ProbationStatus {
+  switch (step.kind) {
+    case "running":
+      return { epoch, handoff, outcome: "running", endsInMs: Math.max(0, step.endsAtMs - nowMs) };
+    case "rolling_back": {
+      const agoMs = nowMs - step.failedAtMs;
+      return { epoch, handoff, outcome: "failed", why: step.why, agoMs, rollback: { kind: "pending" } };
+    }
+    case "ended": {
+      const { outcome, why, endedAtMs, rollbackEpoch } = step;
+      const rollback = rollbackEpoch === undefined ? undefined : { kind: "done", epoch: rollbackEpoch } as const;
+      return { epoch, handoff, outcome, why, agoMs: nowMs - endedAtMs, rollback };
+    }
   }
-  const { verdict: { outcome, why }, atMs } = step;
-  const common = { epoch, handoff, outcome, why, agoMs: nowMs - atMs };
-  if (step.kind === "over") {
-    return step.back === undefined ? common : { ...common, back: { kind: "serves", epoch: step.back } };
-  }
-  const isOnItsWay = pendingRollback(state) !== undefined || state.phase.kind === "replacing";
-  return isOnItsWay ? { ...common, back: { kind: "follows" } } : common;
 }
 
 function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
@@ -178,6 +186,7 @@ function statusNote(state: State): string | undefined {
     if (phase.health.kind === "hung") return "the serving epoch is unresponsive";
   }
   if (phase.kind === "serving") {
+    if (state.handBack !== undefined) return "rolling back: waiting for the other slot to take over";
     const problem = listenerProblem(state, phase.epoch);
     if (problem === "listeners_closed") return "another program closed its listeners, connections are refused";
     if (problem === "listeners_awaited") return "the control plane has not sent a listener yet";

@@ -6,7 +6,8 @@
  */
 
 import type { Trigger } from "../model/event.ts";
-import type { Owner, PodSlot } from "../model/peer_observation.ts";
+import type { Owner } from "../model/peer_observation.ts";
+import type { PodSlot } from "../model/pod_slot.ts";
 import type { DesiredSlot, TakeoverRequest } from "../model/peer_phases.ts";
 import { refusal } from "../model/refusal.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -62,10 +63,11 @@ export function isRequestedBySlotFile(b: StepBuilder, owner: Owner | undefined):
 }
 
 /**
- * Returns which of the pod's two containers starts first when no Envoy is serving: the requested one, else the last to
- * serve, else `a`.
+ * Returns which of the pod's two containers starts first when no Envoy is serving: the one that a takeover is rolled back
+ * to, else the requested one, else the last to serve, else `a`.
  */
 export function containerPreferredToStartEnvoy({ named, isPending }: DesiredSlot, owner: Owner | undefined): PodSlot {
+  if (owner?.slot?.fallback !== undefined) return owner.slot.name === "a" ? "b" : "a";
   const isOver = !(isPending ?? owner?.slot?.settled !== named);
   return (isOver ? undefined : named) ?? owner?.slot?.name ?? "a";
 }

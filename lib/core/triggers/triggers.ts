@@ -5,16 +5,16 @@
  * @module
  */
 
-import type { Plan } from "../model/epoch.ts";
+import { digestInPlan, type Plan } from "../model/epoch.ts";
 import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
 import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { MAX_REFUSED, type QueuedTriggers, type RefusedContent, type State } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { canBeApprovedAgain, needsFleetLock, stopKeepingFleetLockForFailure } from "../gate/gate.ts";
+import { needsFleetLock, stopKeepingFleetLockForFailure } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
-import { isRefusalFor } from "../probation/refused_plans.ts";
-import { recordBinarySwitch, revertBinarySymlinksOfFailedRequest } from "../probation/trial.ts";
+import { liftRollback } from "../probation/last_good.ts";
+import { recordBinarySwitch, revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
 
 /** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
@@ -62,14 +62,17 @@ export function runningOrStartingPlan(state: State): Plan | undefined {
   }
 }
 
-function digestOfFileInPlan(plan: Plan, subject: WatchedFile): string {
-  return subject === "bootstrap" ? plan.bootstrapDigest : plan.binaryDigest;
-}
-
 function differsFromPlan(state: State, subject: WatchedFile): boolean {
   const content = state.seen[subject];
   const plan = runningOrStartingPlan(state);
-  return content?.kind === "usable" && plan !== undefined && content.digest !== digestOfFileInPlan(plan, subject);
+  return content?.kind === "usable" && plan !== undefined && content.digest !== digestInPlan(plan, subject);
+}
+
+/** Whether a watched file has content that the next handoff would apply. Rolled-back content is not applied. */
+function hasChangeToApply(state: State, subject: WatchedFile): boolean {
+  // A gate that approves by digest can approve a rolled-back bootstrap again, so that change stays queued.
+  const awaitsApproval = subject === "bootstrap" && state.gate?.isByDigest === true;
+  return differsFromPlan(state, subject) && (state.rolledBack[subject] === undefined || awaitsApproval);
 }
 
 /**
@@ -84,7 +87,7 @@ export function hasNewerReferencedFiles(state: State): boolean {
 /** Returns one trigger source for each watched input that differs from the current plan. */
 function changedSources(state: State): readonly (WatchedFile | "files")[] {
   return [
-    ...SUBJECTS.filter((subject) => differsFromPlan(state, subject)),
+    ...SUBJECTS.filter((subject) => hasChangeToApply(state, subject)),
     ...(hasNewerReferencedFiles(state) ? ["files" as const] : []),
   ];
 }
@@ -93,6 +96,11 @@ function changedSources(state: State): readonly (WatchedFile | "files")[] {
 export function doWatchedFilesMatchCurrentPlan(state: State): boolean {
   return !hasNewerReferencedFiles(state) && SUBJECTS.some((subject) => state.seen[subject] !== undefined) &&
     SUBJECTS.every((subject) => state.seen[subject]?.kind !== "unusable" && !differsFromPlan(state, subject));
+}
+
+/** Whether a refusal applies to this combination of bootstrap and binary. */
+export function isRefusalFor(refused: RefusedContent, plan: Pick<Plan, "bootstrapDigest" | "binaryDigest">): boolean {
+  return refused.bootstrapDigest === plan.bootstrapDigest && refused.binaryDigest === plan.binaryDigest;
 }
 
 /**
@@ -115,7 +123,8 @@ export function findEarlierRefusal(
 export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Content, jitter: number): void {
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
-  if (before !== undefined && doWatchedFilesMatchCurrentPlan(b.state)) stopKeepingFleetLockForFailure(b);
+  const isReverted = before !== undefined && doWatchedFilesMatchCurrentPlan(b.state) && !isChangeInDoubt(b.state);
+  if (isReverted) stopKeepingFleetLockForFailure(b);
   if (content.kind === "unusable") {
     if (before?.kind !== "unusable" || before.problem !== content.problem) {
       b.report({ kind: "content_unusable", subject, problem: content.problem });
@@ -123,6 +132,7 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
     return;
   }
   const { digest } = content;
+  liftRollback(b, (one, file) => one === subject && file.digest !== digest);
   // A file that becomes readable again may have different content.
   if (before?.kind === "unusable" && !differsFromPlan(b.state, subject)) {
     b.report({ kind: "content_restored", subject, digest });
@@ -130,8 +140,20 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
     b.report({ kind: "content_changed", subject, digest });
   }
   // Compare both files: the other one may have been refused only in combination with this one's previous content.
-  if (b.state.debouncing === undefined && !SUBJECTS.some((one) => differsFromPlan(b.state, one))) return;
+  if (b.state.debouncing === undefined && !SUBJECTS.some((one) => hasChangeToApply(b.state, one))) return;
   debounce(b, subject, jitter);
+}
+
+/** Whether the last change did not pass its probation, and the user has not reverted it. */
+function isChangeInDoubt(state: State): boolean {
+  const { probation } = state;
+  if (probation?.handoff === undefined) return false;
+  const { plan, step } = probation;
+  const current = runningOrStartingPlan(state);
+  // It is epochd that reverts the binary store's symlink, and the other nodes would still get that binary.
+  const isStoreReverted = plan.isBinaryStored === true && plan.binaryDigest !== current?.binaryDigest;
+  if (plan.key !== current?.key && !isStoreReverted) return false;
+  return step.kind === "ended" ? step.outcome !== "passed" : step.kind === "rolling_back";
 }
 
 /**
@@ -157,13 +179,12 @@ function debounce(b: StepBuilder, subject: WatchedFile | "files", jitter: number
  * handoff was applying older content.
  */
 export function recheckWatchedFiles(b: StepBuilder): void {
-  const { debouncing, pending, seen } = b.state;
+  const { debouncing, pending } = b.state;
   const plan = runningOrStartingPlan(b.state);
   const [subject] = changedSources(b.state);
   if (debouncing !== undefined || pending !== undefined || subject === undefined || plan === undefined) return;
-  const [bootstrap, binary] = digestsForNextHandoff(seen, plan);
-  const before = findEarlierRefusal(b.state, bootstrap, binary);
-  if (before !== undefined && !canBeApprovedAgain(b.state, before)) return;
+  const [bootstrap, binary] = digestsForNextHandoff(b.state, plan);
+  if (findEarlierRefusal(b.state, bootstrap, binary) !== undefined) return;
   b.set({ debouncing: { jitter: 0, subject } });
   b.setTimer("debounce", b.settings.debounceMs);
 }
@@ -171,10 +192,10 @@ export function recheckWatchedFiles(b: StepBuilder): void {
 /**
  * Returns the bootstrap and binary digests that the next handoff would use. An unwatched file keeps the plan's digest.
  */
-function digestsForNextHandoff(seen: State["seen"], plan: Plan): readonly [string, string] {
+function digestsForNextHandoff(state: State, plan: Plan): readonly [string, string] {
   const digest = (one: WatchedFile) => {
-    const content = seen[one];
-    return content?.kind === "usable" ? content.digest : digestOfFileInPlan(plan, one);
+    const content = state.seen[one];
+    return content?.kind === "usable" && hasChangeToApply(state, one) ? content.digest : digestInPlan(plan, one);
   };
   return [digest("bootstrap"), digest("binary")];
 }
@@ -198,13 +219,13 @@ export function recordBackgroundCheckFailure(
  * @returns Whether the change was dropped.
  */
 export function dropQueuedChangeIfKnownInvalid(b: StepBuilder, pending: QueuedTriggers): boolean {
-  const { earlyRefusal, refused, seen } = b.state;
+  const { earlyRefusal, refused } = b.state;
   const plan = runningOrStartingPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
   // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
   if (needsFleetLock(b.state, pending)) return false;
-  const [bootstrapDigest, binaryDigest] = digestsForNextHandoff(seen, plan);
+  const [bootstrapDigest, binaryDigest] = digestsForNextHandoff(b.state, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);
   const entry: RefusedContent = {
@@ -282,6 +303,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
     );
     return dropRequests(b, source, requests, reason);
   }
+  liftRollback(b, (subject) => asksToApply(trigger, subject));
   // A new request replaces a scheduled retry.
   if (trigger.source !== "retry") {
     b.set({ retry: undefined });
@@ -313,7 +335,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
         when: pending.when === "always" ? "always" : trigger.when,
         force: pending.force || trigger.force,
         drained: pending.drained || trigger.drained,
-        isConfigRollback: pending.isConfigRollback || trigger.isConfigRollback,
+        rollbackTo: trigger.rollbackTo ?? pending.rollbackTo,
         // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
         isGated: pending.isGated && (trigger.source === "retry" || trigger.isGated),
         // An explicit request cancels the jitter delay.
@@ -323,6 +345,11 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
   }
 }
 
+/** Whether the user asks with this trigger for the current content of a file, even if that was rolled back. */
+function asksToApply({ source, isSettingsChange }: Trigger, subject: WatchedFile): boolean {
+  return source === "signal" || (source === "api" && !isSettingsChange) || (source === "push" && subject === "binary");
+}
+
 function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number): QueuedTriggers {
   return {
     sources: [trigger.source],
@@ -330,7 +357,7 @@ function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number
     when: trigger.when,
     force: trigger.force,
     drained: trigger.drained,
-    isConfigRollback: trigger.isConfigRollback,
+    rollbackTo: trigger.rollbackTo,
     isGated: trigger.isGated,
     sinceMs: b.nowMs,
     notBeforeMs: b.nowMs + jitterMs,

@@ -28,10 +28,10 @@ const defaultRequesters: Readonly<Record<TriggerSource | "join", string>> = {
   api: "API",
   push: "pushed executable",
   recovery: "epochd",
-  rollback: "binary rollback",
+  rollback: "rollback",
   retry: "epochd",
   slot: "active slot change",
-  verdict: "rollback after a bad verdict",
+  probation: "failed probation",
   join: "takeover from another supervisor",
 };
 
@@ -110,20 +110,25 @@ export class HandoffHistory {
     await this.#getOrCreateHistoryFile(entry.service)?.append(completed);
   }
 
-  #withRequester(entry: HandoffRecord): HandoffRecord {
-    const requesters = entry.requests.map((request) => this.#requesters.get(request)).filter((one) =>
-      one !== undefined
-    );
+  /** Returns who asked for a handoff, and why. */
+  findRequester(
+    source: HandoffRecord["source"],
+    requests: readonly string[],
+  ): { readonly who: string; readonly peer?: string; readonly reason?: string } {
+    const requesters = requests.map((request) => this.#requesters.get(request)).filter((one) => one !== undefined);
     const joinUnique = (values: readonly (string | undefined)[]) =>
       [...new Set(values.filter((value) => value !== undefined))].join(", ");
     const reason = joinUnique(requesters.map((one) => one.reason));
     const peer = joinUnique(requesters.map((one) => one.peer));
     return {
-      ...entry,
-      who: requesters.length > 0 ? joinUnique(requesters.map((one) => one.who)) : defaultRequesters[entry.source],
+      who: requesters.length > 0 ? joinUnique(requesters.map((one) => one.who)) : defaultRequesters[source],
       ...(peer === "" ? {} : { peer }),
       ...(reason === "" ? {} : { reason }),
     };
+  }
+
+  #withRequester(entry: HandoffRecord): HandoffRecord {
+    return { ...entry, ...this.findRequester(entry.source, entry.requests) };
   }
 
   #getOrCreateHistoryFile(service: string): HandoffHistoryFile | undefined {

@@ -8,7 +8,7 @@
 import type { CutReason } from "../../core/model/draining.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { Fact } from "../../core/model/fact.ts";
-import type { PodSlot } from "../../core/model/peer_observation.ts";
+import type { PodSlot } from "../../core/model/pod_slot.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
 import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
@@ -33,8 +33,8 @@ export interface HandoffRecord {
   /** The client's process credentials, if the request came over the unix socket. */
   readonly peer?: string;
   /**
-   * The reason that the caller gave. For an automatic rollback (`source` is `verdict`), the traffic statistics that
-   * caused it.
+   * The reason that the caller gave. For an automatic rollback (`source` is `probation`), why the probation
+   * failed.
    */
   readonly reason?: string;
   readonly beganAt: string;
@@ -76,11 +76,8 @@ export class HandoffTracker {
   readonly #open = new Map<string, OpenHandoffRecord>();
   /** Envoy version of the epoch that most recently became LIVE, by service. */
   readonly #versions = new Map<string, string>();
-  /**
-   * Explanation of the most recent comparison of a new epoch's traffic with its predecessor's, by service. Becomes the
-   * `reason` of an automatic rollback.
-   */
-  readonly #verdicts = new Map<string, string>();
+  /** Why the latest probation ended, by service. It becomes the `reason` of an automatic rollback. */
+  readonly #probationReasons = new Map<string, string>();
 
   /**
    * Updates the handoff history from one state machine event. Returns the entries that the event opened, advanced or
@@ -91,11 +88,11 @@ export class HandoffTracker {
     switch (fact.kind) {
       case "handoff_began": {
         const { handoff, from, to, slot, source, requests } = fact;
-        const reason = source === "verdict" ? this.#verdicts.get(service) : undefined;
+        const reason = source === "probation" ? fact.why ?? this.#probationReasons.get(service) : undefined;
         return [this.#openEntry(record, { handoff, from, to, source, requests, slot, reason })];
       }
-      case "epoch_judged":
-        this.#verdicts.set(service, fact.why);
+      case "probation_ended":
+        this.#probationReasons.set(service, fact.why);
         return [];
       case "handoff_live": {
         const entry = this.#findOpenEntry(service, fact.handoff);

@@ -71,10 +71,10 @@ const sourceText = {
   api: "API request",
   push: "Envoy binary pushed",
   recovery: "no epoch reads the UDP sockets",
-  rollback: "Envoy binary rolled back",
+  rollback: "rollback on request",
   retry: "retry",
   slot: "switch of the pod's serving container",
-  verdict: "rollback after a bad traffic verdict",
+  probation: "rollback after a failed probation",
 } as const;
 
 const roleText = { child: "starting", newest: "serving", predecessor: "draining" } as const;
@@ -166,7 +166,15 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   handoff_began: {
     level: "info",
-    fields: { handoff: "number", from: "number", to: "number", source: "text", requests: "list", slot: "text" },
+    fields: {
+      handoff: "number",
+      from: "number",
+      to: "number",
+      source: "text",
+      requests: "list",
+      slot: "text",
+      why: "text",
+    },
     message: ({ handoff, from, to, source, slot }) =>
       `handoff ${handoff} started: epoch ${from} to ${to}${slot === undefined ? "" : ` in slot ${slot}`} (${
         sourceText[source]
@@ -261,7 +269,7 @@ export const catalogue: LogDefinitions<Fact> = {
       requests: "list",
       tookMs: "ms",
       drainedFirst: "boolean",
-      verdictInMs: "ms",
+      probationMs: "ms",
     },
     message: (fact) => {
       const what = fact.drainedFirst ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;
@@ -294,8 +302,8 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", why: "text" },
     message: ({ epoch, why }) => `epoch ${epoch} takes over without a full comparison with its predecessor: ${why}`,
   },
-  epoch_judged: {
-    level: ({ outcome }) => outcome === "bad" ? "error" : outcome === "none" ? "warn" : "info",
+  probation_ended: {
+    level: ({ outcome }) => outcome === "failed" ? "error" : outcome === "unknown" ? "warn" : "info",
     fields: {
       epoch: "number",
       handoff: "number",
@@ -305,19 +313,9 @@ export const catalogue: LogDefinitions<Fact> = {
       isRolledBack: "boolean",
     },
     message: ({ epoch, outcome, why, isRolledBack }) => {
-      if (outcome !== "bad") {
-        return `${outcome === "good" ? "good" : "no"} verdict on the traffic of epoch ${epoch}: ${why}`;
-      }
-      const consequence = isRolledBack ? "rolling back" : "there is nothing to roll back to";
-      return `bad verdict on the traffic of epoch ${epoch}: ${why}; ${consequence}`;
+      if (outcome === "unknown") return `the result of the probation of epoch ${epoch} is unknown: ${why}`;
+      return `epoch ${epoch} ${outcome} its probation: ${why}${isRolledBack ? "; rolling back" : ""}`;
     },
-  },
-  verdict_withdrawn: {
-    level: "warn",
-    fields: { epoch: "number", handoff: "number", why: "text" },
-    message: ({ epoch, why }) =>
-      `withdrew the bad verdict on epoch ${epoch}, because errors continued after the rollback (${why}); ` +
-      "its bootstrap will be applied again",
   },
   segment_repaired: {
     level: (fact) => fact.cleared ? "warn" : "debug",
@@ -451,6 +449,14 @@ export const catalogue: LogDefinitions<Fact> = {
       fact.refusal === undefined
         ? `this standby container (slot ${fact.slot}) passed preflight and can take over`
         : `this standby container (slot ${fact.slot}) failed preflight and cannot take over: ${fact.refusal.detail}`,
+  },
+  hand_back_requested: {
+    level: "warn",
+    fields: { handoff: "number", epoch: "number", source: "text", requests: "list" },
+    message: ({ handoff, epoch, source }) =>
+      `handoff ${handoff} started: asking the pod's other container to take over from epoch ${epoch} (${
+        sourceText[source]
+      })`,
   },
   stopping_for_takeover: {
     level: "warn",

@@ -50,11 +50,18 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: (fact) =>
       `configuration change refused (${fact.refusal}, requested by ${formatRequester(fact)}): ${fact.detail}`,
   },
-  config_history_failed: {
+  revision_history_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) =>
-      `cannot save this configuration to the history, so it will not be available for rollback: ${fact.problem}`,
+    message: (fact) => `cannot save the state for rollbacks, so it is lost when epochd exits: ${fact.problem}`,
+  },
+  config_file_rolled_back: {
+    level: "warn",
+    fields: { path: "text", problem: "text" },
+    message: ({ path, problem }) =>
+      problem === undefined
+        ? `${path} was rolled back, so the restored settings run; change the file, or run \`epochd reload\` to apply it`
+        : `${path} was rolled back, but is applied because the restored settings are no longer valid: ${problem}`,
   },
   config_watch_changed: {
     level: (fact) => fact.mode === "events" ? "debug" : "warn",
@@ -162,13 +169,12 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { service: "text", to: "path", version: "text", source: "text" },
     message: (fact) =>
       `${fact.service}: switched the current Envoy binary to ${fact.to} (${fact.version}) by ${fact.source}; ` +
-      "it is rolled back if it crashes within binary_trial",
+      "it is rolled back if it crashes during its probation",
   },
-  binary_proven: {
+  binary_kept: {
     level: "info",
     fields: { service: "text", digest: "path" },
-    message: (fact) =>
-      `${fact.service}: Envoy binary ${fact.digest} ran for binary_trial without crashing and stays current`,
+    message: (fact) => `${fact.service}: Envoy binary ${fact.digest} stays current, because its probation is over`,
   },
   binary_rolled_back: {
     level: "error",
@@ -240,6 +246,25 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: ({ bootstrap, refused, why }) =>
       `the configured bootstrap ${shortDigest(refused)} was rolled back on this node earlier (${why}); ` +
       `starting Envoy with the last good bootstrap ${shortDigest(bootstrap)} instead`,
+  },
+  last_good_binary_used: {
+    level: "warn",
+    fields: { service: "text", path: "path", binary: "text", why: "text" },
+    message: ({ path, binary, why }) =>
+      `the binary at ${path} was rolled back on this node earlier (${why}); ` +
+      `starting the last good binary ${shortDigest(binary)} instead`,
+  },
+  last_good_binary_not_saved: {
+    level: "warn",
+    fields: { path: "path", problem: "text" },
+    message: ({ path, problem }) =>
+      `cannot save the last good Envoy binary as ${path}: ${problem}; ` +
+      "replace the binary that was rolled back, or the next epochd will start it",
+  },
+  last_good_unavailable: {
+    level: "warn",
+    fields: { path: "path", problem: "text" },
+    message: ({ path, problem }) => `starting Envoy with ${path} instead of its last good version: ${problem}`,
   },
   started_unapproved: {
     level: "info",

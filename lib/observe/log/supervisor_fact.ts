@@ -29,7 +29,9 @@ export type SupervisorFact =
     readonly refusal: string;
     readonly detail: string;
   }
-  | { readonly kind: "config_history_failed"; readonly problem: string }
+  | { readonly kind: "revision_history_failed"; readonly problem: string }
+  /** epochd.yaml still has the content that was rolled back. `problem` says why that content runs nevertheless. */
+  | { readonly kind: "config_file_rolled_back"; readonly path: string; readonly problem?: string }
   | { readonly kind: "config_watch_changed"; readonly mode: WatchMode; readonly why: string }
   | { readonly kind: "service_not_added"; readonly name: string; readonly problem: string }
   /**
@@ -91,7 +93,7 @@ export type SupervisorFact =
     readonly version: string;
     readonly source: "push" | "rollback";
   }
-  | { readonly kind: "binary_proven"; readonly service: string; readonly digest: string }
+  | { readonly kind: "binary_kept"; readonly service: string; readonly digest: string }
   | {
     readonly kind: "binary_rolled_back";
     readonly service: string;
@@ -134,6 +136,15 @@ export type SupervisorFact =
     readonly refused: string;
     readonly why: string;
   }
+  | {
+    readonly kind: "last_good_binary_used";
+    readonly service: string;
+    readonly path: string;
+    readonly binary: string;
+    readonly why: string;
+  }
+  | { readonly kind: "last_good_binary_not_saved"; readonly path: string; readonly problem: string }
+  | { readonly kind: "last_good_unavailable"; readonly path: string; readonly problem: string }
   | { readonly kind: "started_unapproved"; readonly service: string; readonly why: string }
   | { readonly kind: "slot_file_unusable"; readonly service: string; readonly problem: string }
   | { readonly kind: "stale_marker_removed"; readonly path: string }
@@ -189,7 +200,7 @@ export const streamedKinds = [
   "config_refused",
   "service_not_added",
   "binary_switched",
-  "binary_proven",
+  "binary_kept",
   "binary_rolled_back",
   "executable_hashed",
   "upgrade_began",

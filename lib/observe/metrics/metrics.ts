@@ -32,7 +32,7 @@ const SOURCES: readonly TriggerSource[] = [
   "rollback",
   "retry",
   "slot",
-  "verdict",
+  "probation",
 ];
 
 const CUT_REASONS: readonly CutReason[] = ["deadline", "limit", "memory", "request", "stop", "abort", "udp"];
@@ -102,9 +102,9 @@ export class Metrics {
     "UDP packets that a draining epoch forwarded and its successor did not take",
     ["service"],
   );
-  readonly #verdicts = this.#createCounter(
-    "epochd_verdicts_total",
-    "Traffic verdicts on new epochs: good, bad or none (inconclusive)",
+  readonly #probations = this.#createCounter(
+    "epochd_probations_total",
+    "Probations of changes, by outcome: passed, failed or unknown",
     ["service", "outcome"],
   );
   readonly #watches = this.#createCounter(
@@ -231,8 +231,8 @@ export class Metrics {
         return this.#repairs.inc({ service, result: fact.cleared ? "cleared" : "clean" });
       case "segment_repair_failed":
         return this.#repairs.inc({ service, result: "failed" });
-      case "epoch_judged":
-        return this.#verdicts.inc({ service, outcome: fact.outcome });
+      case "probation_ended":
+        return this.#probations.inc({ service, outcome: fact.outcome });
       case "drain_cut":
         if (fact.connections === undefined) return this.#uncountedCuts.inc({ service, reason: fact.why });
         return this.#cutConnections.inc({ service, reason: fact.why }, fact.connections);
@@ -244,6 +244,8 @@ export class Metrics {
         return this.#markers.inc({ service });
       case "stale_event":
         return this.#late.inc({ service });
+      case "hand_back_requested":
+        return void this.#handoffSources.set(`${service} ${fact.handoff}`, fact.source);
       case "handoff_began":
       case "handoff_live":
       case "handoff_done":
@@ -285,7 +287,7 @@ export class Metrics {
     for (const reason of CUT_REASONS) {
       for (const counter of [this.#cutConnections, this.#uncountedCuts]) counter.inc({ service, reason }, 0);
     }
-    for (const outcome of ["good", "bad", "none"]) this.#verdicts.inc({ service, outcome }, 0);
+    for (const outcome of ["passed", "failed", "unknown"]) this.#probations.inc({ service, outcome }, 0);
     for (const result of ["clean", "cleared", "failed"]) this.#repairs.inc({ service, result }, 0);
     for (const answer of ["exit", "restart", "revival", "budget_used_up", "rollback", "failover"]) {
       this.#deaths.inc({ service, answer }, 0);

@@ -1,5 +1,5 @@
 /**
- * The interface through which the API uploads (pushes), rolls back and lists a service's Envoy binaries.
+ * The interface through which the API uploads (pushes) and lists a service's Envoy binaries.
  *
  * @module
  */
@@ -47,7 +47,7 @@ export interface BinaryList {
    * The latest change of Envoy binary, while it can still be rolled back automatically. `to` is the new binary's
    * digest, absent for the binary at `envoy_path`.
    */
-  readonly trial?: { readonly to?: string; readonly live: boolean };
+  readonly probation?: { readonly to?: string; readonly live: boolean };
   /** The stored binaries, newest first. */
   readonly binaries: readonly StoredBinary[];
 }
@@ -68,14 +68,5 @@ export interface BinarySwitchRequestOptions {
 /** Operations on a service's binary store. Each resolves to undefined if the service does not exist. */
 export interface Binaries {
   push(service: string, upload: Upload, options: BinarySwitchRequestOptions): Promise<SwitchResult | undefined>;
-  /**
-   * Switches to an earlier binary. `to` is a digest, a digest prefix or `installed`, and defaults to the previous
-   * binary.
-   */
-  rollBack(
-    service: string,
-    to: string | undefined,
-    options: BinarySwitchRequestOptions,
-  ): Promise<SwitchResult | undefined>;
   list(service: string): Promise<ListResult | undefined>;
 }

@@ -31,14 +31,17 @@ export interface SymlinkTargets {
   readonly previous?: string;
 }
 
+/** A switch of the `current` symlink to `digest` that has not passed probation. */
 export interface PendingSwitch {
   readonly digest?: string;
   readonly before: SymlinkTargets;
-  /**
-   * The last known-good symlink targets to roll back to. Set if the binary in `before` had itself not yet run long
-   * enough to be trusted.
-   */
-  readonly proven?: SymlinkTargets;
+  /** The symlink targets of the last good binary. Set if the binary in `before` was still on probation. */
+  readonly lastGood?: SymlinkTargets;
+}
+
+/** Returns the switch that is still pending after this one has been reverted, if any. */
+export function getEarlierSwitch({ before, lastGood }: PendingSwitch): PendingSwitch | undefined {
+  return lastGood && { digest: before.current, before: lastGood };
 }
 
 /** The binary store of one service. Methods resolve to an error message or a refusal on failure, and never reject. */

@@ -7,6 +7,8 @@ import type { RestartOptions } from "../control.ts";
 import type { BinaryStore } from "./binary_store.ts";
 import type { BinarySymlinkManager } from "./switched_links.ts";
 
+type Switched = Exclude<SwitchResult, { kind: "unchanged" }>;
+
 export interface EnvoyBinarySwitcherOptions {
   readonly service: string;
   readonly store: BinaryStore;
@@ -43,7 +45,7 @@ export class EnvoyBinarySwitcher {
     const { force } = options;
     const receiving = new AbortController();
     const ends = AbortSignal.any([receiving.signal, options.clientDisconnected]);
-    return await this.#runWithStoreLock(async () => {
+    return await this.#runWithStoreLock<SwitchResult>(async () => {
       const { store } = this.options;
       if (!force && upload.sha256 !== undefined && await this.#isBinarySelectedAndServing(upload.sha256)) {
         return { kind: "unchanged", digest: upload.sha256 };
@@ -69,37 +71,34 @@ export class EnvoyBinarySwitcher {
       }
       const problem = await store.add(received, checked.version);
       if (problem !== undefined) return buildRefusedSwitchResult(problem);
-      return await this.#repointSymlinksAndRestart(digest, "push", options, checked.version);
+      const restart = { force, drained: options.drained, gated: true };
+      return await this.#repointSymlinksAndRestart(digest, "push", restart, checked.version);
     }, receiving);
   }
 
-  async rollBack(targetBinary: string | undefined, options: BinarySwitchRequestOptions): Promise<SwitchResult> {
-    const { force } = options;
+  /**
+   * Repoints the symlinks for a rollback, and requests its handoff. The caller has run the preflight.
+   *
+   * @param digest A stored binary, or undefined for the one at `envoy_path`.
+   */
+  async rollBack(digest: string | undefined, version: string | undefined, options: RestartOptions): Promise<Switched> {
     await this.#abortUpload();
     return await this.#runWithStoreLock(async () => {
-      const { store } = this.options;
-      const target = await this.#resolveRollbackTarget(targetBinary);
-      if ("detail" in target) return buildRefusedSwitchResult(target);
-      const { digest } = target;
-      if (!force && await this.#isBinarySelectedAndServing(digest)) return { kind: "unchanged", digest };
-      const problem = digest === undefined ? undefined : await store.verify(digest);
+      const problem = digest === undefined ? undefined : await this.options.store.verify(digest);
       if (problem !== undefined) return buildRefusedSwitchResult(problem);
-      const checked = this.#findReasonToRefuseSwitch() ??
-        await this.options.check(store.getBinaryPath(digest), options);
-      if ("detail" in checked) return buildRefusedSwitchResult(checked);
-      return await this.#repointSymlinksAndRestart(digest, "rollback", options, checked.version);
+      return await this.#repointSymlinksAndRestart(digest, "rollback", options, version ?? "unknown");
     });
   }
 
   async list(): Promise<ListResult> {
     const { links, getServingPlan, store, getSwitchState } = this.options;
-    const { trial } = links;
+    const { pending } = links;
     return {
       kind: "listed",
       list: {
         directory: store.directory,
         installed: store.getBinaryPath(undefined),
-        trial: trial && { to: trial.digest, live: getSwitchState() === "on_trial" },
+        probation: pending && { to: pending.digest, live: getSwitchState() === "on_probation" },
         binaries: await store.list(getServingPlan()?.binaryPath),
       },
     };
@@ -109,14 +108,14 @@ export class EnvoyBinarySwitcher {
    * Runs `switchBinary` under a lock that excludes other pushes and rollbacks, both in this process and in supervisors
    * that share the binary store.
    */
-  async #runWithStoreLock(switchBinary: () => Promise<SwitchResult>, upload?: AbortController): Promise<SwitchResult> {
+  async #runWithStoreLock<T>(switchBinary: () => Promise<T>, upload?: AbortController): Promise<T | Switched> {
     const { links, service, getSwitchState } = this.options;
     const busy = (reason: string) =>
       buildRefusedSwitchResult(refusal("push_busy", `cannot switch the executable of ${service}: ${reason}`));
     if (this.#inProgress !== undefined || getSwitchState() === "settling") {
       return busy("another push or rollback is in progress");
     }
-    if (getSwitchState() === "asked") return busy("the previously pushed executable is not LIVE yet");
+    if (getSwitchState() === "requested") return busy("the previously pushed executable is not LIVE yet");
     const blocker = this.options.findRestartBlocker();
     if (blocker !== undefined) {
       return buildRefusedSwitchResult(
@@ -145,9 +144,9 @@ export class EnvoyBinarySwitcher {
   async #repointSymlinksAndRestart(
     digest: string | undefined,
     source: "push" | "rollback",
-    { force, drained }: BinarySwitchRequestOptions,
+    options: RestartOptions,
     version: string,
-  ): Promise<SwitchResult> {
+  ): Promise<Switched> {
     const { links, service, store, log, trigger } = this.options;
     const blocker = this.#findReasonToRefuseSwitch();
     if (blocker !== undefined) return buildRefusedSwitchResult(blocker);
@@ -156,7 +155,7 @@ export class EnvoyBinarySwitcher {
       const late = this.#findReasonToRefuseSwitch();
       if (late !== undefined) return late;
       log({ kind: "binary_switched", service, to: digest ?? store.getBinaryPath(undefined), version, source });
-      return trigger(source, { force, drained, gated: source === "push" }) ??
+      return trigger(source, { ...options, isBinarySwitch: true }) ??
         refusal("push_not_now", `service ${service} no longer exists`);
     });
     if (typeof request !== "string") return buildRefusedSwitchResult(request);
@@ -176,28 +175,6 @@ export class EnvoyBinarySwitcher {
     const { store, getServingPlan } = this.options;
     return (await store.readSymlinkTargets()).current === digest &&
       getServingPlan()?.binaryPath === store.getBinaryPath(digest);
-  }
-
-  async #resolveRollbackTarget(
-    targetBinary: string | undefined,
-  ): Promise<{ readonly digest: string | undefined } | Refusal> {
-    const { store } = this.options;
-    if (targetBinary === "installed") return { digest: undefined };
-    if (targetBinary === undefined) {
-      const { current, previous } = await store.readSymlinkTargets();
-      if (current === undefined && previous === undefined) {
-        return refusal("stored_binary_unknown", "cannot roll back the executable: there is no previous one");
-      }
-      return { digest: previous };
-    }
-    const found = (await store.list(undefined)).map(({ digest }) => digest).filter((digest) =>
-      digest.startsWith(targetBinary)
-    );
-    if (found.length === 1) return { digest: found[0]! };
-    const what = found.length === 0
-      ? "no stored binary has this digest"
-      : `${found.length} stored binaries match this prefix`;
-    return refusal("stored_binary_unknown", `cannot roll back the executable to ${targetBinary}: ${what}`);
   }
 }
 

@@ -1,7 +1,7 @@
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { BinarySymlinks } from "../service/ports.ts";
-import type { BinaryStore, PendingSwitch } from "./binary_store.ts";
+import { type BinaryStore, getEarlierSwitch, type PendingSwitch, type SymlinkTargets } from "./binary_store.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 
 /**
@@ -9,7 +9,7 @@ import { TaskQueue } from "../../base/task_queue.ts";
  * state machine decides to keep or revert the new binary. Writes are serialised.
  */
 export class BinarySymlinkManager implements BinarySymlinks {
-  #trial: PendingSwitch | undefined;
+  #pending: PendingSwitch | undefined;
   readonly #queue = new TaskQueue();
   #writes = 0;
   #isReserved = false;
@@ -22,8 +22,12 @@ export class BinarySymlinkManager implements BinarySymlinks {
   ) {}
 
   /** The change of Envoy binary that has been neither made permanent nor rolled back yet. */
-  get trial(): PendingSwitch | undefined {
-    return this.#trial;
+  get pending(): PendingSwitch | undefined {
+    return this.#pending;
+  }
+
+  get hasPendingSwitch(): boolean {
+    return this.#pending !== undefined;
   }
 
   /**
@@ -42,7 +46,7 @@ export class BinarySymlinkManager implements BinarySymlinks {
     this.#isReserved = true;
     this.#revertReason = undefined;
     await this.#queue.flush();
-    return this.#trial === undefined ? await this.store.lock() : undefined;
+    return this.#pending === undefined ? await this.store.lock() : undefined;
   }
 
   releaseStoreLockOnceIdle(): void {
@@ -59,29 +63,29 @@ export class BinarySymlinkManager implements BinarySymlinks {
     requestRestart: () => string | Refusal,
   ): Promise<string | Refusal> {
     return this.#enqueueSymlinkUpdate(async () => {
-      const trial = await this.store.switchTo(digest);
-      if ("detail" in trial) return trial;
-      const before = this.#trial;
+      const pending = await this.store.switchTo(digest);
+      if ("detail" in pending) return pending;
+      const before = this.#pending;
       // Record the pending switch first, because the state machine may commit or revert it before `requestRestart`
       // returns.
-      this.#trial = trial;
+      this.#pending = pending;
       const request = requestRestart();
       if (typeof request === "string") return request;
-      this.#trial = before;
-      await this.store.revertSwitch(trial);
+      this.#pending = before;
+      await this.store.revertSwitch(pending);
       return request;
     });
   }
 
   commitBinarySwitch(binariesInUse: readonly string[]): Promise<void> {
-    const trial = this.#trial;
+    const pending = this.#pending;
     return this.#enqueueUpdateAndLogError(async () => {
       // Nothing to commit if no switch is pending, or if a later push has already repointed the symlinks.
-      if (trial === undefined || trial !== this.#trial) return undefined;
-      this.#trial = undefined;
+      if (pending === undefined || pending !== this.#pending) return undefined;
+      this.#pending = undefined;
       const problem = await this.store.commitSwitch();
       if (problem === undefined) {
-        this.log({ kind: "binary_proven", service: this.service, digest: this.#formatBinaryName(trial.digest) });
+        this.log({ kind: "binary_kept", service: this.service, digest: this.#formatBinaryName(pending.digest) });
       }
       // Do not delete unused binaries during a push. The new binary is already stored, but no symlink protects it yet.
       if (!this.#isReserved) await this.store.prune(binariesInUse);
@@ -89,32 +93,42 @@ export class BinarySymlinkManager implements BinarySymlinks {
     });
   }
 
-  revertBinarySwitch(reason: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void> {
-    const trial = this.#trial;
+  revertBinarySwitch(reason: string, servingPath: string | undefined, failedPath?: string): Promise<void> {
     this.#revertReason = reason;
     return this.#enqueueUpdateAndLogError(async () => {
-      const isOpen = trial !== undefined && trial === this.#trial;
-      if (isOpen) {
-        this.#trial = undefined;
-        // Another hot restart has already started the new binary, so keep the switch instead of reverting it.
-        if (servingPath === this.store.getBinaryPath(trial.digest)) return await this.store.commitSwitch();
-        const undone = await this.store.revertSwitch(trial);
-        if (typeof undone === "string") return undone;
-        // An external tool has repointed the `current` symlink since the switch, so leave it alone.
-        if (!undone) return undefined;
-        const back = servingPath === undefined ? trial.before.current : this.store.getStoredDigest(servingPath);
-        const [from, to] = [this.#formatBinaryName(trial.digest), this.#formatBinaryName(back)];
-        this.log({ kind: "binary_rolled_back", service: this.service, from, to, why: reason });
+      if (this.#pending !== undefined) {
+        const reverted = await this.#revertPendingSwitches(reason, servingPath);
+        if (reverted !== true) return reverted || undefined;
+      } else if (failedPath !== undefined) {
+        // An external tool may have pointed the `current` symlink at a newer binary than the one that has failed.
+        const { current } = await this.store.readSymlinkTargets();
+        if (current !== this.store.getStoredDigest(failedPath)) return undefined;
       }
-      // Leave the `current` symlink alone if it no longer points to the crashed binary. An external tool may have
-      // pointed it at a newer one.
-      const isNewer = !isOpen && crashedBinaryPath !== undefined &&
-        (await this.store.readSymlinkTargets()).current !== this.store.getStoredDigest(crashedBinaryPath);
-      if (isNewer) return undefined;
       return servingPath === undefined
         ? undefined
         : await this.store.lock() ?? await this.store.pointCurrentAt(servingPath);
     });
+  }
+
+  /**
+   * Reverts the pending switches, newest first. One whose binary serves stays pending until its probation is over.
+   * Resolves like `BinaryStore.revertSwitch`.
+   */
+  async #revertPendingSwitches(why: string, servingPath: string | undefined): Promise<boolean | string> {
+    const newest = this.#pending;
+    let restored: SymlinkTargets | undefined;
+    while (this.#pending !== undefined && this.store.getBinaryPath(this.#pending.digest) !== servingPath) {
+      const pending = this.#pending;
+      const reverted = await this.store.revertSwitch(pending);
+      this.#pending = reverted === true ? getEarlierSwitch(pending) : undefined;
+      if (reverted !== true) return reverted;
+      restored = pending.before;
+    }
+    if (restored === undefined) return true;
+    const target = servingPath === undefined ? restored.current : this.store.getStoredDigest(servingPath);
+    const [from, to] = [this.#formatBinaryName(newest?.digest), this.#formatBinaryName(target)];
+    this.log({ kind: "binary_rolled_back", service: this.service, from, to, why });
+    return true;
   }
 
   /**
@@ -147,6 +161,6 @@ export class BinarySymlinkManager implements BinarySymlinks {
   }
 
   #unlockStoreIfIdle(): void {
-    if (!this.#isReserved && this.#writes === 0 && this.#trial === undefined) this.store.unlock();
+    if (!this.#isReserved && this.#writes === 0 && this.#pending === undefined) this.store.unlock();
   }
 }

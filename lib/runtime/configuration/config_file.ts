@@ -15,10 +15,10 @@ import { serializeConfig, type SerializedConfig } from "../../config/fields/seri
 import { formatProblem, replaceConfigFlagWithFileName } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
+import type { FileRecord } from "./file_record.ts";
 
 /** The most recently accepted content of the configuration file. */
-export interface KnownFile {
-  readonly digest: string;
+export interface KnownFile extends FileRecord {
   readonly written: SerializedConfig;
 }
 
@@ -78,7 +78,11 @@ export async function writeBack(
   }
   const done = await replaceConfigFile(path, edited.text, now.digest);
   if (done.kind === "refused") return buildRefusedChangeOutcome(done.name, done.detail);
-  return { kind: "written", file: { digest: done.digest, written }, document: parsed.sections };
+  return {
+    kind: "written",
+    file: { digest: done.digest, written, isWrittenByEpochd: true },
+    document: parsed.sections,
+  };
 }
 
 function buildCannotEditFileRefusal(path: string, reason: string): Refused {

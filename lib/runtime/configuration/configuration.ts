@@ -1,5 +1,10 @@
-import { buildRefusedChangeOutcome, type ChangeDone, type ChangeOutcome } from "../../config/rules/change.ts";
-import type { ConfigHistory, ConfigSource, HistoryEntry } from "../../config/file/history.ts";
+import {
+  buildRefusedChangeOutcome,
+  type ChangeDone,
+  type ChangeOutcome,
+  type ChangeRefused,
+  type ConfigSource,
+} from "../../config/rules/change.ts";
 import { type ConfigDiff, diffConfigs, getServiceAction, isUnchanged } from "../../config/rules/lifecycle.ts";
 import type { ConfigOrigin, LoadedConfig, Sections } from "../../config/load.ts";
 import type { LogConfig, RunConfig } from "../../config/run_config.ts";
@@ -8,7 +13,8 @@ import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import { buildChangeResult, listServicesToRestartOrRemove, withOpenConnectionCounts } from "./change_result.ts";
 import { preflightChange, type RunningConfig, validateAndDiffConfigChange } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
-import { type ConfigSummary, diffAgainstFile, digestJson, summariseDiff } from "./config_summary.ts";
+import { type ConfigSummary, diffAgainstFile, digestJson } from "./config_summary.ts";
+import { type FileRecord, saveFileRecord } from "./file_record.ts";
 import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
 import type { RunningServices } from "./running_services.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
@@ -29,10 +35,24 @@ export interface ChangeOptions {
   readonly reason?: string;
 }
 
+/** A change that has been applied. */
+export interface AppliedChange {
+  readonly options: ChangeOptions;
+  /** When it began, in Unix milliseconds. */
+  readonly wallMs: number;
+  /** The ids of the hot restarts that it has requested. */
+  readonly requests: readonly string[];
+  readonly added: readonly string[];
+}
+
 export interface ConfigurationOptions {
   readonly loaded: Extract<LoadedConfig, { kind: "loaded" }>;
   readonly runningServices: RunningServices;
-  readonly history: ConfigHistory;
+  /** The content of epochd.yaml at startup. It differs from `loaded` if it was rolled back. */
+  readonly file: KnownFile | undefined;
+  /** The directory that holds the `FileRecord`. */
+  readonly stateDir: string;
+  readonly onApplied: (change: AppliedChange) => void;
   readonly log: (fact: SupervisorFact) => void;
   /** Applies a new log level and format to epochd's own log immediately. */
   readonly applyLogConfig: (log: LogConfig) => void;
@@ -44,8 +64,16 @@ export interface ConfigurationOptions {
 /** Computes the requested configuration from the running one. */
 type ConfigRequest = (running: RunningConfig) => Promise<RequestedConfig> | RequestedConfig;
 type RequestedConfig =
-  | { readonly kind: "asked"; readonly sections: Sections; readonly fileDigest?: string; readonly why?: string }
-  | Extract<ChangeOutcome, { kind: "refused" }> & { readonly fileDigest?: string };
+  | {
+    readonly kind: "asked";
+    readonly sections: Sections;
+    readonly fileDigest?: string;
+    /** Takes the place of the preflight in `restore`. */
+    readonly check?: (requested: RunningConfig) => Promise<ChangeRefused | undefined>;
+  }
+  | ChangeRefused & { readonly fileDigest?: string };
+
+type SaveResult = { readonly kind: "kept"; readonly document?: Sections } | ChangeRefused;
 
 /**
  * Holds the running configuration and applies changes to it from the watched file, SIGHUP and the API. Changes are
@@ -60,10 +88,10 @@ export class Configuration {
   readonly #origin: ConfigOrigin;
 
   constructor(readonly options: ConfigurationOptions, written: SerializedConfig) {
-    const { config, origin, sections, fileDigest } = options.loaded;
+    const { config, origin, sections } = options.loaded;
     this.#origin = origin;
     this.#running = { config, document: sections, written };
-    this.#file = fileDigest === undefined ? undefined : { digest: fileDigest, written };
+    this.#file = options.file;
   }
 
   get running(): RunningConfig {
@@ -74,11 +102,6 @@ export class Configuration {
     return digestJson(this.#running.written);
   }
 
-  /** Records the startup configuration as the first history entry. */
-  async recordInitialConfig(): Promise<void> {
-    await this.#addToHistory({ source: "start", who: "epochd run" }, "start");
-  }
-
   summary(): ConfigSummary {
     const { configPath } = this.#origin;
     const { digest: _, ...refused } = this.#refusedFile ?? { digest: "" };
@@ -86,12 +109,9 @@ export class Configuration {
       digest: this.digest,
       path: configPath,
       ...(this.#file === undefined ? {} : diffAgainstFile(this.#running.written, this.#file.written)),
+      ...(this.#file?.replacement && { isRolledBack: true }),
       ...("name" in refused ? { refused } : {}),
     };
-  }
-
-  history(): Promise<readonly HistoryEntry[]> {
-    return this.options.history.entries();
   }
 
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
@@ -133,28 +153,14 @@ export class Configuration {
   }
 
   /**
-   * Restores a configuration from the history. `to` is an entry number or a digest prefix, and defaults to the previous
-   * configuration.
+   * Restores earlier settings without hot restarting any service. It succeeds even if epochd.yaml cannot be written, or
+   * the configured bootstrap or binary is missing.
    */
-  rollback(to: string | undefined, options: ChangeOptions): Promise<ChangeOutcome> {
-    return this.#enqueueChange(
-      async () => {
-        const entries = await this.options.history.entries();
-        const entry = to === undefined
-          ? entries.find(({ digest }) => digest !== this.digest)
-          : entries.find(({ id, digest }) => String(id) === to || (to.length >= 8 && digest.startsWith(to)));
-        if (entry !== undefined) return { kind: "asked", sections: entry.document, why: `rollback to ${entry.id}` };
-        const known = entries.map(({ id }) => id).join(", ");
-        return to === undefined
-          ? buildRefusedChangeOutcome("history_unknown", "there is no previous configuration")
-          : buildRefusedChangeOutcome(
-            "history_unknown",
-            `configuration ${to} is not in the history, expected one of: ${known}`,
-          );
-      },
-      options,
-      false,
-    );
+  restore(
+    request: ConfigRequest,
+    options: ChangeOptions & { readonly source: "rollback" | "failed_rollback" | "probation" },
+  ): Promise<ChangeOutcome> {
+    return this.#enqueueChange(request, options, false);
   }
 
   async #readFile({ document }: RunningConfig): Promise<RequestedConfig> {
@@ -187,14 +193,16 @@ export class Configuration {
         `the running configuration has changed (now ${this.digest}): read it again`,
       );
     }
+    const wallMs = this.#wallMs();
     const given = await request(this.#running);
     if (given.kind === "refused") return this.#rememberRefusedFile(given.fileDigest, given, options);
     const isApiEdit = ["put", "patch", "rollback"].includes(options.source);
-    const where = isApiEdit ? undefined : this.#origin.configPath;
+    const isRestore = isRestoreSource(options.source);
+    const where = isApiEdit || isRestore ? undefined : this.#origin.configPath;
     const checked = validateAndDiffConfigChange(
       this.#running,
       given.sections,
-      this.#origin,
+      this.#getOrigin(options),
       where ?? "the request",
       isApiEdit,
     );
@@ -210,23 +218,27 @@ export class Configuration {
         },
       );
     }
-    const refusal = await preflightChange(runningServices, requested, diff);
+    const refusal = isRestore
+      ? (await given.check?.(requested))?.refusal
+      : await preflightChange(runningServices, requested, diff);
     if (refusal !== undefined) {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }
     if (options.dryRun === true) return await this.#buildDryRunResult(diff, requested, restartAll);
-    const file = isApiEdit
-      ? await this.#saveToConfigFile(requested, options.persist ?? requested.config.persist)
+    const file = isRestore
+      ? await this.#saveRestoredConfig(requested, diff, options)
+      : isApiEdit && (options.persist ?? requested.config.persist)
+      ? await this.#saveToConfigFile(requested, options)
       : undefined;
     if (file?.kind === "refused") return file;
     if (given.fileDigest !== undefined) {
-      this.#file = { digest: given.fileDigest, written: requested.written };
+      const isWrittenByEpochd = given.fileDigest === this.#file?.digest ? this.#file.isWrittenByEpochd : undefined;
+      await this.#setFile({ digest: given.fileDigest, written: requested.written, isWrittenByEpochd });
       this.#refusedFile = undefined;
     }
     this.#logApplied(this.#buildResult(diff, restartAll, {}, false, requested), options);
     const requests = await this.#applyToRunningServices(requested, file?.document, diff, restartAll, options);
-    const why = [...(given.why === undefined ? [] : [given.why]), ...summariseDiff(diff)].join(", ");
-    if (!isUnchanged(diff)) await this.#addToHistory(options, why);
+    this.options.onApplied({ options, wallMs, requests: Object.values(requests), added: diff.added });
     return this.#buildResult(diff, restartAll, requests, false);
   }
 
@@ -238,21 +250,51 @@ export class Configuration {
 
   #rememberRefusedFile(
     digest: string | undefined,
-    outcome: Extract<ChangeOutcome, { kind: "refused" }>,
+    outcome: ChangeRefused,
     { dryRun = false }: ChangeOptions,
-  ): Extract<ChangeOutcome, { kind: "refused" }> {
+  ): ChangeRefused {
     const { name, detail } = outcome.refusal;
     // Remember the refused file for the status, and so that further watch events do not retry the same content.
     if (digest !== undefined && !dryRun) this.#refusedFile = { name, detail, wallMs: this.#wallMs(), digest };
     return outcome;
   }
 
-  async #saveToConfigFile(
-    requested: RunningConfig,
-    shouldPersist: boolean,
-  ): Promise<{ readonly kind: "kept"; readonly document?: Sections } | Extract<ChangeOutcome, { kind: "refused" }>> {
+  #getOrigin({ source }: ChangeOptions): ConfigOrigin {
+    return { ...this.#origin, allowsMissingFiles: isRestoreSource(source) };
+  }
+
+  /**
+   * Writes restored settings to epochd.yaml only on request, or if epochd has written its content and can write it again.
+   * A file that someone else maintains stays as it is, and its content is recorded as rolled back.
+   */
+  async #saveRestoredConfig(requested: RunningConfig, diff: ConfigDiff, options: ChangeOptions): Promise<SaveResult> {
+    const file = this.#file;
+    if (options.persist ?? (requested.config.persist && file?.isWrittenByEpochd)) {
+      const saved = await this.#saveToConfigFile(requested, options);
+      if (saved.kind === "kept" || options.persist) return saved;
+    }
+    if (file === undefined) return { kind: "kept" };
+    const [before, after] = [this.#running, requested].map(({ written }) =>
+      listChangedNames(diffConfigs(file.written, written))
+    ) as [string[], string[]];
+    // Undoing a change that was never saved says nothing about the file.
+    const isRolledBack = after.length > 0 &&
+      (file.replacement !== undefined || listChangedNames(diff).some((name) => !before.includes(name)));
+    await this.#setFile({ ...file, replacement: isRolledBack ? requested.document : undefined });
+    return { kind: "kept" };
+  }
+
+  async #setFile(file: KnownFile): Promise<void> {
+    const hasRecord = (one: FileRecord | undefined) => one?.isWrittenByEpochd || one?.replacement !== undefined;
+    const needsSave = hasRecord(this.#file) || hasRecord(file);
+    this.#file = file;
+    const { written: _, ...record } = file;
+    const problem = needsSave ? await saveFileRecord(this.options.stateDir, record) : undefined;
+    if (problem !== undefined) this.options.log({ kind: "revision_history_failed", problem });
+  }
+
+  async #saveToConfigFile(requested: RunningConfig, options: ChangeOptions): Promise<SaveResult> {
     const { configPath } = this.#origin;
-    if (!shouldPersist) return { kind: "kept" };
     if (configPath === undefined || this.#file === undefined) {
       const nothing = isUnchanged(diffConfigs(this.#running.written, requested.written));
       if (nothing) return { kind: "kept" };
@@ -263,11 +305,10 @@ export class Configuration {
       );
     }
     const { writeBack } = await import("./config_file.ts");
-    const written = await writeBack(configPath, this.#file, requested, this.#origin);
+    const written = await writeBack(configPath, this.#file, requested, this.#getOrigin(options));
     if (written.kind === "refused") return written;
-    if (written.kind === "same") return { kind: "kept" };
-    this.#file = written.file;
-    return { kind: "kept", document: written.document };
+    await this.#setFile(written.kind === "same" ? { ...this.#file, replacement: undefined } : written.file);
+    return { kind: "kept", document: written.kind === "same" ? undefined : written.document };
   }
 
   async #applyToRunningServices(
@@ -293,12 +334,12 @@ export class Configuration {
         continue;
       }
       if (action !== "none") runningServices.updateSettings(name, service);
-      if (!restartAll && action !== "hot_restart") continue;
+      if (isRestoreSource(options.source) || (!restartAll && action !== "hot_restart")) continue;
       const { force = false, source } = options;
       const triggered = runningServices.trigger(name, toTriggerSource(source), {
         force,
         gated: needsFleetGateApproval(source),
-        ...(source === "rollback" ? { isConfigRollback: true } : {}),
+        isSettingsChange: !restartAll,
       });
       if (triggered !== undefined) requests[name] = triggered.request;
     }
@@ -336,7 +377,7 @@ export class Configuration {
     return this.#refusals.newestFirst;
   }
 
-  #recordAndLogRefusal({ refusal }: Extract<ChangeOutcome, { kind: "refused" }>, options: ChangeOptions): void {
+  #recordAndLogRefusal({ refusal }: ChangeRefused, options: ChangeOptions): void {
     const { who, source, reason } = options;
     const { name, detail } = refusal;
     this.#refusals.add(this.#wallMs(), {
@@ -366,30 +407,20 @@ export class Configuration {
     });
   }
 
-  async #addToHistory({ source, who, reason }: ChangeOptions, why: string): Promise<void> {
-    const { history, log } = this.options;
-    const { document } = this.#running;
-    const problem = await history.add({
-      digest: this.digest,
-      wallMs: this.#wallMs(),
-      who,
-      source,
-      why,
-      document,
-      reason,
-    });
-    if (problem !== undefined) log({ kind: "config_history_failed", problem });
-  }
-
   #wallMs(): number {
     return (this.options.wallMs ?? Date.now)();
   }
 }
 
-/**
- * Returns whether a change from this source needs the fleet gate's approval. Reloads and rollbacks are explicit
- * operator commands, so they bypass the gate as SIGHUP does.
- */
+function isRestoreSource(source: ConfigSource): boolean {
+  return source === "rollback" || source === "failed_rollback" || source === "probation";
+}
+
+function listChangedNames({ changes, added, removed }: ConfigDiff): string[] {
+  return [...changes.map(({ field }) => field), ...added, ...removed];
+}
+
+/** Whether a change from this source needs the fleet gate's approval. A reload bypasses the gate, as SIGHUP does. */
 function needsFleetGateApproval(source: ConfigSource): boolean {
   return source === "file" || source === "put" || source === "patch";
 }

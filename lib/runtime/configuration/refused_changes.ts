@@ -1,4 +1,4 @@
-import type { ConfigSource } from "../../config/file/history.ts";
+import type { ConfigSource } from "../../config/rules/change.ts";
 
 /** A configuration change that was refused. */
 export interface RefusedChange {

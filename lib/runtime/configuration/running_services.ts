@@ -22,6 +22,6 @@ export interface RunningServices {
   trigger(
     name: string,
     source: TriggerSource,
-    options: { readonly force: boolean; readonly gated: boolean; readonly isConfigRollback?: boolean },
+    options: { readonly force: boolean; readonly gated: boolean; readonly isSettingsChange?: boolean },
   ): { readonly request: string } | undefined;
 }

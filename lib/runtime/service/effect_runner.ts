@@ -9,12 +9,12 @@ import type {
   DrainingEpochs,
   FleetGate,
   Handoffs,
+  LastGoodStore,
   PodState,
   Preflight,
   PreflightOutcome,
   Processes,
   ReadyMarker,
-  RefusedBootstraps,
   SharedMemorySegment,
   Stats,
   SuccessorCheck,
@@ -40,7 +40,7 @@ export interface ServicePorts {
   readonly links?: BinarySymlinks;
   /** Client for the fleet gate, which approves this node's hot restarts. Absent if no gate is configured. */
   readonly gate?: FleetGate;
-  readonly refused?: RefusedBootstraps;
+  readonly lastGood?: LastGoodStore;
   /** Coordinates with supervisors in other pods. Absent if the base id is not shared with other supervisors. */
   readonly pods: PodState | undefined;
   /**
@@ -140,9 +140,8 @@ export class EffectRunner {
         const { attempt, admin } = effect;
         return this.#runQueryOrReplaceQueuedOne(`traffic ${attempt}`, async () => {
           const sentAtMs = this.clock.nowMs();
-          const isAlone = !this.ports.draining.mayMergeCounters();
-          const traffic = await this.ports.stats.queryTraffic(admin, this.#getEnvoyPid(attempt), effect);
-          this.submit({ kind: "traffic", attempt, sentAtMs, traffic, isAlone });
+          const traffic = await this.ports.stats.queryTraffic(admin, this.#getEnvoyPid(attempt));
+          this.submit({ kind: "traffic", attempt, sentAtMs, traffic });
         });
       }
       case "query_connections": {
@@ -210,9 +209,7 @@ export class EffectRunner {
       case "request_approval":
       case "release_fleet_lock":
       case "save_fleet_lock":
-      case "save_approved_bootstrap":
-      case "save_rolled_back":
-      case "read_rolled_back":
+      case "save_last_good":
         return performPersistentStateEffect(effect, this.ports, this.submit, this.onBug);
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
@@ -347,7 +344,10 @@ export class EffectRunner {
     const written = effect.kind === "keep_links"
       ? links?.commitBinarySwitch(effect.running)
       : links?.revertBinarySwitch(effect.why, effect.path, effect.died);
-    this.#submitResultAsEvent(effect.kind, written ?? Promise.resolve(), () => ({ kind: "links_written" }));
+    this.#submitResultAsEvent(effect.kind, written ?? Promise.resolve(), () => ({
+      kind: "links_written",
+      hasPendingSwitch: links?.hasPendingSwitch,
+    }));
   }
 
   #runPreflight(effect: Extract<Effect, { kind: "preflight" }>): void {

@@ -1,6 +1,6 @@
 import type { Effect } from "../../core/model/effect.ts";
 import type { EventData } from "../../core/model/event.ts";
-import type { FleetGate, RefusedBootstraps } from "./ports.ts";
+import type { FleetGate, LastGoodStore } from "./ports.ts";
 
 type PersistentEffect = Extract<
   Effect,
@@ -9,24 +9,21 @@ type PersistentEffect = Extract<
       | "request_approval"
       | "release_fleet_lock"
       | "save_fleet_lock"
-      | "save_approved_bootstrap"
-      | "save_rolled_back"
-      | "read_rolled_back";
+      | "save_last_good";
   }
 >;
 
 interface PersistentPorts {
   readonly gate?: FleetGate;
-  readonly refused?: RefusedBootstraps;
+  readonly lastGood?: LastGoodStore;
 }
 
 /**
- * Performs the effects on state that outlives this supervisor: the fleet lock, and the approved and rolled-back
- * bootstraps.
+ * Performs the effects on state that outlives this supervisor: the fleet lock and the last good plan.
  */
 export function performPersistentStateEffect(
   effect: PersistentEffect,
-  { gate, refused }: PersistentPorts,
+  { gate, lastGood }: PersistentPorts,
   submit: (event: EventData) => void,
   onBug: (where: string, error: unknown) => void,
 ): void {
@@ -38,18 +35,14 @@ export function performPersistentStateEffect(
   switch (effect.kind) {
     case "request_approval":
       return submitResult(
-        gate?.requestApproval(effect.serving, effect.refused),
+        gate?.requestApproval(effect.serving, effect.rolledBack),
         (response) => ({ kind: "gate_response", response }),
       );
     case "release_fleet_lock":
       return submitResult(gate?.releaseLock(), (problem) => ({ kind: "fleet_lock_released", problem }));
     case "save_fleet_lock":
       return reportRejection(gate?.recordFailure(effect.why));
-    case "save_approved_bootstrap":
-      return reportRejection(gate?.recordApproved(effect.bootstrap));
-    case "save_rolled_back":
-      return reportRejection(refused?.save(effect.refused, effect.good));
-    case "read_rolled_back":
-      return submitResult(refused?.readAll(), (refused) => ({ kind: "refused_found", refused }));
+    case "save_last_good":
+      return reportRejection(lastGood?.save(effect));
   }
 }

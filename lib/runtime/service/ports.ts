@@ -18,10 +18,11 @@ import type {
   WatchMode,
 } from "../../core/model/event.ts";
 import type { GateResponse } from "../../core/model/gate.ts";
-import type { Refusal, RefusedBootstrap } from "../../core/model/refusal.ts";
+import type { RolledBackFile, RolledBackFiles, Substitutes } from "../../core/model/probation.ts";
+import type { Refusal } from "../../core/model/refusal.ts";
 import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
-import type { TrafficCounters, TrafficQuery } from "../../core/model/traffic.ts";
+import type { Traffic } from "../../core/model/traffic.ts";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 
 /** Source of time and timers. Deadlines use the monotonic clock, and the wall clock is only for display. */
@@ -71,8 +72,8 @@ export interface Processes {
   /** Sets the OOM score adjustment of an Envoy that has become LIVE to that of this supervisor. */
   markServing(pid: number): void;
   /**
-   * Retains the binary that `pid` runs for a later rollback, and drops retained binaries not in `keepDigests`. Returns
-   * an error message on failure.
+   * Retains the binary that `pid` runs for a later rollback, and drops all others except the previous one and those
+   * in `keepDigests`. Returns an error message on failure.
    */
   keepBinary(
     binary: { readonly digest: string; readonly path: string; readonly pid: number },
@@ -107,10 +108,11 @@ export interface Stats {
   queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
   /** Counts an Envoy's own connections in the kernel. */
   countSockets(envoy: EnvoyEndpoint): Promise<number | undefined>;
-  queryTraffic(admin: AdminAddress, pid?: number, query?: TrafficQuery): Promise<TrafficCounters | undefined>;
+  /** Counts the successes and failures of an Envoy's own clients since its start. */
+  queryTraffic(admin: AdminAddress, pid?: number): Promise<Traffic | undefined>;
 }
 
-export interface PreflightRequest {
+export interface PreflightRequest extends Substitutes {
   readonly depth: "first" | "full";
   readonly hotRestartVersion?: string;
   readonly provenKeys: readonly string[];
@@ -125,11 +127,6 @@ export interface PreflightRequest {
    * to be valid.
    */
   readonly proven?: string;
-  /**
-   * File name of a saved copy (snapshot) of an earlier bootstrap. If it still exists, it is used instead of the
-   * configured bootstrap.
-   */
-  readonly snapshot?: string;
 }
 
 export type PreflightOutcome =
@@ -165,18 +162,20 @@ export interface SharedMemorySegment {
  */
 export interface FleetGate {
   /** Requests approval for a hot restart. `serving` is the digest of the running bootstrap. */
-  requestApproval(serving: string | undefined, refused?: readonly RefusedBootstrap[]): Promise<GateResponse>;
+  requestApproval(serving: string | undefined, rolledBack?: RolledBackFile): Promise<GateResponse>;
   /** Releases the fleet lock. Resolves to an error message on failure. */
   releaseLock(): Promise<string | undefined>;
   recordFailure(reason: string): Promise<void>;
-  recordApproved(bootstrap: string): Promise<void>;
 }
 
-/** Records the bootstraps that were rolled back on this node, for all supervisors that use its state directory. */
-export interface RefusedBootstraps {
-  /** Saves the list of rolled-back bootstraps, and which bootstrap snapshot is serving instead. */
-  save(refused: readonly RefusedBootstrap[], servingSnapshot: string): Promise<void>;
-  readAll(): Promise<readonly RefusedBootstrap[]>;
+/** The last good bootstrap and binary, and the files whose content they replace. */
+export interface LastGood extends Required<Pick<Substitutes, "snapshot" | "binary">> {
+  readonly rolledBack: RolledBackFiles;
+}
+
+/** Stores the last good plan for all supervisors that use the state directory. */
+export interface LastGoodStore {
+  save(lastGood: LastGood): Promise<void>;
 }
 
 /** An Envoy process and its current or former admin address. */
@@ -210,8 +209,6 @@ export interface DrainingEpochs {
   signal(epoch: number, signal: ChildSignal): void;
   /** Resolves to whether the newest Envoy has UDP listeners, or to undefined if that is unknown. */
   hasUdpListeners(): Promise<boolean | undefined>;
-  /** Whether a later stats flush of the serving epoch may add counters of an older one. */
-  mayMergeCounters(): boolean;
 }
 
 /**
@@ -219,6 +216,8 @@ export interface DrainingEpochs {
  * Methods resolve once the symlinks are written, and log any errors.
  */
 export interface BinarySymlinks {
+  /** Whether a switch has been neither committed nor reverted. */
+  readonly hasPendingSwitch: boolean;
   /**
    * Makes the switch to the new Envoy binary permanent and deletes old binaries. `binariesInUse` lists the binaries of
    * epochs that are running or may be restarted.
@@ -228,7 +227,7 @@ export interface BinarySymlinks {
    * Points the binary store's symlinks back at the previous Envoy binary. `servingPath` is the binary that serves
    * instead of the failed one.
    */
-  revertBinarySwitch(reason: string, servingPath: string | undefined, crashedBinaryPath?: string): Promise<void>;
+  revertBinarySwitch(reason: string, servingPath: string | undefined, failedPath?: string): Promise<void>;
 }
 
 export interface ReadyMarker {

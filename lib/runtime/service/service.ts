@@ -1,7 +1,9 @@
 import type { Effect } from "../../core/model/effect.ts";
-import type { Epoch } from "../../core/model/epoch.ts";
+import type { Epoch, Plan } from "../../core/model/epoch.ts";
 import type { EventData } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
+import type { Substitutes } from "../../core/model/probation.ts";
+import { substitutesForRolledBackFiles } from "../../core/probation/last_good.ts";
 import type { Settings } from "../../core/model/settings.ts";
 import { type BinarySwitch, initialState, type State } from "../../core/model/state.ts";
 import type { ServiceStatus } from "../../core/status/status.ts";
@@ -92,6 +94,15 @@ export class Service {
 
   get newest(): Epoch | undefined {
     return currentServingEpoch(this.#state);
+  }
+
+  /** What the next handoff uses in place of files that were rolled back. */
+  get substitutes(): Substitutes {
+    return substitutesForRolledBackFiles(this.#state);
+  }
+
+  get lastGood(): Plan | undefined {
+    return this.#state.lastGood;
   }
 
   /** The state of the last push or rollback of the Envoy binary, or undefined once it is permanent or reverted. */

@@ -50,5 +50,7 @@ extraVolumes: [{ name: certs, secret: { secretName: edge-certs } }]
 extraVolumeMounts: [{ name: certs, mountPath: /certs, readOnly: true }]
 sidecars: [{ name: logs, image: "example.test/logs:1" }]
 settings:
-  verdict_min_requests: 1000000000
+  probation: 30s
+  rollback_on: errors
+  max_error_increase: 5%
   binary_public_key: [RWQl0i6zeJTMUH1/Juo3cotq6R2n/xJZKAuXGC74Wmb3x0PDNCpQVqpa]

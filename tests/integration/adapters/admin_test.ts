@@ -1,5 +1,4 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import { isDeepStrictEqual } from "node:util";
 import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
 import { EnvoyStats } from "../../../lib/adapters/stats/envoy_stats.ts";
 import { makeAuthority } from "../../support/certificates.ts";
@@ -101,18 +100,21 @@ for (const version of ENVOY_VERSIONS) {
       await connection.write(new TextEncoder().encode("this is no TLS\n")).catch(() => {});
       await connection.read(new Uint8Array(9)).catch(() => {});
     }
-    const admin = envoy.privateAdmin;
-    const expected = {
-      requests: { all: 4, bad: 1 },
-      handshakes: { all: 2, bad: 2 },
-      upstreamConnections: { all: 2, bad: 2 },
-    };
-    await until("the counters have the expected values", async () => {
-      const { requests, handshakes, upstreamConnections } = (await envoy.admin.queryTraffic(admin))!;
-      return isDeepStrictEqual({ requests, handshakes, upstreamConnections }, expected);
+    const stats = new EnvoyStats(envoy.admin, () => ({ rollbackOn: "errors" }));
+    const expected = [
+      `responses of listener 127.0.0.1:${envoy.listenPort}, stat_prefix main: 1 of 4`,
+      "upstream_responses of cluster upstream: 1 of 1",
+      "unused_connections of stat_prefix main: 2 of 6",
+      `connections of listener 127.0.0.1:${port}: 2 of 2`,
+      "tcp_upstreams of cluster upstream: 1 of 1",
+    ];
+    await until("the counts have the expected values", async () => {
+      const { counts, hidden } = (await stats.queryTraffic(envoy.privateAdmin))!;
+      const failures = counts.filter(({ failed }) => failed > 0)
+        .map(({ signal, scope, failed, total }) => `${signal} of ${scope}: ${failed} of ${total}`);
+      deepStrictEqual([failures, hidden], [expected, undefined]);
+      return true;
     });
-    strictEqual((await envoy.admin.queryTraffic(admin))?.flush, undefined);
-    strictEqual(typeof (await envoy.admin.queryTraffic(admin, undefined, { withFlush: true }))?.flush, "number");
   });
 
   Deno.test(`EnvoyAdmin, Envoy ${version}: failing health checks keeps the listeners open`, async () => {
@@ -156,7 +158,7 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(await probeIdentity(), "timeout");
     strictEqual(await admin.queryLoadedResources(envoy.privateAdmin), undefined);
     strictEqual(
-      await new EnvoyStats(admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 })).queryConnections(
+      await new EnvoyStats(admin, () => ({ rollbackOn: "never" })).queryConnections(
         envoy.privateAdmin,
         child.pid,
       ),

@@ -13,7 +13,7 @@ import { until } from "../../support/until.ts";
 import { startBlackHole } from "../../support/xds/xds.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
-const ALL_PROTECTIONS = { verdictWindowMs: 1_000, verdictSlowRequestMs: 1_000 };
+const ALL_PROTECTIONS = { rollbackOn: "errors" } as const;
 /** Envoy creates these counters when an upstream first responds, which none does here. */
 const CREATED_ON_USE = /\.upstream_rq_(completed|5xx)$/;
 
@@ -51,7 +51,7 @@ for (const version of ENVOY_VERSIONS) {
     const setMatcher = (stats_matcher: Json) => (bootstrap: Json) => bootstrap.stats_config = { stats_matcher };
     const none = await inspectEnvoy(version, ports, setMatcher({ reject_all: true }));
     const { protections, fix } = summarizeHiddenStats(none.hidden);
-    assert.equal(protections.length, 6);
+    assert.equal(protections.length, 5);
     const needed = listCheckableNames(none.hidden);
 
     const fixed = await inspectEnvoy(version, ports, setMatcher(parse(/ with (inclusion_list: .*)/.exec(fix)![1]!)));
@@ -82,6 +82,6 @@ for (const version of ENVOY_VERSIONS) {
     await until("one connection is counted", async () => (await stats.queryConnections(admin, pid))?.active === 1);
     // Without a pid there is no /proc to read.
     assert.equal(await stats.queryConnections(admin), undefined);
-    assert.equal(await stats.queryTraffic(admin, pid), undefined);
+    assert.equal((await stats.queryTraffic(admin, pid))?.hidden, "admin.allow_paths blocks /stats");
   });
 }

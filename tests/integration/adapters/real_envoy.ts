@@ -35,7 +35,7 @@ export class RealEnvoy implements AsyncDisposable {
   readonly baseId = freeBaseId();
   readonly listenPort = freePort();
   readonly admin = new EnvoyAdmin();
-  readonly stats = new EnvoyStats(this.admin, () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 }));
+  readonly stats = new EnvoyStats(this.admin, () => ({ rollbackOn: "never" }));
   readonly segment = new SharedMemory(this.baseId, { stateDir: this.dir.path, exitWaitMs: 0 });
   readonly relays = new Relays({
     directories: new EpochDirectories(this.dir.path, this.baseId),

@@ -188,6 +188,6 @@ Deno.test("a rollback restores log.level and the previous Envoy flags", async ()
   const args = Deno.readTextFileSync(`/proc/${await waitForSingleEnvoyPid(fixture.edge)}/cmdline`).split("\0");
   assert.equal(args[args.indexOf("--parent-shutdown-time-s") + 1], "302");
   assert.match(fixture.readConfig(), /level: info/);
-  const list = await epochd.command("rollback", "--list");
-  assert.equal(list.stdout.trimEnd().split("\n").length, 4);
+  const list = await epochd.command("history", "--kind", "revision");
+  assert.equal(list.stdout.trimEnd().split("\n").filter((line) => /^\d/.test(line)).length, 3);
 });

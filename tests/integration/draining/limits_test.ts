@@ -43,7 +43,15 @@ Deno.test("at the limit a change waits for the oldest epoch's drain_time, which 
 
 Deno.test("a rollback after a crash does not wait at the limit, and terminating an epoch lets a waiting change start", async () => {
   await using fixture = createFixture();
-  const extraArguments = ["--max-draining-epochs", "1", "--rollback", "on-crash-within 10m", "--no-watch-config"];
+  const extraArguments = [
+    "--max-draining-epochs",
+    "1",
+    "--rollback-on",
+    "crash",
+    "--probation",
+    "10m",
+    "--no-watch-config",
+  ];
   const epochd = await fixture.start({ ...LONG_DEADLINE, drainTimeMs: 600_000, extraArguments });
   const held = await openStream(fixture);
   fixture.editBootstrap({ generation: "second" });

@@ -23,7 +23,9 @@ async function fetchServiceStatus(
 }
 
 const startNode = (node: Fixture, id: string, server: FleetLockServer) =>
-  node.start({ extraArguments: ["--gate-url", server.url, "--gate-group", "edge", "--gate-id", id] });
+  node.start({
+    extraArguments: ["--gate-url", server.url, "--gate-group", "edge", "--gate-id", id, "--probation", "1s"],
+  });
 
 Deno.test("two nodes that share one lock apply an edit in turn, and a failure blocks the second until released", async () => {
   await using server = new FleetLockServer(1);
@@ -128,7 +130,7 @@ Deno.test("a node starts with its configured bootstrap and logs it if the fleet 
 Deno.test("with --gate-when-unreachable go, a handoff proceeds although the lock server does not respond", async () => {
   await using server = new FleetLockServer(1);
   await using node = createFixture();
-  const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go"];
+  const away = ["--gate-url", server.url, "--gate-wait", "1s", "--gate-when-unreachable", "go", "--probation", "1s"];
   const epochd = await node.start({ extraArguments: away });
   server.fault = "loses_answers";
   node.editBootstrap({ generation: "second" });

@@ -16,7 +16,7 @@ import { createFixture, findEvents, type Fixture, waitForHandoff } from "../fixt
 const UNKNOWN_FIELD = { change: (bootstrap: Json) => void (bootstrap.no_such_field = 1) };
 
 const startNode = (node: Fixture, url: string, environment: Record<string, string> = {}) =>
-  node.start({ extraArguments: ["--gate-url", url, "--gate-id", "a"], environment });
+  node.start({ extraArguments: ["--gate-url", url, "--gate-id", "a", "--probation", "1s"], environment });
 
 async function startNodeAndApplyBadBootstrap(node: Fixture, server: FleetLockServer) {
   const epochd = await startNode(node, server.url);
@@ -65,13 +65,16 @@ Deno.test("a failed node releases its lock when it is restarted after a revert",
   await until("the lock is released", () => server.holders.size === 0);
 });
 
-Deno.test("a second supervisor that fails to start does not change the first one's lock or gate.json", async () => {
+Deno.test("a second supervisor that fails to start does not change the first one's lock or records", async () => {
   await using server = new FleetLockServer(1);
   await using node = createFixture();
-  const extraArguments = ["--gate-url", server.url, "--gate-id", "a", "--verdict-window", "10m"];
+  const extraArguments = ["--gate-url", server.url, "--gate-id", "a", "--probation", "10m"];
+  const earlier = await startNode(node, server.url);
+  await earlier.waitForEvent("probation_ended");
+  earlier.signal("SIGTERM");
+  await earlier.exit;
   const first = await node.start({ extraArguments });
-  const readRecord = () => JSON.parse(Deno.readTextFileSync(`${first.stateDir}/gate.json`));
-  await until("the first bootstrap is recorded as good", () => readRecord().approved);
+  const readRecord = () => ["gate", "last_good"].map((name) => Deno.readTextFileSync(`${first.stateDir}/${name}.json`));
   node.editBootstrap({ generation: "second" });
   await waitForHandoff(first, 1);
   const before = readRecord();

@@ -112,7 +112,7 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   assert.ok(past.drainMs! > 1_000 && past.liveMs! > 10 && past.preflightMs! > 0, JSON.stringify(past));
   const cutSeries = 'epochd_connections_cut_total{service="envoy",reason="request"}';
   assert.equal(findSeriesValue(await scrapeMetrics(epochd), cutSeries), 2);
-  assert.match(open.stdout, /configuration 1 +runs +start/);
+  assert.match(open.stdout, /\n1 \* .* revision +running +start/);
   epochd.signal("SIGTERM");
   await epochd.exit;
   const without = await epochd.command("history", "--state-dir", epochd.stateDir);

@@ -29,11 +29,11 @@ Deno.test("a restarted epochd rolls back a pushed binary that was still on proba
   const traffic = host.node.startTraffic({ heldStreams: 1, stream: { chunks: 10, everyMs: 50 } });
   await pushEnvoy(first, "1.40.0");
   await first.kill();
-  const second = await start("--binary-trial", "0s");
+  const second = await start("--probation", "1s");
   assert.match(String(second.eventsNamed("binary_store_repaired")[0]?.what), /had not passed probation/);
   assert.equal(getLiveEnvoyVersion(second), "1.38.3");
   await pushEnvoy(second, "1.39.3");
-  await second.waitForEvent("binary_proven");
+  await second.waitForEvent("binary_kept");
   await second.kill();
   const third = await start();
   assert.deepEqual(third.eventsNamed("binary_store_repaired"), []);

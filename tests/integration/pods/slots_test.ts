@@ -5,6 +5,8 @@
  */
 
 import assert from "node:assert/strict";
+import type { OwnerSlot } from "../../../lib/core/model/peer_observation.ts";
+import type { ServiceStatus } from "../../../lib/core/status/status.ts";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { installIncompatibleEnvoy } from "../../support/envoy/incompatible_envoy.ts";
@@ -33,6 +35,10 @@ function writeActiveContainerAnnotationFile(node: NodeFixture, slot: string): st
   Deno.writeTextFileSync(`${path}.new`, slot);
   Deno.renameSync(`${path}.new`, path);
   return path;
+}
+
+function readOwnerSlot({ stateDir }: NodeFixture): OwnerSlot {
+  return JSON.parse(Deno.readTextFileSync(`${stateDir}/owner.json`)).slot;
 }
 
 function createNodeWithBootstrap(): NodeFixture {
@@ -127,6 +133,7 @@ Deno.test("the standby slot takes over when the serving slot's container or Envo
   await b.waitForEvent("standby_began", undefined, undefined, before);
   assert.ok(isAlive(b.pid ?? 0));
   // Kill both containers: the container that served last starts its Envoy first.
+  await until("owner.json names slot a", () => readOwnerSlot(node).name === "a");
   await Promise.all([a2.kill(), b.kill()]);
   const b3 = startContainer(node, "b3");
   const a3 = startContainer(node, "a3", { version: "1.39.3" });
@@ -212,6 +219,80 @@ Deno.test("the old slot serves again if the new slot's Envoy dies soon after a t
   // The failed takeover must not be retried automatically.
   const { phase, step } = await b.status();
   assert.deepEqual([phase, step, b.eventsNamed("epoch_spawned").length], ["standing_by", "unable", 1]);
+});
+
+Deno.test("a takeover whose clients get errors is handed back, and its bootstrap is not applied again", async () => {
+  await using node = createNodeWithBootstrap();
+  const flags = [
+    "--slot-file",
+    writeActiveContainerAnnotationFile(node, "a"),
+    "--rollback-on",
+    "errors",
+    "--no-watch-config",
+  ];
+  const a = startContainer(node, "a", { flags });
+  await a.waitForLive(0);
+  const b = startContainer(node, "b", { flags });
+  await waitUntilStandbyContainerPassesPreflight(b);
+  const held = await node.openStream();
+  const traffic = node.startTraffic({ requestsPerSecond: 200 });
+  await until("slot a has published a baseline", () => {
+    return readOwnerSlot(node).traffic !== undefined && traffic.snapshot().requests > 400;
+  });
+  const path = node.writeBootstrap("envoy", {
+    change: ({ static_resources: { listeners: [listener] } }) => {
+      listener.filter_chains[0].filters[0].typed_config.route_config.virtual_hosts[0].routes[0].direct_response.status =
+        503;
+    },
+  });
+  writeActiveContainerAnnotationFile(node, "b");
+  assert.equal((await b.waitForEvent("probation_ended")).outcome, "failed");
+  await b.waitForEvent("handoff_live", ({ to }) => to === 2);
+  assert.equal(a.eventsNamed("handoff_began").at(-1)?.source, "probation");
+  await assertStreamCompletes(held);
+  const [ofA, ofB] = [await a.status(), await b.status()] as unknown as [ServiceStatus, ServiceStatus];
+  assert.deepEqual([ofA.probation, ofA.refused[0]?.rolledBackFile], [undefined, path]);
+  assert.deepEqual([ofB.phase, ofB.probation?.rollback], ["standing_by", { kind: "done", epoch: 2 }]);
+  // The slot file still names b, also for a container that has just started.
+  await b.kill();
+  const b2 = startContainer(node, "b2", { flags });
+  await waitUntilStandbyContainerPassesPreflight(b2);
+  assert.deepEqual(b2.eventsNamed("handoff_began"), []);
+  const { code, stderr } = await b2.command("takeover", "--wait");
+  assert.equal(code, 0, stderr);
+  assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
+});
+
+Deno.test("a crash during a takeover's probation is rolled back to the other slot, even without failover", async () => {
+  await using node = createNodeWithBootstrap();
+  const flags = ["--slot-failover", "off", "--rollback-on", "crash"];
+  const a = startContainer(node, "a", { version: "1.39.3", flags });
+  await a.waitForLive(0);
+  const b = startContainer(node, "b", { version: "1.40.0", flags });
+  await waitUntilStandbyContainerPassesPreflight(b);
+  const takeover = b.command("takeover", "--wait=probation");
+  await b.waitForEvent("handoff_done");
+  Deno.kill(b.findEnvoys().get(1)!, "SIGKILL");
+  assert.match((await takeover).stderr, /probation_failed.*epoch 1 died/);
+  await b.waitForEvent("handoff_live", ({ handoff }) => handoff === 2);
+  assert.equal((await serverInfo({ port: node.adminPort })).version, "1.39.3");
+  assert.equal(b.eventsNamed("epoch_spawned").length, 1);
+});
+
+Deno.test("`epochd rollback` undoes a takeover, and both slots show one history", async () => {
+  await using node = createNodeWithBootstrap();
+  const a = startContainer(node, "a", { version: "1.39.3" });
+  await a.waitForLive(0);
+  const b = startContainer(node, "b", { version: "1.40.0" });
+  await waitUntilStandbyContainerPassesPreflight(b);
+  assert.equal((await b.command("takeover", "--wait")).code, 0);
+  await a.waitForEvent("standby_began");
+  assert.match((await a.command("rollback")).stderr, /has no serving epoch here/);
+  const { stdout, stderr } = await b.command("rollback", "--wait");
+  assert.match(stdout, /^rolled back to revision 1\n[^]*slot b -> a/, stderr);
+  assert.equal((await serverInfo({ port: node.adminPort })).version, "1.39.3");
+  assert.match((await a.command("history", "--kind", "revision")).stdout, /\n3 \* [^]*\n2 .* rolled back /);
+  assert.match((await a.command("rollback")).stderr, /no earlier revision/);
 });
 
 Deno.test("takeover --drained switches between slots with incompatible hot restart versions, and reverts on failure", async () => {

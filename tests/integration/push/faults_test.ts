@@ -11,24 +11,17 @@ import { type Epochd, epochdCommand, runEpochd } from "../../support/epochd.ts";
 import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
 import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
-import { listStoredBinaries, listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
 import {
-  assertNoFailures,
-  assertStreamCompletes,
-  createFixture,
-  findEvents,
-  type Fixture,
-  waitForHandoff,
-} from "../fixture.ts";
+  listStoredBinaries,
+  listStoreEntries,
+  readBinaryStoreSymlink,
+  startWithBinaryStore,
+  startWithGoodStoredBinary,
+  writeEnvoyWrapper,
+} from "./helpers.ts";
+import { assertNoFailures, assertStreamCompletes, createFixture, findEvents, waitForHandoff } from "../fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000 };
-
-/** Writes a script that runs the shell code `body` and then execs Envoy, and returns its path. */
-function writeEnvoyWrapper(fixture: Fixture, name: string, body: string): string {
-  const path = fixture.directory.write(name, `#!/bin/sh\nreal=${envoyPath("1.40.0")}\n${body}\nexec "$real" "$@"\n`);
-  Deno.chmodSync(path, 0o755);
-  return path;
-}
 
 async function assertPushRefused(epochd: Epochd, args: readonly string[], stderrPattern: RegExp): Promise<void> {
   const { code, stdout, stderr } = await epochd.command("push", ...args);
@@ -86,7 +79,7 @@ Deno.test("push refuses each kind of invalid binary with its reason and leaves n
   assertNoFailures(await traffic.stop());
 });
 
-Deno.test("push and rollback --binary exit with 2 on invalid arguments without contacting the supervisor", async () => {
+Deno.test("push and rollback exit with 2 on invalid arguments without contacting the supervisor", async () => {
   await using fixture = createFixture();
   fixture.directory.write("empty", "");
   fixture.directory.write("big.minisig", "x".repeat(5_000));
@@ -98,10 +91,8 @@ Deno.test("push and rollback --binary exit with 2 on invalid arguments without c
     [["push", "/bin/true", "--sha256", "abc"], /--sha256 abc: expected 64/],
     [["push", "/bin/true", "--signature", fixture.directory.at("nowhere")], /read the signature/],
     [["push", fixture.directory.at("big")], /expected a minisign signature file/],
-    [["rollback", "--to", "abcd"], /--to: requires --binary/],
-    [["rollback", "--binary", "abcd"], /expected --to abcd/],
-    [["rollback", "--binary", "--to", "../etc"], /expected 4 to 64 lower-case hex digits/],
-    [["rollback", "--binary", "--list"], /--list/],
+    [["rollback", "--to", "../etc"], /Expected an ID from/],
+    [["rollback", "12"], /too many arguments/],
   ];
   for (const [args, stderrPattern] of cases) {
     const { code, stderr } = await runEpochd([...args, "--api-socket", fixture.directory.at("no.sock")]);
@@ -123,7 +114,7 @@ Deno.test("an insecure --binary-dir or an invalid binary setting exits with 2", 
     [["--binary-dir", ""], /binary-dir.*expected a path/],
     [["--binary-public-key", "RWnonsense"], /binary-public-key.*expected a minisign public key/],
     [["--binary-public-key", fixture.directory.at("key")], /contains no minisign public key/],
-    [["--binary-trial", "soon"], /binary-trial.*expected a duration/],
+    [["--probation", "soon"], /probation.*expected a duration/],
   ];
   for (const [args, stderrPattern] of cases) {
     const { code, stderr } = await runEpochd([
@@ -220,7 +211,7 @@ Deno.test("push reports a full disk and leaves no partial upload", async () => {
   assert.equal((await listStoredBinaries(epochd)).length, 1);
   // Also try a rollback when there is no space even for a symlink.
   disk.fill();
-  const links = await epochd.command("rollback", "--binary", "--to", "installed");
+  const links = await epochd.command("rollback", "--to", "installed");
   disk.empty();
   if (links.code !== 0) assert.match(links.stderr, /disk.full|binary.dir.unwritable/);
   assert.ok(["1.38.3", "1.39.3"].includes((await serverInfo(fixture.admin)).version));
@@ -264,7 +255,7 @@ Deno.test("with --binary-public-key, only signed binaries can be pushed, rolled 
   assert.equal((await serverInfo(fixture.admin)).version, "1.38.3");
   assert.match(String(findEvents(epochd, "binary_store_repaired")[0]?.what), /has no signature/);
   const digest = (await listStoredBinaries(epochd))[0]!.digest;
-  const back = await epochd.command("rollback", "--binary", "--to", digest.slice(0, 8));
+  const back = await epochd.command("rollback", "--to", digest.slice(0, 8));
   assert.deepEqual([back.code, /signature.missing/.test(back.stderr)], [1, true], back.stderr);
   await assertPushRefused(epochd, [copy], /signature.missing/);
   Deno.writeTextFileSync(`${copy}.minisig`, other.sign(bytes));
@@ -301,9 +292,8 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
   const crash = fixture.directory.at("crash");
   const body = `case "$*" in *--restart-epoch*) pid=$$; ` +
     `(while ! [ -e ${crash} ]; do kill -0 $pid || exit; sleep 0.05; done; kill -SEGV $pid) >/dev/null 2>&1 & ;; esac`;
-  const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
+  const epochd = await startWithGoodStoredBinary(fixture);
   const streams = fixture.startTraffic({ newConnectionClients: 0, keepAliveClients: 0 });
-  assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
   const before = [readBinaryStoreSymlink(fixture, "current"), readBinaryStoreSymlink(fixture, "previous")];
   for (const moment of ["live", "drained"] as const) {
     const crashes = writeEnvoyWrapper(fixture, `crashes-${moment}`, `# ${moment}\n${body}`);
@@ -352,6 +342,4 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   await epochd.waitForEvent("binary_rolled_back");
   await until("the previous binary is serving", async () => (await serverInfo(fixture.admin)).version === "1.39.3");
   assert.equal(readBinaryStoreSymlink(fixture, "current"), undefined);
-  const alone = await epochd.command("rollback", "--drained");
-  assert.deepEqual([alone.code, /--drained: requires --binary/.test(alone.stderr)], [2, true], alone.stderr);
 });

@@ -40,7 +40,7 @@ const STEPS: readonly Step[] = [
     name: "the binary is stored",
     isReached: (fixture) => listStoreEntries(fixture).some((name) => name.length === 64),
   },
-  { name: "trial.json is written", isReached: (fixture) => hasStoreEntry(fixture, "trial.json") },
+  { name: "pending.json is written", isReached: (fixture) => hasStoreEntry(fixture, "pending.json") },
   {
     name: "the current link is switched",
     isReached: (fixture, _, before) => readBinaryStoreSymlink(fixture, "current") !== before,
@@ -50,7 +50,7 @@ const STEPS: readonly Step[] = [
   { name: "the epoch is LIVE", isReached: (_, epochd) => hasLogged(epochd, "epoch_live", 2) },
   {
     name: "the binary has passed probation",
-    isReached: (_, epochd) => hasLogged(epochd, "binary_proven"),
+    isReached: (_, epochd) => hasLogged(epochd, "binary_kept"),
     hasPassedProbation: true,
   },
 ];
@@ -94,11 +94,11 @@ async function assertRecoversAfterRestart(
 for (const step of STEPS) {
   Deno.test(`epochd recovers from SIGKILL during a push when ${step.name}`, async () => {
     await using fixture = createFixture();
-    const trial = step.hasPassedProbation === true ? ["--binary-trial", "0s"] : [];
+    const probation = step.hasPassedProbation === true ? ["--probation", "1s"] : [];
     const epochd = await startWithBinaryStore(fixture, {
       ...SHORT_DRAIN,
       envoyPath: envoyPath("1.38.3"),
-      extraArguments: trial,
+      extraArguments: probation,
     });
     const before = readBinaryStoreSymlink(fixture, "current");
     // The stream keeps the command waiting for the drain.
@@ -116,15 +116,15 @@ for (const step of STEPS) {
   });
 }
 
-Deno.test("epochd recovers from SIGKILL during rollback --binary when the current link is switched", async () => {
+Deno.test("epochd recovers from SIGKILL during a rollback when the current link is switched", async () => {
   await using fixture = createFixture();
-  const more = { extraArguments: ["--binary-trial", "0s"] };
+  const more = { extraArguments: ["--probation", "1s"] };
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3"), ...more });
   for (const version of ["1.39.3", "1.40.0"] as const) {
     assert.equal((await epochd.command("push", envoyPath(version), "--wait=drained")).code, 0);
   }
   const before = readBinaryStoreSymlink(fixture, "current");
-  const back = epochd.command("rollback", "--binary", "--wait");
+  const back = epochd.command("rollback", "--wait");
   await until("the current link is switched", () => readBinaryStoreSymlink(fixture, "current") !== before, {
     everyMs: 1,
   });

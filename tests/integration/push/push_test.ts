@@ -1,5 +1,5 @@
 /**
- * Tests `epochd push` and `epochd rollback --binary` with a real Envoy under traffic.
+ * Tests `epochd push` and `epochd rollback` with a real Envoy under traffic.
  *
  * @module
  */
@@ -101,12 +101,12 @@ Deno.test("pushing the current binary again starts no handoff without --force", 
   assert.deepEqual([forced.outcome, forced.to], ["live", 2]);
 });
 
-Deno.test("rollback --binary returns to the previous binary, the installed one or a given digest", async () => {
+Deno.test("a rollback returns to the previous binary, the installed one or a given digest", async () => {
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
-  const none = await epochd.command("rollback", "--binary");
+  const none = await epochd.command("rollback");
   assert.deepEqual(
-    [none.code, /stored.binary.unknown.*there is no previous one/.test(none.stderr)],
+    [none.code, /there is no earlier revision/.test(none.stderr)],
     [1, true],
     none.stderr,
   );
@@ -115,13 +115,17 @@ Deno.test("rollback --binary returns to the previous binary, the installed one o
   await pushEnvoy(epochd, envoyPath("1.40.0"), "--wait=drained");
   const seen: string[] = [];
   for (const more of [[], ["--to", "installed"], ["--to", String(first.digest).slice(0, 12)], []]) {
-    const { code, stderr } = await epochd.command("rollback", "--binary", "--wait=drained", ...more);
+    const { code, stderr } = await epochd.command("rollback", "--wait=drained", ...more);
     assert.equal(code, 0, stderr);
     seen.push((await serverInfo(fixture.admin)).version);
   }
   assert.deepEqual(seen, ["1.39.3", "1.38.3", "1.39.3", "1.38.3"]);
-  const unknown = await epochd.command("rollback", "--binary", "--to", "0123456789");
-  assert.deepEqual([unknown.code, /no stored binary has this digest/.test(unknown.stderr)], [1, true], unknown.stderr);
+  const unknown = await epochd.command("rollback", "--to", "0123456789");
+  assert.deepEqual(
+    [unknown.code, /no stored binary has a digest that/.test(unknown.stderr)],
+    [1, true],
+    unknown.stderr,
+  );
   assertNoFailures(await traffic.stop());
 });
 

@@ -9,7 +9,7 @@ import { serverInfo } from "../../support/envoy/admin.ts";
 import { envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { createSigner } from "../../support/minisign.ts";
 import { until } from "../../support/until.ts";
-import { readBinaryStoreSymlink, startWithBinaryStore } from "./helpers.ts";
+import { readBinaryStoreSymlink, startWithBinaryStore, startWithGoodStoredBinary } from "./helpers.ts";
 import {
   assertNoFailures,
   createFixture,
@@ -124,12 +124,7 @@ Deno.test("--watch-binary refuses a stored binary with a wrong digest, unsafe pe
 
 Deno.test("--watch-binary rolls back a stored binary that crashes on probation and resets the current link", async () => {
   await using fixture = createFixture();
-  const epochd = await startWithBinaryStore(fixture, {
-    ...SHORT_DRAIN,
-    envoyPath: envoyPath("1.38.3"),
-    extraArguments: WATCH,
-  });
-  assert.equal((await epochd.command("push", envoyPath("1.39.3"), "--wait=drained")).code, 0);
+  const epochd = await startWithGoodStoredBinary(fixture, ...WATCH);
   const good = readBinaryStoreSymlink(fixture, "current")!;
   const crash = fixture.directory.at("crash");
   const script = `#!/bin/sh\ncase "$*" in *--restart-epoch*) pid=$$; ` +
@@ -138,7 +133,7 @@ Deno.test("--watch-binary rolls back a stored binary that crashes on probation a
   const digest = createHash("sha256").update(script).digest("hex");
   Deno.writeTextFileSync(createStoredBinaryDir(fixture, digest), script, { mode: 0o755 });
   switchCurrentLink(fixture, digest);
-  await epochd.waitForEvent("handoff_live", ({ to }) => to === 2);
+  await epochd.waitForEvent("handoff_live", ({ to }) => to === 1);
   Deno.writeTextFileSync(crash, "");
   await epochd.waitForEvent("serving_epoch_died", ({ answer }) => answer === "rollback");
   await until("the current link is reset", () => readBinaryStoreSymlink(fixture, "current") === good);

@@ -21,6 +21,7 @@ import {
 } from "../../../lib/adapters/sockets/socket_tables.ts";
 import { parsePendingSwitch } from "../../../lib/adapters/binary_store/links.ts";
 import { parseAffinity, parseCgroupMounts, parseCgroupPaths, parseCpuMax } from "../../../lib/adapters/system/cpus.ts";
+import { buildBaseline, recordTraffic } from "../../../lib/core/probation/baseline.ts";
 import { property } from "../check.ts";
 
 const natural = (max = 4_294_967_295) => fc.integer({ min: 0, max });
@@ -197,6 +198,16 @@ const owner = {
   envoyVersion: "1.40.0",
 } as const;
 
+Deno.test("a baseline survives the owner record, and an impossible one is ignored", () => {
+  const count = { scope: "web", signal: "responses", listener: "[::]:80", total: 9, failed: 1, pending: 2 } as const;
+  const traffic = { counts: [count], listeners: [{ addresses: ["[::]:80"], hasConnections: true }] };
+  const baseline = buildBaseline(recordTraffic(undefined, { attempt: 1, liveAtMs: 0 }, traffic, 0.5));
+  const publish = (traffic: unknown) =>
+    parseOwnerFile(JSON.stringify({ ...owner, slot: { name: "a", bootstrap: "b", traffic } }))!.slot!.traffic;
+  assert.deepEqual(publish(baseline), baseline);
+  assert.equal(publish({ ...baseline, counts: [{ ...baseline.counts[0], failed: 10 }] }), undefined);
+});
+
 const oddValue = fc.constantFrom<unknown>(-1, 0, 1, 1.5, 65_535, 65_536, 1e25, "", "1", null, true, [], {}, undefined);
 /** An owner record with one field replaced or removed. Unlike corrupt text, it is valid JSON and reaches the validation. */
 const ownerWithOddField = fc.tuple(fc.constantFrom(...Object.keys(owner), "port"), oddValue).map(([name, value]) =>
@@ -226,18 +237,18 @@ property(
 );
 
 const anyJson = fc.jsonValue({ maxDepth: 2 });
-const trial = fc.record({ digest, before: fc.record({ current: digest, previous: digest }, { requiredKeys: [] }) });
-const trialText = fc.oneof(
-  trial.map((one) => JSON.stringify(one)),
-  fc.record({ digest: anyJson, before: anyJson, proven: anyJson }, { requiredKeys: [] }).map((one) =>
+const pending = fc.record({ digest, before: fc.record({ current: digest, previous: digest }, { requiredKeys: [] }) });
+const pendingText = fc.oneof(
+  pending.map((one) => JSON.stringify(one)),
+  fc.record({ digest: anyJson, before: anyJson, lastGood: anyJson }, { requiredKeys: [] }).map((one) =>
     JSON.stringify(one)
   ),
   anyJson.map((one) => JSON.stringify(one)),
 );
 
 property(
-  "a corrupt trial record never yields anything but valid digests",
-  fc.oneof(trialText, withRandomCorruption(trialText)),
+  "a corrupt pending.json never yields anything but valid digests",
+  fc.oneof(pendingText, withRandomCorruption(pendingText)),
   {
     runs: 600,
   },
@@ -246,7 +257,7 @@ property(
     fc.pre(isJson(text));
     // Rejecting the record is a correct outcome.
     if (read === undefined) return;
-    const named = [read.digest, ...[read.before, read.proven].flatMap((links) => [links?.current, links?.previous])];
+    const named = [read.digest, ...[read.before, read.lastGood].flatMap((links) => [links?.current, links?.previous])];
     for (const one of named) if (one !== undefined) assert.match(one, /^[0-9a-f]{64}$/);
   },
 );

@@ -13,8 +13,8 @@ import { type Connection, createConnections, measureUsage } from "../world/conne
 import type { Scheduler } from "../world/scheduler.ts";
 import type { Random } from "../world/random.ts";
 
-/** A `stuck` Envoy never becomes LIVE, and an `incomplete` one lacks a listener. */
-export type Flaw = "stuck" | "incomplete";
+/** A `stuck` Envoy never becomes LIVE, an `incomplete` one lacks a listener, and a `failing` one fails every request. */
+export type Flaw = "stuck" | "incomplete" | "failing";
 
 export interface Envoy {
   readonly pod: number;

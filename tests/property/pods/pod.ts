@@ -9,7 +9,8 @@ import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
 import type { EventData, SuccessorCheckResult } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import type { Launches, PeerObservation, PeerQuery, PodSlot } from "../../../lib/core/model/peer_observation.ts";
+import type { Launches, PeerObservation, PeerQuery } from "../../../lib/core/model/peer_observation.ts";
+import type { PodSlot } from "../../../lib/core/model/pod_slot.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
@@ -19,6 +20,7 @@ import { SimulatedKeptSockets } from "../world/kept_sockets.ts";
 import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "../world/successor_check.ts";
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
+import { trafficOf } from "../../transcripts/traffic.ts";
 import { type Envoy, type Flaw, hasAcceptingParent, type Node } from "./node.ts";
 
 const PLAN: Plan = {
@@ -259,6 +261,16 @@ export class Pod {
             ? undefined
             : { listeners: 1, clusters: 1 };
           this.submitEvent({ kind: "inventory", attempt: effect.attempt, sentAtMs, inventory });
+        });
+      }
+      case "query_traffic": {
+        const sentAtMs = node.scheduler.nowMs;
+        return this.#scheduleAfterRandomDelay(1, 30, () => {
+          const envoy = node.findByAdmin(effect.admin);
+          // 100 requests a second.
+          const total = Math.floor((sentAtMs - (envoy?.startedAtMs ?? 0)) / 10);
+          const traffic = envoy && trafficOf({ total, failed: envoy.flaw === "failing" ? total : 0 });
+          this.submitEvent({ kind: "traffic", attempt: effect.attempt, sentAtMs, traffic });
         });
       }
       case "query_connections":

@@ -7,7 +7,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
-import type { PodSlot } from "../../../lib/core/model/peer_observation.ts";
+import type { PodSlot } from "../../../lib/core/model/pod_slot.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { SETTINGS } from "./pod_simulation.ts";
 import { Pod } from "./pod.ts";
@@ -26,6 +26,7 @@ export type SlotAction =
 export interface SlotScenario {
   readonly seed: number;
   readonly failover: boolean;
+  readonly rollbackOn: Settings["rollbackOn"];
   readonly draining: Draining;
   /** The pod's containers (slots) whose Envoys never become LIVE. */
   readonly stuck: readonly PodSlot[];
@@ -66,6 +67,7 @@ export function slotScenario(
   return fc.record({
     seed: fc.nat(),
     failover: fc.boolean(),
+    rollbackOn: fc.constantFrom("never", "crash"),
     draining: anyDraining,
     stuck: slotsThatNeverBecomeLive,
     actions: timedActions(action),
@@ -104,8 +106,8 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   #startContainer(name: PodSlot): void {
-    const { failover } = this.scenario;
-    const settings: Settings = { ...this.settings, slot: { name, failover } };
+    const { failover, rollbackOn } = this.scenario;
+    const settings: Settings = { ...this.settings, rollbackOn, slot: { name, failover } };
     const container = new Pod(this.node, this.pods.length, settings, this.named);
     if (this.scenario.stuck.includes(name)) container.flaw = "stuck";
     this.pods.push(container);

@@ -139,6 +139,48 @@ property(
   },
 );
 
+property(
+  "a takeover whose Envoy fails every request is handed back once, without an outage",
+  slotScenario(gracefulActions),
+  { runs: 20 },
+  (scenario) => {
+    const simulation = new SlotSimulation({ ...scenario, rollbackOn: "errors", actions: [] });
+    simulation.runFor(10_000);
+    const standby = simulation.running.get("b")!;
+    standby.flaw = "failing";
+    for (const pod of simulation.running.values()) pod.submitEvent({ kind: "slot_named", slot: "b" });
+    simulation.runFor(3_000);
+    assert.equal(simulation.running.get("a")!.state.handoffs, 1, simulation.formatTimeline());
+    simulation.runFor(70_000);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
+    const { serving, gapMs, unreadyMs, node } = simulation;
+    assert.deepEqual([serving, gapMs, unreadyMs, node.envoys.length], ["a", 0, 0, 3], simulation.formatTimeline());
+  },
+);
+
+property(
+  "a failed takeover, hot or drained, stays in place only if the other slot cannot start again",
+  fc.tuple(slotScenario(gracefulActions), fc.boolean(), fc.boolean()),
+  { runs: 20 },
+  ([scenario, drained, isStuck]) => {
+    const simulation = new SlotSimulation({ ...scenario, rollbackOn: "errors", actions: [] });
+    simulation.runFor(10_000);
+    const [a, b] = [simulation.running.get("a")!, simulation.running.get("b")!];
+    b.flaw = "failing";
+    if (isStuck) a.flaw = "stuck";
+    b.triggerRestart("api", { takeover: true, drained });
+    simulation.runFor(120_000);
+    assertNoViolations(simulation);
+    assertSteadyState(simulation);
+    assert.deepEqual(
+      [simulation.serving, b.state.handBack],
+      [isStuck ? "b" : "a", undefined],
+      simulation.formatTimeline(),
+    );
+  },
+);
+
 property("a failover inherits the sockets of the Envoy that died", slotScenario(gracefulActions), { runs: 30 }, (
   scenario,
 ) => {

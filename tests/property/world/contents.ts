@@ -8,6 +8,7 @@
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
+import type { Substitutes } from "../../../lib/core/model/probation.ts";
 import { type Refusal, refusal } from "../../../lib/core/model/refusal.ts";
 import type { Behaviour } from "./envoys.ts";
 
@@ -25,7 +26,7 @@ export type PreflightResult = { readonly kind: "passed"; readonly plan: Plan } |
   readonly checkedDigests?: Pick<Plan, "bootstrapDigest" | "binaryDigest">;
 };
 
-const storedBinaryPath = (digest: string): string => `/slots/${digest}`;
+const storedBinaryPath = (digest: string): string => `/store/${digest}`;
 
 export class SimulatedFiles {
   current: FileContents = {
@@ -36,15 +37,16 @@ export class SimulatedFiles {
   readonly rolledBack = new Set<string>();
   readonly #known = new Map<string, Content>([["b0", this.current.bootstrap], ["x0", this.current.binary]]);
   readonly #writes: (() => void)[] = [];
-  #trial: { readonly digest: string; readonly before: Content } | undefined;
+  #push: { readonly digest: string; readonly before: Content } | undefined;
 
   setFileContent(subject: WatchedFile, content: Content): void {
     this.#known.set(content.digest, content);
     this.current = { ...this.current, [subject]: content };
   }
 
+  /** The digest of a pushed binary must start with `s`. */
   pushBinary(binary: Content): void {
-    this.#trial = { digest: binary.digest, before: this.current.binary };
+    this.#push = { digest: binary.digest, before: this.current.binary };
     this.setFileContent("binary", binary);
   }
 
@@ -53,22 +55,33 @@ export class SimulatedFiles {
    * Returns a function that performs the oldest queued update, so that updates happen in order, as in the real epochd.
    */
   queueBinarySymlinkUpdate(effect: Extract<Effect, { kind: "keep_links" | "undo_links" }>): () => void {
-    const trial = this.#trial;
+    const push = this.#push;
     this.#writes.push(() => {
-      const isOpen = trial !== undefined && trial === this.#trial;
-      if (isOpen) this.#trial = undefined;
+      const isOpen = push !== undefined && push === this.#push;
+      if (isOpen) this.#push = undefined;
       if (effect.kind === "keep_links") return;
       const { path, died } = effect;
       if (isOpen) {
-        if (this.current.binary.digest !== trial.digest || path === storedBinaryPath(trial.digest)) return;
-        this.setFileContent("binary", trial.before);
-        this.rolledBack.add(trial.digest);
+        if (this.current.binary.digest !== push.digest || path === storedBinaryPath(push.digest)) return;
+        this.setFileContent("binary", push.before);
+        this.rolledBack.add(push.digest);
       }
       if (!isOpen && died !== undefined && storedBinaryPath(this.current.binary.digest) !== died) return;
       const serving = [...this.#known.values()].find(({ digest }) => storedBinaryPath(digest) === path);
       if (serving !== undefined) this.setFileContent("binary", serving);
     });
     return () => this.#writes.shift()?.();
+  }
+
+  /** Returns what a preflight reads: the current files, or their substitutes. */
+  read({ snapshot, binary, insteadOf }: Substitutes): FileContents {
+    const choose = (subject: WatchedFile, substitute: string | undefined): Content => {
+      const [content, replaced] = [this.current[subject], insteadOf?.[subject]];
+      const isReplaced = replaced === undefined || (content.usable && content.digest === replaced);
+      if (substitute === undefined || !isReplaced) return content;
+      return { digest: substitute, behaviour: this.#known.get(substitute)?.behaviour ?? "good", usable: true };
+    };
+    return { bootstrap: choose("bootstrap", snapshot), binary: choose("binary", binary?.digest) };
   }
 
   envoyBehaviourFor({ bootstrapDigest, binaryDigest }: Plan): Behaviour {
@@ -93,6 +106,7 @@ export function simulatePreflight({ bootstrap, binary }: FileContents, depth: "f
       key: `${bootstrap.digest}+${binary.digest}`,
       bootstrapPath: `/state/${bootstrap.digest}`,
       binaryPath: storedBinaryPath(binary.digest),
+      ...(binary.digest.startsWith("s") && { isBinaryStored: true }),
       admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     },
   };

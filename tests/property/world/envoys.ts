@@ -25,8 +25,7 @@ export type Behaviour =
   /** Envoy becomes LIVE without a listener that a good one has. */
   | "incomplete"
   /** Envoy keeps running, but every request fails. */
-  | "serves_badly"
-  | "serves_slowly";
+  | "serves_badly";
 
 export type ExitCause = "protocol" | "core" | "outside" | "content" | "refused_to_start";
 
@@ -59,7 +58,8 @@ export interface Envoy {
   connections: readonly Connection[];
   /** When its relay runs again, after it was killed. */
   relayRestartsAtMs: number;
-  wasLive: boolean;
+  /** When it began to answer requests. */
+  liveAtMs?: number;
   frozen: "no" | "stopped" | "dead_locked";
   /** When this Envoy was first frozen. */
   frozeAtMs: number | undefined;
@@ -131,7 +131,6 @@ export class Envoys {
       relayRestartsAtMs: 0,
       draining: false,
       drainsSinceMs: undefined,
-      wasLive: false,
       frozen: "no",
       frozeAtMs: undefined,
       thawedAtMs: undefined,
@@ -305,7 +304,7 @@ export class Envoys {
 
   #becomeLive(envoy: Envoy): void {
     envoy.state = "live";
-    envoy.wasLive = true;
+    envoy.liveAtMs = this.scheduler.nowMs;
     if (this.initialising === envoy) this.initialising = undefined;
     const { parent, terminatesParentAfterMs = 0 } = envoy;
     const other = this.living.find((one) => one !== envoy && one !== parent && one.succeededAtMs === undefined);

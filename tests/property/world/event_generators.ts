@@ -9,6 +9,7 @@ import type { Plan } from "../../../lib/core/model/epoch.ts";
 import { type EventData, type SuccessorCheckResult, TIMER_NAMES } from "../../../lib/core/model/event.ts";
 import type { PeerObservation } from "../../../lib/core/model/peer_observation.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
+import { trafficOf } from "../../transcripts/traffic.ts";
 
 const PUBLIC_ADMIN = { kind: "tcp", host: "127.0.0.1", port: 9901 } as const;
 const plan: fc.Arbitrary<Plan> = fc.constantFrom("b0", "b1", "b2").map((digest) => ({
@@ -65,7 +66,8 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
   }, { requiredKeys: ["orphans"] }),
 }, { requiredKeys: ["heartbeat", "isOwnRecord", "epochs"] });
 
-const share = fc.nat(1_000).map((all) => ({ all, bad: all / 2 }));
+const traffic = fc.nat(1_000).chain((total) => fc.nat(total).map((failed) => trafficOf({ total, failed })));
+const rolledBackFile = fc.record({ path: text, digest, refusal: fc.constant(refusal("probation_failed", "why")) });
 
 /** One generator for each kind of event, independent of the core's state. */
 export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>> = {
@@ -77,6 +79,8 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
       requests: fc.array(fc.constantFrom("r1", "r2"), { maxLength: 2 }),
       when: fc.constantFrom("always" as const, "changed" as const),
       force: fc.boolean(),
+      rollbackTo: fc.constantFrom(undefined, undefined, { snapshot: "b0", fileDigests: { bootstrap: "b1" } }),
+      isBinarySwitch: fc.boolean(),
       jitter: fc.constantFrom(0, 0.5, 1),
     }),
   }),
@@ -130,19 +134,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     kind: kind("traffic"),
     attempt,
     sentAtMs: fc.nat({ max: 100_000 }),
-    isAlone: fc.boolean(),
-    traffic: fc.option(
-      fc.record({
-        flush: fc.nat(9),
-        requests: share,
-        upstreamRequests: share,
-        handshakes: share,
-        upstreamConnections: share,
-        slowRequests: share.map((one) => ({ ...one, thresholdMs: 250 })),
-        failedListeners: fc.nat(1),
-      }),
-      { nil: undefined },
-    ),
+    traffic: fc.option(traffic, { nil: undefined }),
   }),
   spawned: fc.record({
     kind: kind("spawned"),
@@ -218,16 +210,16 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   binary_not_kept: fc.record({ kind: kind("binary_not_kept"), attempt, problem: text }),
   marker: fc.record({ kind: kind("marker"), problem: fc.option(text, { nil: undefined }) }),
   unwatched: fc.record({ kind: kind("unwatched"), subject }),
-  refused_found: fc.record({
-    kind: kind("refused_found"),
-    refused: fc.array(fc.record({ digest, refusal: fc.constant(refusal("verdict_bad", "why")) }), { maxLength: 2 }),
-    first: fc.constantFrom("b0", undefined),
+  last_good_found: fc.record({
+    kind: kind("last_good_found"),
+    rolledBack: fc.record({ bootstrap: rolledBackFile, binary: rolledBackFile }, { requiredKeys: [] }),
+    firstStart: fc.constantFrom({ snapshot: "b0" }, undefined),
   }),
   gate_found: fc.record({
     kind: kind("gate_found"),
     record: fc.record({
       lock: fc.constantFrom({}, { keptFor: "why" }, undefined),
-      approved: fc.constantFrom("b0", undefined),
+      isByDigest: fc.constantFrom(true as const, undefined),
     }),
   }),
   gate_response: fc.record({

@@ -6,7 +6,8 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
-import type { TrafficCounters } from "../../../lib/core/model/traffic.ts";
+import type { Traffic } from "../../../lib/core/model/traffic.ts";
+import { trafficOf } from "../../transcripts/traffic.ts";
 import { ADMIN_TIMEOUT_MS, RELAY_TIMEOUT_MS } from "./time_limits.ts";
 import { measureUsage } from "./connections.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
@@ -37,8 +38,7 @@ export class Responder {
   controlPlane: "none" | "connected" | "away" = "none";
   /** The number of Envoys for which the cgroup has memory. */
   memoryForEnvoys = Infinity;
-  /** Envoy's stats flush interval. */
-  flushMs = 5_000;
+  requestsPerSecond = 200;
   #pending = 0;
   #drainPoll: "idle" | "running" | "queued" = "idle";
   /** When each frozen Envoy got the Stats request that it has not responded to. */
@@ -85,12 +85,12 @@ export class Responder {
         }));
       }
       case "query_traffic": {
-        const { slowRequestMs } = query;
-        const isAlone = this.envoys.living.length <= 1;
-        return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), () => {
-          const traffic = envoy?.hasAdmin ? this.#simulateTrafficCounters(envoy, slowRequestMs) : undefined;
-          return { kind: "traffic", attempt, sentAtMs, traffic, isAlone };
-        });
+        return this.#simulateAdminQuery(() => this.#readTraffic(envoy), (result) => ({
+          kind: "traffic",
+          attempt,
+          sentAtMs,
+          traffic: typeof result === "string" ? undefined : result,
+        }));
       }
       case "query_connections": {
         return this.#simulateAdminQuery(() => this.envoys.queryAdminServerInfo(envoy), (result) => ({
@@ -195,21 +195,10 @@ export class Responder {
     this.envoys.scheduler.schedule(this.random.between(fromMs, toMs), act);
   }
 
-  /** Returns counters for ten requests per second. As in Envoy, histograms only reflect the last flush. */
-  #simulateTrafficCounters({ behaviour }: Envoy, thresholdMs?: number): TrafficCounters {
-    const all = Math.floor(this.#nowMs / 100);
-    const none = { all: 0, bad: 0 };
-    const flush = Math.floor(this.#nowMs / this.flushMs);
-    const flushed = Math.floor(flush * this.flushMs / 100);
-    const slowRequests = { all: flushed, bad: behaviour === "serves_slowly" ? flushed : 0 };
-    return {
-      flush,
-      slowRequests: thresholdMs === undefined ? undefined : { thresholdMs, ...slowRequests },
-      requests: { all, bad: behaviour === "serves_badly" ? all : 0 },
-      upstreamRequests: none,
-      handshakes: none,
-      upstreamConnections: none,
-      failedListeners: 0,
-    };
+  #readTraffic(envoy: Envoy | undefined): Traffic | "refused" | "timeout" {
+    const identity = this.envoys.queryAdminServerInfo(envoy);
+    if (typeof identity === "string") return identity;
+    const total = Math.floor((this.#nowMs - (envoy?.liveAtMs ?? this.#nowMs)) * this.requestsPerSecond / 1_000);
+    return trafficOf({ total, failed: envoy?.behaviour === "serves_badly" ? total : 0 });
   }
 }

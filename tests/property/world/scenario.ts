@@ -9,12 +9,14 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
-import { isBeingChecked, SupervisorSimulation } from "./world.ts";
+import { Scheduler } from "./scheduler.ts";
+import { isBeingChecked, type SimulatedGate, SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
-  /** `epochd rollback`, without the switch of the binary. */
   | { readonly kind: "rollback" }
+  /** Changes a setting that needs a new epoch, or a file that the bootstrap references. */
+  | { readonly kind: "setting" | "certificate" }
   | { readonly kind: "request"; readonly force: boolean; readonly drained?: boolean }
   | { readonly kind: "push"; readonly behaviour: Behaviour }
   | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
@@ -44,6 +46,8 @@ export interface Scenario {
   readonly settings: Settings;
   /** The traffic until an action changes it. */
   readonly traffic: { readonly connections: number; readonly hasUdpListeners: boolean };
+  /** Whether the node needs a fleet lock, which it always gets. */
+  readonly hasGate?: boolean;
   readonly actions: readonly { readonly afterMs: number; readonly action: Action }[];
 }
 
@@ -132,8 +136,8 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   onQuit: fc.constantFrom("crash" as const, "stop" as const),
   onStop: fc.constantFrom("drain" as const, "drain" as const, "end" as const),
   controlPlaneWaitMs: fc.constantFrom(0, 3_000),
-  rollbackWithinMs: fc.constantFrom(0, 0, 10_000),
-  binaryTrialMs: fc.constantFrom(0, 10_000),
+  probationMs: fc.constantFrom(3_000, 10_000),
+  rollbackOn: fc.constantFrom("never" as const, "never" as const, "crash" as const),
   retryLimit: fc.constantFrom(0, 1, 3),
   retryBackoffMs: fc.constantFrom(200, 2_000),
   jitterMs: fc.constantFrom(0, 0, 2_000),
@@ -204,33 +208,22 @@ export const pushScenario: fc.Arbitrary<Scenario> = fc.record({
   ]).map((all) => all.filter(({ action }) => !("subject" in action && action.subject === "binary"))),
 });
 
-const verdictBehaviour = fc.constantFrom<Behaviour>(
-  "good",
-  "good",
-  "serves_badly",
-  "serves_badly",
-  "serves_slowly",
-  "slow",
-  "refused",
-  "dies_late",
-);
+const afterCommit = fc.constantFrom<Behaviour>("good", "serves_badly", "dies_after_live");
 
-/**
- * Scenarios in which epochd checks each new Envoy's traffic for regressions. They have frequent edits, including ones
- * with which Envoy becomes LIVE but then serves badly.
- */
-export const verdictScenario: fc.Arbitrary<Scenario> = fc.record({
+/** Scenarios with frequent changes, many of which fail their probation. */
+export const probationScenario: fc.Arbitrary<Scenario> = fc.record({
   seed: fc.nat(),
   traffic,
-  settings: fc.record({
-    settings: anySettings,
-    windowMs: fc.constantFrom(3_000, 20_000),
-    slowRequestMs: fc.constantFrom(0, 250),
-  }).map(({ settings, ...terms }) => ({ ...settings, verdict: { ...terms, minRequests: 10, maxErrorRatio: 0.02 } })),
+  hasGate: fc.boolean(),
+  settings: fc.tuple(anySettings, fc.constantFrom(...["never", "crash", "errors", "errors"] as const))
+    .map(([settings, rollbackOn]) => ({ ...settings, rollbackOn })),
   actions: timedActions([
-    { weight: 20, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: verdictBehaviour }) },
+    { weight: 30, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: afterCommit }) },
+    { weight: 6, arbitrary: fc.record({ kind: fc.constant("push" as const), behaviour: afterCommit }) },
+    { weight: 15, arbitrary: fc.record({ kind: fc.constantFrom(...["setting", "certificate", "rollback"] as const) }) },
+    { weight: 3, arbitrary: fc.constant(drained) },
     ...disturbances,
-  ]),
+  ], 4),
 });
 
 /** Scenarios in which only new epochs fail. No Envoy is killed or frozen. */
@@ -246,7 +239,8 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
 export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): SupervisorSimulation {
-  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace);
+  const gate = scenario.hasGate ? createOpenGate() : undefined;
+  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace, gate);
   Object.assign(world.envoys, scenario.traffic);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
@@ -257,6 +251,18 @@ export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = t
   }
   world.runFor(settleMs);
   return world;
+}
+
+function createOpenGate(): SimulatedGate {
+  const scheduler = new Scheduler();
+  return {
+    scheduler,
+    record: {},
+    acquire: (_serving, respond) => scheduler.schedule(20, () => respond({ kind: "open" })),
+    release: (respond) => scheduler.schedule(20, () => respond(undefined)),
+    persistLock: () => {},
+    persistLastGood: () => {},
+  };
 }
 
 function applyScenarioAction(
@@ -270,11 +276,15 @@ function applyScenarioAction(
     case "hangup":
       return world.triggerRestart("signal");
     case "rollback":
-      return world.triggerRestart("rollback", [`r${actionNumber}`]);
+      return world.rollBack(`r${actionNumber}`);
+    case "setting":
+      return world.triggerRestart("api", [`r${actionNumber}`], { isSettingsChange: true });
+    case "certificate":
+      return world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
     case "request":
-      return world.triggerRestart("api", [`r${actionNumber}`], action.force, action.drained);
+      return world.triggerRestart("api", [`r${actionNumber}`], { force: action.force, drained: action.drained });
     case "push":
-      return world.pushBinary(`x${actionNumber}`, action.behaviour, `r${actionNumber}`);
+      return world.pushBinary(`s${actionNumber}`, action.behaviour, `r${actionNumber}`);
     case "edit": {
       const digest = `${action.subject === "bootstrap" ? "b" : "x"}${actionNumber}`;
       history[action.subject].push([digest, action.behaviour]);

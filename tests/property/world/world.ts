@@ -7,7 +7,14 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { GateRecord, GateResponse } from "../../../lib/core/model/gate.ts";
-import type { Event, EventData, TimerName, TriggerSource, WatchedFile } from "../../../lib/core/model/event.ts";
+import type {
+  Event,
+  EventData,
+  TimerName,
+  Trigger,
+  TriggerSource,
+  WatchedFile,
+} from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { initialState, type State } from "../../../lib/core/model/state.ts";
@@ -60,11 +67,13 @@ export function isBeingChecked({ phase }: State): boolean {
 export interface SimulatedGate {
   readonly scheduler: Scheduler;
   readonly record: GateRecord;
+  /** The bootstrap that the previous supervisor saved as the last good one. */
+  readonly lastGood?: string;
   /** Requests the fleet lock, and delivers the response after a delay. */
   acquire(serving: string | undefined, respond: (response: GateResponse) => void): void;
   release(respond: (problem: string | undefined) => void): void;
   persistLock(why: string): void;
-  persistApproved(bootstrap: string): void;
+  persistLastGood(snapshot: string): void;
 }
 
 export class SupervisorSimulation {
@@ -81,6 +90,7 @@ export class SupervisorSimulation {
   readonly #timers: VirtualTimers;
   readonly contents = new SimulatedFiles();
   readonly #snapshots = new Set<string>();
+  #keptBinaries: readonly string[] = [];
   readonly #cancelled = new Set<number>();
   readonly #eventQueue: EventData[] = [];
   #isStepping = false;
@@ -115,7 +125,10 @@ export class SupervisorSimulation {
     );
     this.#notifyCoreOfFileContent("bootstrap");
     this.#notifyCoreOfFileContent("binary");
-    if (fleet !== undefined) this.submitEvent({ kind: "gate_found", record: fleet.record });
+    if (fleet !== undefined) {
+      this.submitEvent({ kind: "gate_found", record: fleet.record });
+      this.submitEvent({ kind: "last_good_found", rolledBack: {}, firstStart: { snapshot: fleet.lastGood } });
+    }
     this.submitEvent({ kind: "start" });
   }
 
@@ -148,9 +161,23 @@ export class SupervisorSimulation {
     this.#isStepping = false;
   }
 
-  triggerRestart(source: TriggerSource, requests: readonly string[] = [], force = false, drained = false): void {
-    const how = drained ? { force, drained } : { force };
-    this.submitEvent({ kind: "trigger", trigger: { source, requests, when: "always", ...how, jitter: 0 } });
+  triggerRestart(source: TriggerSource, requests: readonly string[] = [], options: Partial<Trigger> = {}): void {
+    const trigger = { source, requests, when: "always", force: false, jitter: 0, ...options } as const;
+    this.submitEvent({ kind: "trigger", trigger });
+  }
+
+  /** Simulates `epochd rollback` to the plan that served before the newest one, without a switch of the binary store. */
+  rollBack(request: string): void {
+    const served = this.envoys.all.filter(({ isCommitted }) => isCommitted).map(({ plan }) => plan);
+    const plan = served.findLast(({ key }) => key !== served.at(-1)?.key) ?? served.at(-1);
+    if (plan === undefined || plan.isBinaryStored || served.at(-1)?.isBinaryStored) return;
+    const { bootstrap, binary } = this.contents.current;
+    const rollbackTo = {
+      snapshot: plan.bootstrapDigest,
+      binary: { digest: plan.binaryDigest, path: plan.binaryPath },
+      fileDigests: { bootstrap: bootstrap.digest, binary: binary.digest },
+    };
+    this.triggerRestart("rollback", [request], { rollbackTo });
   }
 
   editFile(subject: WatchedFile, digest: string, behaviour: Behaviour): void {
@@ -164,11 +191,11 @@ export class SupervisorSimulation {
   /** Pushes a binary. As in the runtime, the push is ignored if the previous one is unfinished or no epoch serves. */
   pushBinary(digest: string, behaviour: Behaviour, request: string): void {
     const { phase, switched } = this.state;
-    const canRequest = switched === undefined || switched.kind === "on_trial";
+    const canRequest = switched === undefined || switched.kind === "on_probation";
     if (!canRequest || (phase.kind !== "serving" && phase.kind !== "replacing")) return;
     this.contents.pushBinary({ digest, behaviour, usable: true });
     this.#notifyCoreOfFileContent("binary");
-    this.triggerRestart("push", [request]);
+    this.triggerRestart("push", [request], { isBinarySwitch: true });
   }
 
   #setFileContent(subject: WatchedFile, content: Content): void {
@@ -209,7 +236,7 @@ export class SupervisorSimulation {
   #performEffect(effect: Effect): void {
     switch (effect.kind) {
       case "preflight":
-        return this.#simulatePreflightEffect(effect.attempt, effect.depth, effect.snapshot);
+        return this.#simulatePreflightEffect(effect);
       case "cancel_preflight":
         this.#cancelled.add(effect.attempt);
         return;
@@ -266,6 +293,9 @@ export class SupervisorSimulation {
       case "prune_snapshots":
         for (const digest of this.#snapshots) if (!effect.keepDigests.includes(digest)) this.#snapshots.delete(digest);
         return;
+      case "keep_binary":
+        this.#keptBinaries = [...this.#keptBinaries, effect.digest].filter((one) => effect.keepDigests.includes(one));
+        return;
       case "keep_links":
       case "undo_links": {
         const write = this.contents.queueBinarySymlinkUpdate(effect);
@@ -284,11 +314,8 @@ export class SupervisorSimulation {
         return this.fleet?.release((problem) => this.submitEvent({ kind: "fleet_lock_released", problem }));
       case "save_fleet_lock":
         return this.fleet?.persistLock(effect.why);
-      case "save_approved_bootstrap":
-        return this.fleet?.persistApproved(effect.bootstrap);
-      case "save_rolled_back":
-      case "read_rolled_back":
-        return;
+      case "save_last_good":
+        return this.fleet?.persistLastGood(effect.snapshot);
       case "set_timer":
         return this.#timers.set(effect.name, effect.afterMs);
       case "clear_timer":
@@ -296,14 +323,13 @@ export class SupervisorSimulation {
     }
   }
 
-  /** Simulates a preflight. If `snapshot` is set, it checks that earlier bootstrap instead of the current file. */
-  #simulatePreflightEffect(attempt: number, depth: "first" | "full", snapshot?: string): void {
+  #simulatePreflightEffect(effect: Extract<Effect, { kind: "preflight" }>): void {
+    const { attempt, depth, snapshot, binary, insteadOf } = effect;
     const random = this.#random;
+    if (insteadOf !== undefined) this.#checkFilesAreKept(snapshot, binary?.digest);
     // Read the files partway through the preflight. A later edit arrives as a separate event.
     this.responder.respondAfter(1, 150, () => {
-      const { current } = this.contents;
-      const kept = snapshot && { bootstrap: { digest: snapshot, behaviour: "good", usable: true } as const };
-      const now = { ...current, ...kept };
+      const now = this.contents.read(effect);
       this.responder.probeUdpListeners();
       this.responder.respondAfter(1, 250, () => {
         // A cancelled preflight sometimes still delivers its result.
@@ -316,9 +342,15 @@ export class SupervisorSimulation {
     });
   }
 
+  #checkFilesAreKept(snapshot: string | undefined, binary: string | undefined): void {
+    if (snapshot !== undefined && !this.#snapshots.has(snapshot)) this.#recordViolation("snapshot_gone", snapshot);
+    if (binary !== undefined && !this.#keptBinaries.includes(binary)) this.#recordViolation("binary_gone", binary);
+  }
+
   #spawnEnvoy(request: Extract<Effect, { kind: "spawn" }>): void {
     const { attempt, epoch, plan } = request;
-    if (!this.#snapshots.has(plan.bootstrapDigest)) this.#recordViolation("snapshot_gone", plan.bootstrapDigest);
+    const hasServed = this.envoys.all.some((envoy) => envoy.isCommitted && envoy.plan === plan);
+    this.#checkFilesAreKept(plan.bootstrapDigest, hasServed ? plan.binaryDigest : undefined);
     if (this.contents.rolledBack.has(plan.binaryDigest)) this.#recordViolation("undone_started", plan.binaryDigest);
     const behaviour = this.contents.envoyBehaviourFor(plan);
     if (behaviour === "not_spawned") {

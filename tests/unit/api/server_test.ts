@@ -49,6 +49,8 @@ Deno.test("a closing API server removes only its own socket, and the next server
     telemetry: new FakeTelemetry(),
     binaries: new FakeBinaries(),
     configuration: first.configFixture.configuration,
+    revisions: first.configFixture.revisions,
+    rollback: first.configFixture.rollback,
     log: { supervisor: (fact) => void logged.push(fact) },
   });
   const second = `api-${Deno.pid}-1.sock`;
@@ -76,10 +78,19 @@ Deno.test("the API server logs why it cannot listen instead of throwing", async 
   for (const [path, expected] of cases) {
     const logged: SupervisorFact[] = [];
     const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
-    const { configuration } = fixture;
+    const { configuration, revisions, rollback } = fixture;
     const telemetry = new FakeTelemetry();
     const binaries = new FakeBinaries();
-    await (await startApi({ path, control: new FakeControl(), telemetry, binaries, configuration, log }))
+    await (await startApi({
+      path,
+      control: new FakeControl(),
+      telemetry,
+      binaries,
+      configuration,
+      revisions,
+      rollback,
+      log,
+    }))
       .close();
     assert.equal(logged.length, 1);
     assert.ok(logged[0]?.kind === "api_failed" && expected.test(logged[0].problem), JSON.stringify(logged));
@@ -103,6 +114,8 @@ Deno.test("the API server removes and logs the stale socket of a killed supervis
     telemetry: new FakeTelemetry(),
     binaries: new FakeBinaries(),
     configuration: fixture.configuration,
+    revisions: fixture.revisions,
+    rollback: fixture.rollback,
     log: { supervisor: (fact) => void logged.push(fact) },
   });
   assert.deepEqual(logged[0], { kind: "stale_socket_removed", path: dir.at("api-1.sock") });

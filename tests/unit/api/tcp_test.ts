@@ -105,7 +105,7 @@ Deno.test("over TCP, the role of the API key limits what a client may do, and un
   assert.equal(await fetchHttpStatusCode({ port, key: "epochd_read_wrong" }), 401);
   assert.equal(await fetchHttpStatusCode({ port, key: read!.key }), 200);
   const restart = { port, method: "POST", target: "/v1/services/edge/restart" };
-  const rollback = { port, method: "POST", target: "/v1/config/rollback" };
+  const rollback = { port, method: "POST", target: "/v1/rollback" };
   assert.deepEqual(
     await Promise.all([read!, operate!, admin!].map(async ({ key }) => [
       await fetchHttpStatusCode({ ...restart, key }),
@@ -163,9 +163,9 @@ registerTestRequiringTls(
     const fetchStatusAs = (client?: Certificate, more: Partial<TcpRequest> = {}) =>
       fetchHttpStatusCode({ port: api.port, tls: { ca: ca.certPath, client }, ...more });
     assert.equal(await fetchStatusAs(ops), 200);
-    assert.equal(await fetchStatusAs(ops, { method: "POST", target: "/v1/config/rollback" }), 404);
+    assert.equal(await fetchStatusAs(ops, { method: "POST", target: "/v1/rollback" }), 404);
     assert.equal(await fetchStatusAs(ci), 200);
-    assert.equal(await fetchStatusAs(ci, { method: "POST", target: "/v1/config/rollback" }), 403);
+    assert.equal(await fetchStatusAs(ci, { method: "POST", target: "/v1/rollback" }), 403);
     assert.equal(await fetchStatusAs(stranger), 401);
     assert.equal(await fetchStatusAs(undefined), undefined, "a client without a certificate must not get a response");
     assert.equal(await fetchStatusAs(forged), undefined, "a certificate from another CA must not get a response");

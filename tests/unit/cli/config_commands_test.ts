@@ -139,7 +139,7 @@ Deno.test("config schema and config validate work without a supervisor", async (
   });
 });
 
-Deno.test("reload restarts every service, and rollback lists and restores earlier configurations", async () => {
+Deno.test("reload restarts every service, and rollback restores a revision of the history", async () => {
   await using api = await startApiWithTwoServices();
   const cli = bindCliToApi(api);
   const reloaded = await cli("reload", "--wait=live");
@@ -150,21 +150,19 @@ Deno.test("reload restarts every service, and rollback lists and restores earlie
   );
   assert.equal((await cli("rollback")).code, 1);
   await cli("config", "set", "log.level=debug");
-  const list = await cli("rollback", "--list");
   assert.match(
-    list.stdout,
-    /^ID +ACCEPTED \(UTC\) +DIGEST +BY +WHO +CHANGES\n2 \* .* patch +uid .*, pid .* log\.level info to debug\n1 /,
+    (await cli("history")).stdout,
+    /^ID +TIME .*\n2 \* .* revision +running +patch +uid .*, pid .* log\.level info to debug\n[^]*1 .* start\n$/,
   );
-  assert.equal(JSON.parse((await cli("rollback", "--list", "--json")).stdout).configurations.length, 2);
-  const back = await cli("rollback", "1");
+  const back = await cli("rollback", "--to", "1");
   assert.match(back.stdout, /log\.level: debug -> info \(dynamic\)/);
-  // Configurations 1 and 3 have the same digest, but only 3 may be marked as running.
-  const stars = (await cli("rollback", "--list")).stdout.split("\n").filter((line) => line.includes("*"));
+  // Revisions 1 and 3 have the same content, but only 3 may be marked as running.
+  const stars = (await cli("history")).stdout.split("\n").filter((line) => line.includes("*"));
   assert.equal(stars.length, 1);
   assert.match(stars[0]!, /^3 \* /);
-  const unknown = await cli("rollback", "77");
+  const unknown = await cli("rollback", "--to", "77");
   assert.deepEqual([unknown.code, unknown.stdout], [1, ""]);
-  assert.match(unknown.stderr, /configuration 77 is not in the history, expected one of: 3, 2, 1/);
+  assert.match(unknown.stderr, /revision 77 is not in the history, expected one of: 3, 2, 1/);
 });
 
 Deno.test("key create prints the key once and stores its hash, and key list and key revoke use its id", async () => {
@@ -223,14 +221,14 @@ Deno.test("commands that need a supervisor exit 1 if none is running, and their 
   assert.match((await runCli("relaod")).stderr, /Did you mean reload\?/);
 });
 
-Deno.test("--reason is recorded in the audit log, the handoff history, the configuration history and refusals", async () => {
+Deno.test("--reason is recorded in the audit log, the handoff history, the revisions and refusals", async () => {
   await using api = await startApiWithTwoServices();
   const cli = bindCliToApi(api);
   const userReason = "ticket 7, it's \u00fcrgent";
   const set = await cli("config", "set", "services.edge.watchdog=5s", "--reason", userReason);
   assert.deepEqual([set.code, set.stderr], [0, ""]);
   assert.equal((await cli("config", "set", "services.edge.base_id=9", "--reason", "no")).code, 1);
-  for (const [at, command] of [["restart", "--service", "edge"], ["reload"], ["rollback", "1"]].entries()) {
+  for (const [at, command] of [["restart", "--service", "edge"], ["reload"], ["rollback", "--to", "1"]].entries()) {
     assert.equal((await cli(...command, "--reason", `why ${at}`)).code, 0, command.join(" "));
   }
   const audited = api.logged.flatMap((fact) => fact.kind === "api_audit" ? [fact] : []);
@@ -240,10 +238,10 @@ Deno.test("--reason is recorded in the audit log, the handoff history, the confi
     "the reason must be a separate field, not part of the action",
   );
   assert.deepEqual([...api.telemetry.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
-  const { stdout } = await cli("history", "--kind", "configuration");
+  const { stdout } = await cli("history", "--kind", "revision");
   assert.ok(stdout.includes(`watchdog 3s to 5s (reason: ${userReason})`), stdout);
   assert.match(stdout, /refused +patch +uid .*, pid .* static_parameter: .* \(reason: no\)/);
-  assert.match((await cli("rollback", "--list")).stdout, /\(why 2\)/);
+  assert.match((await cli("history")).stdout, /\(reason: why 2\)/);
   const misuse = await cli("reload", "--reason", "two\nlines");
   assert.deepEqual([misuse.code, misuse.stdout], [2, ""]);
   assert.match(misuse.stderr, /Expected 1 to 200 characters in one line/);

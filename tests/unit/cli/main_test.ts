@@ -72,9 +72,9 @@ Deno.test("epochd run --help-all shows every flag of the schema with its default
   }
 });
 
-Deno.test("epochd run --help-all shows the syntax of --rollback and --crash-budget", async () => {
+Deno.test("epochd run --help-all shows the values of --rollback-on and the syntax of --crash-budget", async () => {
   const text = (await runCli("run", "--help-all")).stdout.replaceAll(/\s+/g, " ");
-  assert.match(text, /--rollback <RULE> [^(]*: `off`, or `on-crash-within DURATION` \(default off\)/);
+  assert.match(text, /--rollback-on <POLICY> [^<]*\(never \| crash \| errors; default never\)/);
   assert.match(text, /--crash-budget <BUDGET> [^:]*: `N in DURATION` \(default 5 in 10m\)/);
 });
 
@@ -89,7 +89,11 @@ Deno.test("a usage error exits 2 with a hint on stderr and nothing on stdout", a
     [["status", "--jsn"], /Did you mean --json\?/],
     [["terminate"], /missing required argument 'EPOCH'/],
     [["terminate", "1.5"], /Expected an epoch number/],
-    [["restart", "--wait=soon"], /Expected live, drained or verdict/],
+    [["restart", "--wait=soon"], /Expected live, drained or probation/],
+    [["restart", "--wait=verdict"], /Expected live, drained or probation/],
+    [["run", "--rollback", "off"], /unknown option '--rollback'[^]*Did you mean --rollback-on\?/],
+    [["run", "--binary-trial", "5m"], /unknown option '--binary-trial'/],
+    [["run", "--verdict-window", "1m"], /unknown option '--verdict-window'/],
     [["restart", "--all", "--service", "edge"], /'--all' cannot be used with option '--service <NAME>'/],
     [["status", "--check", "--watch"], /'--check' cannot be used with option '--watch'/],
     [["events", "--since", "yesterday"], /Expected a duration \(500ms, 10s or 1m30s\), or a time with its zone/],

@@ -71,6 +71,26 @@ Deno.test("restart --wait=live returns when the new epoch is LIVE", async () => 
   assert.match(terminal.stdout, /\ndone: epoch 1 is LIVE after 300 ms, epoch 0 is draining\n$/);
 });
 
+Deno.test("restart --wait=probation exits 0 only if the probation has passed", async () => {
+  for (const [outcome, expected] of [["passed", 0], ["failed", 1], ["unknown", 1]] as const) {
+    await using api = await startScriptedApi((request) => {
+      const { accepted, began } = makeHandoffFacts(request);
+      const handoffFields = { handoff: 1, requests: [request] };
+      return [
+        accepted,
+        began,
+        { kind: "handoff_live", ...handoffFields, from: 0, to: 1, tookMs: 300, probationMs: 1_000 },
+        { kind: "probation_ended", ...handoffFields, epoch: 1, outcome, why: "3 of 900" },
+      ];
+    });
+    for (const json of [false, true]) {
+      const { code, terminal } = await runRestart(api, { wait: "probation", json });
+      assert.equal(code, expected, `${outcome}, json: ${json}`);
+      assert.match(terminal.stdout + terminal.stderr, /3 of 900/);
+    }
+  }
+});
+
 Deno.test("restart --drained first prints how many connections it will close, and --dry-run stops there", async () => {
   await using api = await startScriptedApi((request) => {
     const { accepted, began } = makeHandoffFacts(request);
@@ -196,7 +216,7 @@ Deno.test("restart --wait=drained shows the cut of its own predecessor, and noth
       began,
       { kind: "epoch_exited", epoch: 7, attempt: 7, exit: { code: 0 }, role: "predecessor", livedMs: 5 },
       live,
-      { kind: "epoch_judged", epoch: 1, handoff: 1, requests: [request], outcome: "good", why: "x" },
+      { kind: "probation_ended", epoch: 1, handoff: 1, requests: [request], outcome: "passed", why: "x" },
       { kind: "predecessor_empty", epoch: 8, drainedMs: 5, idleConnections: 0 },
       { ...cut, epoch: 9, connections: 5 },
       makeHandoffFacts("other").done,

@@ -218,31 +218,39 @@ Deno.test("status --check prints CRITICAL on stdout if no supervisor is running"
   assert.equal(terminal.stdout, "CRITICAL: no supervisor: /nowhere/api.sock does not exist\n");
 });
 
-Deno.test("status shows when a verdict is due, its result and the progress of a rollback", () => {
-  const renderVerdictLine = (verdict: NonNullable<ServiceStatus["verdict"]>) => {
-    const status = {
-      version: "1",
-      pid: 1,
-      startedAtMs: 0,
-      stopping: false,
-      services: { edge: { ...service, verdict } },
-    };
-    return formatStatus(status, 0, createPainter(false)).split("\n").find((line) => line.includes("verdict"))?.trim();
+function findStatusLine(patch: Partial<ServiceStatus>, word: string): string | undefined {
+  const status = {
+    version: "1",
+    pid: 1,
+    startedAtMs: 0,
+    stopping: false,
+    services: { edge: { ...service, ...patch } },
   };
+  return formatStatus(status, 0, createPainter(false)).split("\n").find((line) => line.includes(word))?.trim();
+}
+
+Deno.test("status shows when a probation ends, its result and the progress of a rollback", () => {
+  const renderLine = (probation: ServiceStatus["probation"]) => findStatusLine({ probation }, "probation");
   const common = { epoch: 1, handoff: 1, why: "9 of 90", agoMs: 2_000 } as const;
   assert.deepEqual([
-    renderVerdictLine({ epoch: 1, handoff: 1, outcome: "awaited", inMs: 30_000 }),
-    renderVerdictLine({ epoch: 1, handoff: 1, outcome: "awaited" }),
-    renderVerdictLine({ ...common, outcome: "good" }),
-    renderVerdictLine({ ...common, outcome: "none" }),
-    renderVerdictLine({ ...common, outcome: "bad", back: { kind: "follows" } }),
-    renderVerdictLine({ ...common, outcome: "bad", back: { kind: "serves", epoch: 2 } }),
+    renderLine({ epoch: 1, handoff: 1, outcome: "running", endsInMs: 30_000 }),
+    renderLine({ ...common, outcome: "passed" }),
+    renderLine({ ...common, outcome: "unknown" }),
+    renderLine({ ...common, outcome: "failed", rollback: { kind: "pending" } }),
+    renderLine({ ...common, outcome: "failed", rollback: { kind: "done", epoch: 2 } }),
   ], [
-    "verdict on epoch 1 in 30 s",
-    "verdict on epoch 1 once enough requests are counted",
-    "good verdict on epoch 1, 2 s ago: 9 of 90",
-    "no verdict on epoch 1, 2 s ago: 9 of 90",
-    "bad verdict on epoch 1, 2 s ago: 9 of 90; rolling back",
-    "bad verdict on epoch 1, 2 s ago: 9 of 90; rolled back in epoch 2",
+    "epoch 1 is on probation for another 30 s",
+    "probation of epoch 1: passed, 2 s ago: 9 of 90",
+    "probation of epoch 1: unknown, 2 s ago: 9 of 90",
+    "probation of epoch 1: failed, 2 s ago: 9 of 90; rolling back",
+    "probation of epoch 1: failed, 2 s ago: 9 of 90; rolled back in epoch 2",
   ]);
+});
+
+Deno.test("status says that a rolled-back file differs from what runs, and how to apply it again", () => {
+  const refusal = { name: "probation_failed", detail: "9 of 90" } as const;
+  assert.equal(
+    findStatusLine({ refused: [{ refusal, bootstrapDigest: "b1", rolledBackFile: "/envoy.yaml" }] }, "differs"),
+    "/envoy.yaml differs from what runs: it was rolled back (9 of 90); change the file, or run `epochd restart` to apply it again",
+  );
 });

@@ -25,6 +25,15 @@ logs: {}
   ]);
 });
 
+Deno.test("a setting that the probation has replaced is an unknown field", async () => {
+  await using dir = tempDir();
+  for (const name of ["rollback", "binary_trial", "verdict_window", "verdict_max_error_ratio"]) {
+    const file = dir.write("epochd.yaml", `services: {edge: {envoy_config: /envoy.yaml, ${name}: 30s}}`);
+    const found = await loadConfigErrors({ config: file });
+    assert.ok(found.some((line) => line.startsWith(`${file}: services.edge.${name}: unknown field`)), String(found));
+  }
+});
+
 Deno.test("unparsable YAML is reported in one line, however many errors it has", async () => {
   await using dir = tempDir();
   const torn = dir.write("torn.yaml", "services: {\n  a: [\n  b: ]\n&\n");

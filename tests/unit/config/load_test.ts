@@ -144,7 +144,9 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "on-crash": "die",
     "max-draining-epochs": "0",
     "crash-budget": "5",
-    rollback: "on",
+    probation: "500ms",
+    "rollback-on": "always",
+    "max-error-increase": "2",
     "log-level": "loud",
   });
   assert.deepEqual(await loadConfigErrors(wrong), [
@@ -158,7 +160,9 @@ Deno.test("all invalid flags are reported together, each with its value and what
     "--watchdog 0: expected at least 100ms",
     "--on-crash die: expected exit or restart",
     "--crash-budget 5: expected a number of restarts and a time, such as `5 in 10m`",
-    "--rollback on: expected `off` or `on-crash-within` and a duration, such as `on-crash-within 30s`",
+    "--probation 500ms: expected at least 1s",
+    "--rollback-on always: expected never, crash or errors",
+    "--max-error-increase 2: expected a percentage such as 2% or 0.5%",
     "--log-level loud: expected debug, info, warn or error",
   ]);
 });

@@ -45,8 +45,9 @@ Deno.test("the schema has the documented defaults", () => {
     onStop: "drain",
     onQuit: "crash",
     controlPlaneWaitMs: 30_000,
-    rollbackWithinMs: 0,
-    binaryTrialMs: 0,
+    probationMs: 60_000,
+    rollbackOn: "never",
+    maxErrorIncrease: 0.02,
     retryLimit: 3,
     retryBackoffMs: 1_000,
     jitterMs: 0,
@@ -57,7 +58,6 @@ Deno.test("the schema has the documented defaults", () => {
     gracePeriodMs: 0,
     onSupervisorDeath: "end",
     slot: undefined,
-    verdict: undefined,
   });
   const config = toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService));
   assert.equal(config.baseId, 0);
@@ -102,7 +102,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     watch_binary: true,
     binary_dir: "/var/lib/epochd",
     binary_public_keys: ["RWkey"],
-    binary_trial: "90s",
     debounce: "20ms",
     cross_pod: true,
     slot: "b",
@@ -131,11 +130,9 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     crash_budget: "2 in 1m",
     on_hang: "kill",
     ready_when: "live",
-    rollback: "on-crash-within 30s",
-    verdict_window: "1m",
-    verdict_min_requests: 50,
-    verdict_max_error_ratio: "0.5%",
-    verdict_slow_request: "250ms",
+    probation: "30s",
+    rollback_on: "errors",
+    max_error_increase: "0.5%",
     retry_limit: 9,
   };
   assertIncludes(toServiceConfig("edge", serviceSchema.parse(given)), {
@@ -152,7 +149,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     watchBinary: true,
     binaryDir: "/var/lib/epochd",
     binaryPublicKeys: ["RWkey"],
-    binaryTrialMs: 90_000,
     debounceMs: 20,
     crossPod: true,
     slot: "b",
@@ -181,19 +177,15 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     crashBudget: { restarts: 2, windowMs: 60_000 },
     onHang: "kill",
     readyWhen: "live",
-    rollback: { kind: "on_crash", withinMs: 30_000 },
-    verdictWindowMs: 60_000,
-    verdictMinRequests: 50,
-    verdictMaxErrorRatio: { percent: 0.5 },
-    verdictSlowRequestMs: 250,
+    probationMs: 30_000,
+    rollbackOn: "errors",
+    maxErrorIncrease: { percent: 0.5 },
     retryLimit: 9,
   });
   const settings = toCoreSettings(toServiceConfig("edge", serviceSchema.parse(given)));
-  assert.equal(settings.rollbackWithinMs, 30_000);
   assert.equal(settings.crashBudget, 2);
   assert.equal(settings.crashWindowMs, 60_000);
-  const verdict = { windowMs: 60_000, minRequests: 50, maxErrorRatio: 0.005, slowRequestMs: 250 };
-  assert.deepEqual(settings.verdict, verdict);
+  assert.equal(settings.maxErrorIncrease, 0.005);
 });
 
 Deno.test("a service with a custom name gets its own default state directory", () => {

@@ -15,7 +15,6 @@ function makePhaseWithInitialisingSuccessor(): Replacing {
       when: "changed",
       force: false,
       tries: 0,
-      onTrial: false,
       beganAtMs: 1_000,
     },
     step: {

@@ -31,7 +31,6 @@ export const handoff: Handoff = {
   when: "always",
   force: false,
   tries: 0,
-  onTrial: false,
   beganAtMs: 1_000,
 };
 

@@ -67,7 +67,8 @@ const coreRefusals: Readonly<Record<RefusalName, true>> = {
   superseded: true,
   unchanged: true,
   upload_broken: true,
-  verdict_bad: true,
+  probation_failed: true,
+  rolled_back: true,
 };
 const refusals = Object.keys(coreRefusals);
 

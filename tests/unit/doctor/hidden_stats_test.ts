@@ -12,7 +12,7 @@ async function check(text: string, settings: Record<string, unknown> = {}, name 
 Deno.test("doctor accepts a matcher that hides only statistics of unused protections", async () => {
   const text = `${LISTENER}stats_config: {stats_matcher: {exclusion_list: {patterns: [{contains: .ssl.}]}}}`;
   assert.equal((await check(text)).verdict, "ok");
-  assert.match((await check(text, { verdict_window: "30s" })).found, /cannot compare error rates after a handoff$/);
+  assert.match((await check(text, { rollback_on: "errors" })).found, /cannot check errors during a probation$/);
 });
 
 Deno.test("doctor names the xDS protections only if the bootstrap uses xDS", async () => {

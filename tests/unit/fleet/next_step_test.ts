@@ -4,6 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
+import type { NodeProbation } from "../../../lib/fleet/model.ts";
 import { computeNextActionForPod } from "../../../lib/fleet/progress.ts";
 import { nextStep, predictFleetAfter } from "../../../lib/fleet/next_step.ts";
 import { type Flaw, formatOperatorStep, SimulatedFleet, SPEC } from "../../support/fleet_world.ts";
@@ -36,26 +37,23 @@ function runUntilIdle(world: SimulatedFleet, maxSteps = 500): string[] {
   return lines;
 }
 
-Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold time to two nodes at a time", () => {
+Deno.test("a bootstrap rolls out to one canary, and after its probation to two nodes at a time", () => {
   const world = createStableFleet(4);
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(runUntilIdle(world), [
     "pod-node1 approve two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
-    "wait for the verdict (pod-node1)",
-    "wait for the hold period to end (pod-node1)",
+    "wait for the probation to end (pod-node1)",
     "pod-node1 arrive",
     "pod-node2 approve two,one",
     "pod-node3 approve two,one",
     "wait for epochd to load the bootstrap (pod-node2)",
-    "wait for the verdict (pod-node2)",
-    "wait for the hold period to end (pod-node2)",
+    "wait for the probation to end (pod-node2)",
     "pod-node2 arrive",
     "pod-node3 arrive",
     "pod-node4 approve two,one",
     "wait for epochd to load the bootstrap (pod-node4)",
-    "wait for the verdict (pod-node4)",
-    "wait for the hold period to end (pod-node4)",
+    "wait for the probation to end (pod-node4)",
     "pod-node4 arrive",
     "new pods start with two",
     "proven",
@@ -63,14 +61,14 @@ Deno.test("a bootstrap rolls out to one canary, and after its verdict and hold t
   ]);
 });
 
-Deno.test("a bootstrap with a bad verdict is rolled back on the canary and never reaches the other nodes", () => {
+Deno.test("a bootstrap that fails its probation is rolled back on the canary and never reaches the other nodes", () => {
   const world = createStableFleet(4, { two: "bad_traffic" });
   world.goal = { ...OLD, bootstrap: "two" };
   assert.deepEqual(runUntilIdle(world), [
     "pod-node1 approve two,one",
     "wait for epochd to load the bootstrap (pod-node1)",
-    "wait for the verdict (pod-node1)",
-    "pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before",
+    "wait for the probation to end (pod-node1)",
+    "pod-node1 failed: ProbationFailed: 40 % 5xx, 0 % before",
     "pod-node1 approve one",
     "pod-node1 forget bootstrap",
     "wait for a new target or a resume",
@@ -95,7 +93,7 @@ Deno.test("resuming retries a rolled-back bootstrap on the same node, and stops 
   };
   const again = resume();
   assert.equal(again[0], `pod-node1 approve two@${world.spec.resumedAtMs},one`);
-  assert.ok(again.includes("pod-node1 failed: VerdictBad: 40 % 5xx, 0 % before"), again.join("\n"));
+  assert.ok(again.includes("pod-node1 failed: ProbationFailed: 40 % 5xx, 0 % before"), again.join("\n"));
   assert.deepEqual([...world.exposed.get("two")!], ["node1"]);
   // Remove the cause of the 5xx responses that stopped the rollout, as if a broken upstream had been fixed.
   flaws.clear();
@@ -129,8 +127,7 @@ Deno.test("a new image goes to the standby slot, which takes over, and then to t
     "pod-node1 set_image b envoy:2",
     "pod-node1 activate b",
     "wait for slot b to take over (pod-node1)",
-    "wait for the verdict (pod-node1)",
-    "wait for the hold period to end (pod-node1)",
+    "wait for the probation to end (pod-node1)",
     "pod-node1 set_image a envoy:2",
     "pod-node1 arrive",
     "proven",
@@ -144,7 +141,8 @@ for (
     ["unable", "SlotUnable: slot b cannot take over: run epochd status in that container for the reason", [
       "pod-node1 set_image b envoy:1",
     ]],
-    ["bad_traffic", "VerdictBad: 40 % 5xx", [
+    ["bad_traffic", "ProbationFailed: 40 % 5xx", ["pod-node1 activate a", "pod-node1 set_image b envoy:1"]],
+    ["no_traffic", "ProbationUnknown: timed out waiting for a probation that passes: no traffic", [
       "pod-node1 activate a",
       "wait for a new target or a resume",
       "pod-node1 set_image b envoy:1",
@@ -166,6 +164,50 @@ for (
     assert.equal(world.nodes[0]!.serving, "a");
   });
 }
+
+Deno.test("a takeover that the node has rolled back is tried again only after a resume", () => {
+  const flaws = new Map<string, Flaw>([["envoy:2", "bad_traffic"]]);
+  const world = new SimulatedFleet(2, OLD, flaws);
+  runUntilIdle(world);
+  world.goal = { ...OLD, images: NEW_IMAGES };
+  assert.deepEqual(runUntilIdle(world).filter((line) => line.includes("activate b")), ["pod-node1 activate b"]);
+  flaws.clear();
+  world.spec = { ...SPEC, resumedAtMs: world.nowMs };
+  assert.equal(runUntilIdle(world).at(-2), "proven");
+});
+
+Deno.test("a failed bootstrap that is reverted and then edited in again stays unapproved", () => {
+  const world = createStableFleet(2, { two: "bad_traffic" });
+  world.goal = { ...OLD, bootstrap: "two" };
+  while (world.memory.failures.length === 0) {
+    world.applyOperatorStep(nextStep(world.fleet));
+    world.advanceTime(10_000);
+  }
+  world.goal = OLD;
+  assert.deepEqual(runUntilIdle(world), ["pod-node1 approve one", "wait for a change"]);
+  world.goal = { ...OLD, bootstrap: "two" };
+  world.advanceTime(1_000);
+  assert.deepEqual(world.nodes.map(({ bootstrap }) => bootstrap), ["one", "one"]);
+});
+
+Deno.test("an unknown probation stops nothing while no change is rolled out", () => {
+  const world = createStableFleet(2, { one: "no_traffic" });
+  assert.deepEqual([runUntilIdle(world), world.memory.failures], [["wait for a change"], []]);
+});
+
+Deno.test("the pods of a new fleet need not pass the probation of their first start", () => {
+  const { fleet } = new SimulatedFleet(1, OLD, new Map());
+  const stepAfter = (probation: NodeProbation) => {
+    const pods = fleet.pods.map((pod) => ({
+      ...pod,
+      slotStatuses: { ...pod.slotStatuses, a: { ...pod.slotStatuses.a!, probation } },
+      changeMarkers: { bootstrap: { target: "bootstrap:one", sinceMs: 0, arrived: false } },
+    }));
+    return formatOperatorStep(nextStep({ ...fleet, pods }));
+  };
+  assert.equal(stepAfter({ outcome: "unknown", why: "no traffic", isFirstStart: true }), "pod-node1 arrive");
+  assert.match(stepAfter({ outcome: "unknown", why: "no traffic" }), /^wait for a probation that passes/);
+});
 
 Deno.test("recreating pods deletes them in waves, and a missing pod counts as in progress", () => {
   const { fleet } = createStableFleet(4);
@@ -338,7 +380,7 @@ Deno.test("a slot gets a new image only after its epochs have drained", () => {
   const { a } = pod.slotStatuses;
   assert.ok(a?.kind === "serves");
   const next = (slotStatuses: typeof pod.slotStatuses) =>
-    computeNextActionForPod({ ...pod, slotStatuses }, "images", { images: { a: "new", b: "new" } }, undefined, []);
+    computeNextActionForPod({ ...pod, slotStatuses }, "images", { images: { a: "new", b: "new" } }, "none", []);
   const standby = { kind: "standby_began", able: "yes", refusals: [] } as const;
   const waiting = { kind: "wait", for: "the epochs of slot b to drain" };
   assert.deepEqual(next({ a, b: { ...standby, isDraining: true } }), waiting);
@@ -367,10 +409,9 @@ Deno.test("a named canary that took a change without approval must still pass it
   world.spec = { ...SPEC, canary: { kind: "named", nodes: ["node3"] } };
   world.goal = { ...OLD, bootstrap: "two" };
   forceNodeToTargetBootstrap(world, 2, 0);
-  assert.deepEqual(runUntilIdle(world).slice(0, 6), [
+  assert.deepEqual(runUntilIdle(world).slice(0, 5), [
     "pod-node3 check",
-    "wait for the verdict (pod-node3)",
-    "wait for the hold period to end (pod-node3)",
+    "wait for the probation to end (pod-node3)",
     "pod-node3 arrive",
     "pod-node1 approve two,one",
     "pod-node2 approve two,one",

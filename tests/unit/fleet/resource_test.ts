@@ -19,13 +19,13 @@ Deno.test("an EnvoyFleet spec needs only a workload, and percentages, node names
   assert.deepEqual(read, {
     kind: "read",
     workload,
-    spec: { ...SPEC, wave: { kind: "percent", value: 25 }, holdMs: 60_000, deadlineMs: 900_000 },
+    spec: { ...SPEC, wave: { kind: "percent", value: 25 }, deadlineMs: 900_000 },
   });
   const other = parseFleetSpec({ workload, canaryNodes: ["n1"], wave: 3, resumedAt: "2026-01-01T00:00:00Z" });
   assert.ok(other.kind === "read");
   assert.deepEqual(other.spec.canary, { kind: "named", nodes: ["n1"] });
   assert.equal(other.spec.resumedAtMs, Date.UTC(2026, 0));
-  for (const wrong of [{}, { workload, wave: "0%" }, { workload, canary: 0 }, { workload, hold: "soon" }]) {
+  for (const wrong of [{}, { workload, wave: "0%" }, { workload, canary: 0 }, { workload, deadline: "soon" }]) {
     assert.equal(parseFleetSpec(wrong).kind, "refused", JSON.stringify(wrong));
   }
 });
@@ -52,29 +52,33 @@ Deno.test("the fleet status persists the operator's state and stays the same whi
   );
   assert.equal(lines[0], "<bold>edge</>: Stopped, 0 of 3 nodes");
   assert.match(lines.join("\n"), /<red>node1 \(pod-node1\): bootstrap_invalid<\/>/);
-  assert.match(lines.find((line) => line.startsWith("  node1")) ?? "", /<red>failed<\/> .* one .* good/);
+  assert.match(lines.find((line) => line.startsWith("  node1")) ?? "", /<red>failed<\/> .* one .* passed/);
 });
 
-Deno.test("the operator classifies an epochd status as serving, standby or busy, and ignores a bad verdict after its rollback", () => {
+Deno.test("the operator classifies an epochd status as serving, standby or busy, and reads its probation", () => {
   const epoch = { role: "newest", epoch: 3, bootstrapDigest: "d", liveForMs: 5 };
   const parseServiceStatus = (more: object) =>
     parseFirstServiceStatus({ services: { envoy: { phase: "serving", epochs: [epoch], ...more } } });
-  const verdict = (verdict: object) => {
-    const reading = parseServiceStatus({ verdict });
-    return reading.kind === "serves" ? reading.verdict : undefined;
+  const outcomeOf = (probation: object | undefined) => {
+    const reading = parseServiceStatus({ probation });
+    return reading.kind === "serves" ? reading.probation.outcome : undefined;
   };
-  assert.deepEqual(verdict({ outcome: "awaited" }), { kind: "pending" });
-  assert.deepEqual(verdict({ outcome: "none", why: "3 requests" }), { kind: "none", detail: "3 requests" });
-  assert.deepEqual(verdict({ outcome: "bad", why: "5xx" }), { kind: "bad", detail: "5xx" });
-  assert.deepEqual(verdict({ outcome: "bad", why: "5xx", back: { kind: "serves", epoch: 3 } }), { kind: "good" });
+  const failed = { outcome: "failed", why: "5xx" };
+  const rolledBack = { ...failed, rollback: { kind: "done", epoch: 3 } };
+  assert.deepEqual(
+    [undefined, { outcome: "running" }, { outcome: "new" }, { ...failed, rollback: { kind: "pending" } }, rolledBack]
+      .map(outcomeOf),
+    ["none", "running", "unknown", "failed", "rolled_back"],
+  );
+  assert.ok("probationFailure" in parseServiceStatus({ phase: "standing_by", probation: rolledBack }));
   const refused = [
-    { refusal: { name: "verdict_bad", detail: "5xx" }, bootstrapDigest: "x", agoMs: 40 },
+    { refusal: { name: "probation_failed", detail: "5xx" }, bootstrapDigest: "x", rolledBackFile: "/envoy.yaml" },
     { refusal: { name: "bootstrap_invalid", detail: "y" }, agoMs: 50, isCurrent: false },
   ];
   const reading = parseServiceStatus({ refused });
   assert.deepEqual("refusals" in reading && reading.refusals, [{
     detail: "5xx",
-    isVerdict: true,
+    isRolledBack: true,
     bootstrap: "x",
     mark: undefined,
   }]);
@@ -123,7 +127,7 @@ Deno.test("a pod whose status has an invalid value counts as unresponsive", () =
       { epochs: [null] },
       { epochs: 3 },
       { refused: [null] },
-      { verdict: null },
+      { probation: null },
       { phase: { toString: 1 } },
     ]
   ) {

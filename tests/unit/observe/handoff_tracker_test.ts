@@ -137,21 +137,21 @@ Deno.test("an aborted join is recorded with what its successor lacked", () => {
   ]);
 });
 
-Deno.test("a rollback after a bad verdict records the error counts as its reason", () => {
-  const verdictReason = "300 of 300 (100 %) requests failed";
+Deno.test("a rollback after a failed probation records the error counts as its reason", () => {
+  const why = "300 of 300 (100 %) requests failed";
   const { entries } = recordHandoffs(
     {
-      kind: "epoch_judged",
+      kind: "probation_ended",
       epoch: 1,
       handoff: 1,
       requests: [],
-      outcome: "bad",
-      why: verdictReason,
+      outcome: "failed",
+      why,
       isRolledBack: true,
     },
-    { kind: "handoff_began", handoff: 2, from: 1, to: 2, source: "verdict", requests: [] },
+    { kind: "handoff_began", handoff: 2, from: 1, to: 2, source: "probation", requests: [] },
     { kind: "handoff_live", handoff: 2, from: 1, to: 2, requests: [], tookMs: 260 },
     { kind: "handoff_done", handoff: 2, from: 1, to: 2, requests: [], drainedMs: 4_000 },
   );
-  assert.deepEqual(entries.map(({ source, reason }) => [source, reason]), [["verdict", verdictReason]]);
+  assert.deepEqual(entries.map(({ source, reason }) => [source, reason]), [["probation", why]]);
 });

@@ -96,17 +96,17 @@ Deno.test("a failed handoff is counted, and so is its refusal by name", async ()
   );
 });
 
-Deno.test("verdicts are counted by outcome", async () => {
-  const makeVerdictFact = (epoch: number, outcome: "good" | "bad" | "none"): Fact => {
-    return { kind: "epoch_judged", epoch, handoff: epoch, requests: [], outcome, why: "x" };
+Deno.test("probations are counted by outcome", async () => {
+  const makeProbationFact = (epoch: number, outcome: "passed" | "failed"): Fact => {
+    return { kind: "probation_ended", epoch, handoff: epoch, requests: [], outcome, why: "x" };
   };
   const { text } = await createMetricsWithFacts(
-    makeVerdictFact(1, "good"),
-    makeVerdictFact(2, "bad"),
-    makeVerdictFact(3, "good"),
+    makeProbationFact(1, "passed"),
+    makeProbationFact(2, "failed"),
+    makeProbationFact(3, "passed"),
   ).render();
-  for (const [outcome, count] of [["good", 2], ["bad", 1], ["none", 0]] as const) {
-    const name = `epochd_verdicts_total{service="edge",outcome="${outcome}"}`;
+  for (const [outcome, count] of [["passed", 2], ["failed", 1], ["unknown", 0]] as const) {
+    const name = `epochd_probations_total{service="edge",outcome="${outcome}"}`;
     assert.equal(findLineByPrefix(text, name), `${name} ${count}`);
   }
 });

@@ -12,30 +12,30 @@ const makeMember = (node: string, more: Partial<Member> = {}): Member => ({
   state: "current",
   envoy: "1.40.0",
   bootstrap: "aaaaaaaaaaaa",
-  verdict: "good",
+  probation: "passed",
   ...more,
 });
 const members = [
-  makeMember("one", { state: "moving", bootstrap: "bbbbbbbbbbbb", verdict: "none" }),
+  makeMember("one", { state: "moving", bootstrap: "bbbbbbbbbbbb", probation: "unknown" }),
   makeMember("two"),
   makeMember("three"),
   { node: "four", state: "silent", problem: "connection refused" } as const,
 ];
 const status: FleetStatus = { phase: "Canary", nodes: 4, updated: 0, failed: 0, members };
 
-Deno.test("only the leader exports fleet metrics, counting each node once by digest, version, phase and verdict", async () => {
+Deno.test("only the leader exports fleet metrics, counting each node once by digest, version, phase and probation", async () => {
   const metrics = new OperatorMetrics();
   const readMetricLines = async (name: string) =>
     (await metrics.registry.metrics()).split("\n").filter((line) => line.startsWith(`${name}{`)).toSorted();
   metrics.setLeader(true);
   // A newly created fleet has no status yet.
   metrics.setFleets([{ name: "edge", status }, { name: "new", status: {} }]);
-  const formatNodesMetric = (digest: string, version: string, phase: string, verdict: string, count: number) =>
-    `epochd_fleet_nodes{fleet="edge",digest="${digest}",version="${version}",phase="${phase}",verdict="${verdict}"} ${count}`;
+  const formatNodesMetric = (digest: string, version: string, phase: string, probation: string, count: number) =>
+    `epochd_fleet_nodes{fleet="edge",digest="${digest}",version="${version}",phase="${phase}",probation="${probation}"} ${count}`;
   const expected = [
     formatNodesMetric("", "", "silent", "", 1),
-    formatNodesMetric("aaaaaaaaaaaa", "1.40.0", "current", "good", 2),
-    formatNodesMetric("bbbbbbbbbbbb", "1.40.0", "moving", "none", 1),
+    formatNodesMetric("aaaaaaaaaaaa", "1.40.0", "current", "passed", 2),
+    formatNodesMetric("bbbbbbbbbbbb", "1.40.0", "moving", "unknown", 1),
   ];
   assert.deepEqual(await readMetricLines("epochd_fleet_nodes"), expected);
   const phases = (await readMetricLines("epochd_fleet_phase")).filter((line) => line.endsWith(" 1"));

@@ -33,7 +33,7 @@ async function createBinarySwitchFixture() {
   const world = {
     binaryPath: "/envoy" as string | undefined,
     /** The progress of the switch to a pushed binary, as the fake state machine reports it. */
-    switched: undefined as "asked" | "on_trial" | "settling" | undefined,
+    switched: undefined as "requested" | "on_probation" | "settling" | undefined,
     notNow: undefined as string | undefined,
     checkResult: { version: "1.40.0" } as CheckResult | ((path: string) => CheckResult),
     checks: 0,
@@ -55,7 +55,7 @@ async function createBinarySwitchFixture() {
       return typeof world.checkResult === "function" ? world.checkResult(path) : world.checkResult;
     },
     trigger: () => {
-      world.switched = "asked";
+      world.switched = "requested";
       world.onTrigger();
       return `r${++requests}`;
     },
@@ -77,7 +77,7 @@ async function createBinarySwitchFixture() {
       const switched = await change.storeUploadAndSwitchToIt(makeUpload(text), options);
       ok(switched.kind === "switched", JSON.stringify(switched));
       world.binaryPath = store.getBinaryPath(switched.digest);
-      world.switched = "on_trial";
+      world.switched = "on_probation";
       return switched.digest!;
     },
     keep: () => settle(() => links.commitBinarySwitch([])),
@@ -103,9 +103,9 @@ Deno.test("a binary that passes probation stays current and becomes the previous
   const one = await fixture.pushAndGoLive("one");
   deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: one });
   const listed = await fixture.change.list();
-  deepStrictEqual(listed.kind === "listed" && listed.list.trial, { to: one, live: true });
+  deepStrictEqual(listed.kind === "listed" && listed.list.probation, { to: one, live: true });
   await fixture.keep();
-  deepStrictEqual(fixture.loggedKinds(), ["binary_switched", "binary_proven"]);
+  deepStrictEqual(fixture.loggedKinds(), ["binary_switched", "binary_kept"]);
   const two = await fixture.pushAndGoLive("two");
   deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: two, previous: one });
 });
@@ -118,7 +118,23 @@ Deno.test("a failed binary is rolled back to the previous one, even if that one 
   const { from, to, why } = fixture.logged.find((fact) => fact.kind === "binary_rolled_back")!;
   deepStrictEqual([from.length, to, why], [64, one, "it died"]);
   deepStrictEqual(await fixture.store.readSymlinkTargets(), { current: one });
-  strictEqual(await fixture.store.lock(), undefined);
+  deepStrictEqual(JSON.parse(Deno.readTextFileSync(`${fixture.store.directory}/envoy/pending.json`)).digest, one);
+  ok(fixture.links.hasPendingSwitch);
+  await fixture.keep();
+  deepStrictEqual(fixture.logged.at(-1), { kind: "binary_kept", service: "envoy", digest: one });
+});
+
+Deno.test("a rollback after several pushes within one probation restores the links of the last good binary", async () => {
+  await using fixture = await createBinarySwitchFixture();
+  for (const text of ["old", "good"]) {
+    await fixture.pushAndGoLive(text);
+    await fixture.keep();
+  }
+  const good = await fixture.store.readSymlinkTargets();
+  for (const text of ["one", "two", "three"]) await fixture.pushAndGoLive(text);
+  await fixture.undo(fixture.store.getBinaryPath(good.current));
+  deepStrictEqual([await fixture.store.readSymlinkTargets(), fixture.links.hasPendingSwitch], [good, false]);
+  deepStrictEqual(fixture.loggedKinds().filter((kind) => kind === "binary_rolled_back").length, 1);
 });
 
 Deno.test("a rollback that the core requests synchronously during the trigger is not missed", async () => {
@@ -137,10 +153,10 @@ Deno.test("a push is refused while another switch is in progress or the service 
   const first = fixture.change.storeUploadAndSwitchToIt(makeUpload("one"), options);
   strictEqual(getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)), "push_busy");
   await until("the first push is being checked", () => fixture.world.checks === 1);
-  strictEqual(getOutcomeName(await fixture.change.rollBack(undefined, options)), "push_busy");
+  strictEqual(getOutcomeName(await fixture.change.rollBack(undefined, undefined, options)), "push_busy");
   unblockCheck();
   strictEqual((await first).kind, "switched");
-  for (const switched of ["asked", "settling"] as const) {
+  for (const switched of ["requested", "settling"] as const) {
     fixture.world.switched = switched;
     strictEqual(
       getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)),
@@ -173,9 +189,9 @@ Deno.test("a push is refused if the epoch on probation dies while the symlinks a
   const switchTo = store.switchTo.bind(store);
   let undone = Promise.resolve();
   store.switchTo = async (digest) => {
-    const trial = await switchTo(digest);
+    const pending = await switchTo(digest);
     undone = fixture.undo("/envoy");
-    return trial;
+    return pending;
   };
   strictEqual(
     getOutcomeName(await fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options)),
@@ -191,7 +207,7 @@ Deno.test("probation can end while the next push is being received, and that pus
   const unblockCheck = fixture.blockCheck();
   const second = fixture.change.storeUploadAndSwitchToIt(makeUpload("two"), options);
   await fixture.keep();
-  ok(fixture.loggedKinds().includes("binary_proven"));
+  ok(fixture.loggedKinds().includes("binary_kept"));
   unblockCheck();
   const switched = await second;
   ok(switched.kind === "switched");

@@ -5,7 +5,8 @@
  */
 
 import assert from "node:assert/strict";
-import { ConfigHistory } from "../../../lib/config/file/history.ts";
+import { RevisionsFile } from "../../../lib/adapters/files/revisions_file.ts";
+import { resolveStartupConfig } from "../../../lib/app/rollback_wiring.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import type { Variables } from "../../../lib/config/fields/flags.ts";
 import { loadRunConfig } from "../../../lib/config/load.ts";
@@ -14,7 +15,10 @@ import type { LogConfig } from "../../../lib/config/run_config.ts";
 import { serializeConfig } from "../../../lib/config/fields/serialize.ts";
 import type { SupervisorFact } from "../../../lib/observe/log/supervisor_fact.ts";
 import { Configuration } from "../../../lib/runtime/configuration/configuration.ts";
+import { RevisionHistory } from "../../../lib/runtime/rollback/revision_history.ts";
+import { Rollback } from "../../../lib/runtime/rollback/rollback.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
+import { FakeEpochs } from "./fake_epochs.ts";
 import { FakeServices } from "./fake_services.ts";
 
 export interface ConfigFixture extends AsyncDisposable {
@@ -23,6 +27,9 @@ export interface ConfigFixture extends AsyncDisposable {
   readonly path: string;
   readonly runningServices: FakeServices;
   readonly configuration: Configuration;
+  readonly epochs: FakeEpochs;
+  readonly revisions: RevisionHistory;
+  readonly rollback: Rollback;
   readonly logged: SupervisorFact[];
   readonly logs: LogConfig[];
   stopping: boolean;
@@ -72,27 +79,46 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
   const base: FlagValues = options.file === false
     ? { "envoy-path": envoy, "envoy-config": bootstrap, "state-dir": dir.at("state") }
     : { config: path };
-  const loaded = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
-  if (loaded.kind === "refused") assert.fail(loaded.problems.map(formatProblem).join("\n"));
+  const given = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
+  if (given.kind === "refused") assert.fail(given.problems.map(formatProblem).join("\n"));
+  const { loaded, file } = await resolveStartupConfig(given);
+  const stateDir = dir.at("state");
   const runningServices = new FakeServices(Object.keys(loaded.config.services));
+  const epochs = new FakeEpochs();
+  runningServices.onRequested = (name, source, request) => epochs.begin(name, source, {}, [request]);
   const logged: SupervisorFact[] = [];
   const logs: LogConfig[] = [];
   const state = { stopping: false };
-  const configuration = new Configuration({
+  const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
-    history: new ConfigHistory(dir.at("state")),
+    file,
+    stateDir,
+    onApplied: (change) => revisions.onSettingsChanged(change),
     log: (fact) => void logged.push(fact),
     applyLogConfig: (log) => void logs.push(log),
     applyApiConfig: () => {},
     isStopping: () => state.stopping,
   }, serializeConfig(loaded.fields));
-  await configuration.recordInitialConfig();
+  const revisions = new RevisionHistory({
+    store: new RevisionsFile(stateDir),
+    services: epochs,
+    getSettings: () => configuration.running,
+    findRequester: (source) => ({ who: source }),
+    log: (fact) => void logged.push(fact),
+  });
+  const rollback = new Rollback({ configuration, history: revisions, control: epochs.control, services: epochs });
+  epochs.control.subscribe(revisions.observe);
+  for (const name of Object.keys(loaded.config.services)) epochs.start(name);
+  await revisions.list();
   return Object.assign(state, {
     dir,
     path,
     runningServices,
     configuration,
+    epochs,
+    revisions,
+    rollback,
     logged,
     logs,
     readYaml: () => Deno.readTextFileSync(path),
@@ -102,6 +128,7 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
       Deno.writeTextFileSync(path, before.replace(from, to));
     },
     async [Symbol.asyncDispose]() {
+      await revisions.list();
       if (options.dir === undefined) await dir[Symbol.asyncDispose]();
     },
   });

@@ -3,7 +3,6 @@ import type { ChangeDone, ChangeOutcome, ConfigRefusal } from "../../../lib/conf
 import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../../lib/config/load.ts";
 import type { ChangeOptions } from "../../../lib/runtime/configuration/configuration.ts";
-import { tempDir } from "../../support/tempdir.ts";
 import { type ConfigFixture, createConfigFixture } from "./config_fixture.ts";
 
 const apiCaller: ChangeOptions = { who: "unix socket", source: "patch" };
@@ -293,47 +292,8 @@ Deno.test("a dry run validates the change and reports the affected connections w
   assert.deepEqual(all.services.core, { action: "hot_restart", connections: 7 });
   assert.deepEqual([fixture.readYaml(), fixture.configuration.digest], before);
   assert.deepEqual(fixture.runningServices.calls, ["preflight edge"]);
-  assert.equal((await fixture.configuration.history()).length, 1);
+  assert.equal((await fixture.revisions.list()).length, 1);
   assert.deepEqual(fixture.logged, []);
-});
-
-Deno.test("the history records each change, and rollback restores one by id, by digest or the previous one", async () => {
-  await using fixture = await createConfigFixture();
-  const { configuration } = fixture;
-  const first = configuration.digest;
-  expectApplied(await applyPatch(fixture, edgePatch({ drain_time: "20s" })));
-  const second = configuration.digest;
-  expectApplied(await applyPatch(fixture, { log: { level: "debug" } }, { who: "key ci from 10.0.0.1" }));
-  const entries = await configuration.history();
-  assert.deepEqual(entries.map(({ id, who, source, why }) => [id, who, source, why]), [
-    [3, "key ci from 10.0.0.1", "patch", "log.level info to debug"],
-    [2, "unix socket", "patch", "services.edge.drain_time 10s to 20s"],
-    [1, "epochd run", "start", "start"],
-  ]);
-  const back: ChangeOptions = { who: "unix socket", source: "rollback" };
-  expectApplied(await configuration.rollback(undefined, back));
-  assert.equal(configuration.digest, second);
-  expectApplied(await configuration.rollback("1", back));
-  assert.equal(configuration.digest, first);
-  assert.match(fixture.readYaml(), /drain_time: 10s # an inline comment/);
-  expectApplied(await configuration.rollback(second.slice(0, 10), back));
-  assert.equal(configuration.digest, second);
-  assert.match(
-    (await configuration.history())[0]?.why ?? "",
-    /^rollback to \d, services\.edge\.drain_time 10s to 20s$/,
-  );
-  assert.equal(expectRefused(await configuration.rollback("99", back)).name, "history_unknown");
-});
-
-Deno.test("a rollback that would change a static setting is refused entirely", async () => {
-  await using dir = tempDir();
-  const before = await createConfigFixture({ dir });
-  expectApplied(await applyPatch(before, { log: { level: "debug" } }));
-  Deno.writeTextFileSync(dir.at("epochd.yaml"), before.readYaml().replace("base_id: 2", "base_id: 22"));
-  const text = before.readYaml();
-  const after = await createConfigFixture({ dir, text: () => text });
-  const refusal = expectRefused(await after.configuration.rollback("1", { who: "unix socket", source: "rollback" }));
-  assert.equal(refusal.name, "static_parameter");
 });
 
 Deno.test("concurrent changes are applied one at a time, each on top of the previous one", async () => {

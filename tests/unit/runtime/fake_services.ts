@@ -12,6 +12,7 @@ export class FakeServices implements RunningServices {
   preflights = new Map<string, Refusal>();
   openConnections = 7;
   onTrigger: (name: string, source: TriggerSource, force: boolean) => string | undefined = (name) => `r-${name}`;
+  onRequested: (name: string, source: TriggerSource, request: string) => void = () => {};
 
   constructor(names: readonly string[]) {
     for (const name of names) this.states.set(name, "running");
@@ -50,6 +51,7 @@ export class FakeServices implements RunningServices {
   trigger(name: string, source: TriggerSource, { force }: { readonly force: boolean }) {
     this.calls.push(`trigger ${name} ${source}${force ? " force" : ""}`);
     const request = this.onTrigger(name, source, force);
+    if (request !== undefined) this.onRequested(name, source, request);
     return request === undefined ? undefined : { request };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Automatic rollback of bootstraps and binaries that crash soon after they become LIVE.
+ * Automatic rollback of bootstraps and binaries that crash during their probation.
  *
  * @module
  */
@@ -17,7 +17,7 @@ import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scen
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
 
-const ROLLBACK = ["--rollback", "on-crash-within 60s"];
+const ROLLBACK = ["--rollback-on", "crash", "--probation", "10m"];
 
 function installEnvoy(version: EnvoyVersion, path: string): void {
   Deno.copyFileSync(envoyPath(version), `${path}.new`);
@@ -68,7 +68,7 @@ async function waitForRollbackOutageMs(fixture: ScenarioFixture, since: number):
 }
 
 export const scenarios: readonly Scenario[] = [{
-  name: "a bootstrap that crashes during the drain is rolled back and not applied again",
+  name: "a bootstrap that crashes during the drain is rolled back until the file changes",
   crashes: 1,
   async run(context) {
     const fixture = await context.startServing({ extraArguments: ROLLBACK });
@@ -77,14 +77,8 @@ export const scenarios: readonly Scenario[] = [{
     assert.equal(await fetchGenerationHeader(fixture), "first");
     await assertStreamCompletes(held);
     const { refused } = await fixture.assertHealthy(1);
-    assert.equal(refused[0]?.refusal.name, "child_died");
-    // Restore the file and write the bad bootstrap again: epochd must refuse it without starting Envoy.
-    const again = fixture.getLogPosition();
-    fixture.writeBootstrap();
-    await fixture.waitForEvent("content_changed", undefined, again);
-    fixture.writeBootstrap({ generation: "bad" });
-    const failed = await fixture.waitForEvent("handoff_failed", undefined, again);
-    assert.equal(failed.refusal, "refused_before");
+    assert.equal(refused[0]?.refusal.name, "probation_failed");
+    assert.equal(fixture.countEvents("handoff_began", since), 0);
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     return `epoch 1 serves the last good bootstrap; connections queued for ${gap} ms`;
   },
@@ -121,12 +115,12 @@ export const scenarios: readonly Scenario[] = [{
     return `connections to the common listener queued for ${gap} ms`;
   },
 }, {
-  name: "a crash after the rollback window is handled by on_crash",
+  name: "a crash after the probation is handled by on_crash",
   crashes: 1,
   async run(context) {
-    const extraArguments = ["--rollback", "on-crash-within 1s", "--on-crash", "restart"];
+    const extraArguments = ["--rollback-on", "crash", "--probation", "1s", "--on-crash", "restart"];
     const fixture = await context.startServing({ extraArguments });
-    // Epoch 0 exits when it has been empty for a second, so its drain outlasts the rollback window.
+    // Epoch 0 exits when it has been empty for a second, so its drain outlasts the probation.
     const { since } = await applyBootstrapThenKillNewEnvoy(fixture, { drained: true });
     assert.equal((await fixture.waitForEvent("serving_epoch_died", undefined, since)).answer, "restart");
     await fixture.waitForEvent("service_gap", undefined, since);
@@ -135,7 +129,7 @@ export const scenarios: readonly Scenario[] = [{
     return "restarted as epoch 2 with the same bootstrap";
   },
 }, {
-  name: "with rollback off, a bootstrap that crashes early is restarted unchanged",
+  name: "with rollback_on never, a bootstrap that crashes early is restarted unchanged",
   crashes: 1,
   async run(context) {
     const fixture = await context.startServing();
@@ -194,7 +188,7 @@ export const scenarios: readonly Scenario[] = [{
     return `epoch 2 runs 1.39.3; connections queued for ${gap} ms; then epoch 3 runs 1.38.3`;
   },
 }, {
-  name: "after several upgrades, epochd holds open only the current and the last good binary",
+  name: "after several upgrades, epochd holds open only the current, the previous and the last good binary",
   async run(context) {
     const { fixture, path, held: stream } = await startAndUpgradeEnvoy(context);
     await finishDrain(fixture, stream);

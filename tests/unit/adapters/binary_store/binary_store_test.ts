@@ -23,7 +23,7 @@ Deno.test("an uploaded binary is stored under its digest and is used once `curre
   strictEqual(Deno.statSync(directory.at(`slots/envoy/${digest}`)).mode! & 0o7777, 0o755);
   await store.switchTo(digest);
   deepStrictEqual(await store.resolveExecutable(), { kind: "found", path });
-  deepStrictEqual(listStoreEntries(directory), [digest, "current", "trial.json"].sort());
+  deepStrictEqual(listStoreEntries(directory), [digest, "current", "pending.json"].sort());
   await store.commitSwitch();
   deepStrictEqual(listStoreEntries(directory), [digest, "current"].sort());
 });
@@ -35,10 +35,10 @@ Deno.test("a binary switch moves `current` to `previous`, and a rollback restore
   await store.switchTo(one);
   deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   await store.commitSwitch();
-  const trial = await store.switchTo(two);
+  const pending = await store.switchTo(two);
   deepStrictEqual(await store.readSymlinkTargets(), { current: two, previous: one });
-  ok("before" in trial);
-  strictEqual(await store.revertSwitch(trial), true);
+  ok("before" in pending);
+  strictEqual(await store.revertSwitch(pending), true);
   deepStrictEqual(await store.readSymlinkTargets(), { current: one });
   const installed = await store.switchTo(undefined);
   deepStrictEqual(await store.readSymlinkTargets(), { previous: one });
@@ -57,11 +57,11 @@ Deno.test("a rollback leaves `current` alone if another tool has changed it", as
   ];
   await store.switchTo(one);
   await store.commitSwitch();
-  const trial = await store.switchTo(two);
+  const pending = await store.switchTo(two);
   Deno.removeSync(directory.at("slots/envoy/current"));
   Deno.symlinkSync(three, directory.at("slots/envoy/current"));
-  ok("before" in trial);
-  strictEqual(await store.revertSwitch(trial), false);
+  ok("before" in pending);
+  strictEqual(await store.revertSwitch(pending), false);
   strictEqual((await store.readSymlinkTargets()).current, three);
 });
 

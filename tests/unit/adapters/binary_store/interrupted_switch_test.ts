@@ -52,7 +52,7 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
     Deno.symlinkSync(digest, directory.at(`slots/envoy/${name}`));
   };
   const steps = [
-    () => Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), JSON.stringify({ digest: two, before })),
+    () => Deno.writeTextFileSync(directory.at("slots/envoy/pending.json"), JSON.stringify({ digest: two, before })),
     () => replaceLink("previous", one),
     () => replaceLink("current", two),
     // The first step of a rollback, which can be interrupted too.
@@ -66,7 +66,7 @@ Deno.test("a binary switch that is killed between any two steps is rolled back c
   }
 });
 
-Deno.test("a kill during a second binary switch rolls back to the last proven binary, not to the one on probation", async () => {
+Deno.test("a kill during a second binary switch rolls back to the last good binary, not to the one on probation", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
   const [zero, one, two] = [
@@ -86,12 +86,12 @@ Deno.test("a kill during a second binary switch rolls back to the last proven bi
   // If the supervisor keeps running, reverting a second binary switch points `current` back to the binary that is
   // serving.
   await store.switchTo(one);
-  const trial = await store.switchTo(two);
-  ok("before" in trial && await store.revertSwitch(trial));
+  const pending = await store.switchTo(two);
+  ok("before" in pending && await store.revertSwitch(pending));
   deepStrictEqual(await store.readSymlinkTargets(), { current: one, previous: zero });
 });
 
-Deno.test("an invalid trial.json leaves the binary store's links unchanged", async () => {
+Deno.test("an invalid pending.json leaves the binary store's links unchanged", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
   for (const digest of [await storeBinary(store, "one"), await storeBinary(store, "two")]) {
@@ -102,30 +102,30 @@ Deno.test("an invalid trial.json leaves the binary store's links unchanged", asy
   await store.commitSwitch();
   const before = await store.readSymlinkTargets();
   for (const text of ["null", "[]", "{}", '{"before":null}', '{"before":"one"}', '{"before":[]}', "{", ""]) {
-    Deno.writeTextFileSync(directory.at("slots/envoy/trial.json"), text);
+    Deno.writeTextFileSync(directory.at("slots/envoy/pending.json"), text);
     deepStrictEqual(await openStore(directory).createAndRepairDirectory(), { repairs: [] }, text);
     deepStrictEqual(await store.readSymlinkTargets(), before, text);
   }
 });
 
-Deno.test("a binary switch that cannot be written leaves the links and trial.json unchanged", async () => {
+Deno.test("a binary switch that cannot be written leaves the links and pending.json unchanged", async () => {
   await using directory = tempDir();
   const store = await prepareStore(directory);
   const [one, two] = [await storeBinary(store, "one"), await storeBinary(store, "two")];
   // Make each of the three writes fail in turn, by putting a non-empty directory at the path of its temporary file.
-  for (const name of ["trial.json", "previous", "current"]) {
+  for (const name of ["pending.json", "previous", "current"]) {
     await store.switchTo(one);
     const before = await store.readSymlinkTargets();
-    const readTrialFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/trial.json")));
-    const trial = readTrialFile();
+    const readPendingFile = () => JSON.parse(Deno.readTextFileSync(directory.at("slots/envoy/pending.json")));
+    const pending = readPendingFile();
     const obstacle = getTemporaryPath(directory.at("slots/envoy", name));
     Deno.mkdirSync(`${obstacle}/full`, { recursive: true });
     const switched = await store.switchTo(two);
     Deno.removeSync(obstacle, { recursive: true });
     deepStrictEqual("name" in switched && switched.name, "binary_dir_unwritable", name);
     deepStrictEqual(await store.readSymlinkTargets(), before, name);
-    deepStrictEqual(readTrialFile(), trial, name);
-    strictEqual(await store.revertSwitch(trial), true);
+    deepStrictEqual(readPendingFile(), pending, name);
+    strictEqual(await store.revertSwitch(pending), true);
   }
 });
 

@@ -119,7 +119,7 @@ Deno.test("gauge queries use type=Gauges, because Envoy applies the filter to ev
   });
   try {
     await new EnvoyAdmin().queryLoadedResources(loopbackAddress(server.addr.port));
-    const stats = new EnvoyStats(new EnvoyAdmin(), () => ({ verdictWindowMs: 0, verdictSlowRequestMs: 0 }));
+    const stats = new EnvoyStats(new EnvoyAdmin(), () => ({ rollbackOn: "never" }));
     await queryActiveAndDrainingConnections(stats, { admin: loopbackAddress(server.addr.port) }, []);
     // This query also reads connection totals, which are counters.
     await stats.queryConnections(loopbackAddress(server.addr.port));

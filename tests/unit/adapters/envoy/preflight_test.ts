@@ -1,6 +1,8 @@
 import { deepStrictEqual, match, notStrictEqual, strictEqual } from "node:assert/strict";
 import { sha256 } from "../../../../lib/base/content.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
+import { BinaryFinder } from "../../../../lib/adapters/files/binary_finder.ts";
+import { OpenBinaries } from "../../../../lib/adapters/processes/open_binaries.ts";
 import type { EpochFlags } from "../../../../lib/adapters/envoy/argv.ts";
 import { EnvoyChecks } from "../../../../lib/adapters/envoy/checks.ts";
 import { EnvoyPreflight, type EnvoyPreflightOptions } from "../../../../lib/adapters/envoy/preflight.ts";
@@ -23,6 +25,12 @@ exit 0`;
 
 class Fixture {
   readonly binaries = new BinaryDigests();
+  readonly open = new OpenBinaries(() => true);
+  readonly finder = new BinaryFinder({
+    binaries: this.binaries,
+    store: undefined,
+    findKept: (digest) => this.open.findExecutablePath(digest),
+  });
   readonly preflight: EnvoyPreflight;
   readonly options: EnvoyPreflightOptions;
   flags: EpochFlags = { baseId: 7, concurrency: 1, drainTimeMs: 1000, parentShutdownTimeMs: 2000, userArgs: [] };
@@ -38,6 +46,7 @@ class Fixture {
       binaries: this.binaries,
       snapshots: new Snapshots(dir.at("state")),
       checks: new EnvoyChecks({ versionTimeoutMs: 60_000 }),
+      findExecutable: (binary) => this.finder.findExecutable(binary),
       ...options,
     };
     this.preflight = new EnvoyPreflight(this.options);
@@ -314,3 +323,49 @@ Deno.test("a changed --config-yaml is read even if the bootstrap is unchanged", 
     fixture.flags = { ...fixture.flags, userArgs: ["--config-yaml", configYaml] };
     strictEqual(await getAdminPort(), 9902);
   }));
+
+Deno.test("a substitute binary is checked in place of the rolled-back file, but not of a newer one", async () => {
+  await using dir = tempDir();
+  const fixture = new Fixture(dir);
+  const run = (request: PreflightRequest) => fixture.preflight.run(request, neverAborted);
+  const good = expectPassed(await run(FIRST_START)).plan;
+  const binary = { digest: good.binaryDigest, path: good.binaryPath };
+  fixture.open.keepOpen(binary.digest, binary.path, Deno.pid);
+  fixture.installEnvoy("exit 9");
+  const insteadOf = { binary: expectPassed(await run(FIRST_START)).plan.binaryDigest };
+  deepStrictEqual(expectPassed(await run({ ...FULL_PREFLIGHT, binary, insteadOf })).plan, good);
+  fixture.installEnvoy(`${ENVOY} # fixed`);
+  notStrictEqual(expectPassed(await run({ ...FULL_PREFLIGHT, binary, insteadOf })).plan.binaryDigest, binary.digest);
+  Deno.removeSync(binary.path);
+  deepStrictEqual(expectPassed(await run({ ...FULL_PREFLIGHT, binary })).plan, good);
+  const hash = fixture.binaries.getSha256IfHashed(binary.digest);
+  deepStrictEqual(await fixture.finder.findBySha256(hash, binary.path), binary);
+  fixture.open.closeAllExcept([]);
+  strictEqual(await fixture.finder.findBySha256(hash, binary.path), undefined);
+});
+
+Deno.test("an unavailable substitute is refused, except at a first start, which reports it", async () => {
+  await using dir = tempDir();
+  const reported: string[] = [];
+  const { preflight } = new Fixture(dir, { onSubstituteUnavailable: (path) => reported.push(path) });
+  const cases = [
+    [{ snapshot: `${sha256("gone")}.yaml` }, "bootstrap_missing"],
+    [{ binary: { digest: "gone", path: dir.at("envoy") } }, "binary_missing"],
+  ] as const;
+  for (const [substitutes, name] of cases) {
+    const outcome = await preflight.run({ ...FULL_PREFLIGHT, ...substitutes }, neverAborted);
+    strictEqual(outcome.kind === "refused" && outcome.refusal.name, name);
+    expectPassed(await preflight.run({ ...FIRST_START, ...substitutes }, neverAborted));
+  }
+  deepStrictEqual(reported, [dir.at("envoy.yaml"), dir.at("envoy")]);
+});
+
+Deno.test("a substitute from the binary store must pass the store's verification", async () => {
+  await using dir = tempDir();
+  const problem = refusal("signature_invalid", "the key was removed");
+  const store = { getStoredDigest: () => "digest", verify: () => Promise.resolve(problem) };
+  const finder = new BinaryFinder({ binaries: new BinaryDigests(), store, findKept: () => dir.at("envoy") });
+  const { preflight } = new Fixture(dir, { findExecutable: (binary) => finder.findExecutable(binary) });
+  const outcome = await preflight.run({ ...FULL_PREFLIGHT, binary: { digest: "d", path: "/store/d" } }, neverAborted);
+  deepStrictEqual(outcome, { kind: "refused", refusal: problem });
+});

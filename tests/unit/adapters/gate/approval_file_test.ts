@@ -30,8 +30,8 @@ Deno.test("a new bootstrap is approved only if the approval file lists its diges
   }
   const checkApprovalAfterRefusal = async (text: string, mark?: string) => {
     Deno.writeTextFileSync(path, text);
-    const refused = [{ digest, refusal: refusal("verdict_bad", "x"), mark }];
-    const result = await file.requestApproval(OTHER, refused);
+    const rolledBack = { path: "/envoy.yaml", digest, refusal: refusal("probation_failed", "x"), mark };
+    const result = await file.requestApproval(OTHER, rolledBack);
     return result.kind === "open" ? result.mark : result.kind;
   };
   assert.deepEqual([

@@ -1,15 +1,8 @@
-/**
- * Tests gate.json, which tells a node's next supervisor whether it may hold a fleet lock and which bootstrap to start
- * with.
- *
- * @module
- */
+/** Tests gate.json, which tells a node's next supervisor whether it may hold a fleet lock. @module */
 
 import assert from "node:assert/strict";
 import type { GateResponse } from "../../../../lib/core/model/gate.ts";
 import { type GateBackend, RecordedGate } from "../../../../lib/adapters/gate/recorded_gate.ts";
-import { Snapshots } from "../../../../lib/adapters/envoy/snapshots.ts";
-import { sha256 } from "../../../../lib/base/content.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
 class FakeGateBackend implements GateBackend {
@@ -30,9 +23,9 @@ class FakeGateBackend implements GateBackend {
 Deno.test("a fleet lock that may be held stays recorded until it is released", async () => {
   await using directory = tempDir();
   const backend = new FakeGateBackend();
-  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).loadAtStartup()).record.lock;
+  const readRecordedLock = async () => (await new RecordedGate(directory.path, backend).loadAtStartup()).lock;
   const gate = new RecordedGate(directory.path, backend);
-  assert.deepEqual((await gate.loadAtStartup()).record, { lock: undefined });
+  assert.equal((await gate.loadAtStartup()).lock, undefined);
   backend.result = { kind: "closed", why: "taken" };
   await gate.requestApproval(undefined);
   assert.equal(await readRecordedLock(), undefined);
@@ -69,53 +62,11 @@ Deno.test("the fleet lock is not requested if gate.json cannot be written", asyn
   assert.ok(result.kind === "away" && result.problem.startsWith("write "), JSON.stringify(result));
 });
 
-Deno.test("the last approved bootstrap is tried for two starts, and then the configured one", async () => {
-  await using directory = tempDir();
-  const startSupervisor = () => new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup();
-  const readApprovedBootstrap = async () => (await startSupervisor()).record.approved;
-  const gate = new RecordedGate(directory.path, new FakeGateBackend());
-  await gate.recordApproved("b0.yaml");
-  assert.equal(await readApprovedBootstrap(), "b0.yaml");
-  // An approved bootstrap is tried for only two supervisor starts. Recording it again, as when it goes LIVE, resets
-  // that count.
-  await gate.recordApproved("b0.yaml");
-  assert.deepEqual([await readApprovedBootstrap(), await readApprovedBootstrap()], ["b0.yaml", "b0.yaml"]);
-  assert.deepEqual(await startSupervisor(), {
-    record: { lock: undefined },
-    first: { from: "configured", givenUp: "b0.yaml" },
-  });
-  assert.equal(await readApprovedBootstrap(), "b0.yaml");
-  const slot = await new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup(true);
-  assert.deepEqual(slot, { record: { lock: undefined } });
-});
-
-Deno.test("a node without gate.json starts with the fleet's last bootstrap, or reports why it cannot", async () => {
-  await using directory = tempDir();
-  const copy = directory.at("fleet/envoy.yaml");
-  const startSupervisor = (isSlot: boolean) => {
-    const snapshots = new Snapshots(directory.path);
-    return new RecordedGate(directory.path, new FakeGateBackend(), () => snapshots.saveFromFile(copy)).loadAtStartup(
-      isSlot,
-    );
-  };
-  const without = await startSupervisor(false);
-  assert.equal(without.first?.from, "configured");
-  assert.match(String(without.problem), /^read .*envoy\.yaml: no such file/i);
-  Deno.mkdirSync(directory.at("fleet"));
-  Deno.writeTextFileSync(copy, "{}");
-  const name = `${sha256("{}")}.yaml`;
-  for (const isSlot of [false, true]) {
-    const { record, first } = await startSupervisor(isSlot);
-    assert.deepEqual([record.approved, first?.from], [name, "fleet"]);
-  }
-  assert.equal(Deno.readTextFileSync(directory.at(`bootstrap/${name}`)), "{}");
-});
-
 Deno.test("a corrupt gate.json counts as empty", async () => {
   await using directory = tempDir();
-  for (const text of ["", "{", "null", "7", `{"lock":7,"approved":[]}`]) {
+  for (const text of ["", "{", "null", "7", `{"lock":7}`]) {
     Deno.writeTextFileSync(directory.at("gate.json"), text);
-    const { record } = await new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup();
-    assert.deepEqual(record, { lock: undefined }, text);
+    const { lock } = await new RecordedGate(directory.path, new FakeGateBackend()).loadAtStartup();
+    assert.equal(lock, undefined, text);
   }
 });

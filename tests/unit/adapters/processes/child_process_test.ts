@@ -183,3 +183,23 @@ Deno.test("Envoy is spawned from /proc/PID/exe if its file was replaced or remov
     match(dead.refusal.detail, /^cannot run \/proc\/\d+\/exe: the process that was running this binary has exited$/);
   }
 });
+
+Deno.test("only the serving, the previous and the requested binaries stay open", async () => {
+  await using dir = tempDir();
+  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => true });
+  const serve = (digest: string, ...others: string[]) => {
+    processes.keepBinary({ digest, path: dir.write(digest + others.length, digest), pid: Deno.pid }, [
+      digest,
+      ...others,
+    ]);
+    return ["a", "b", "c", "d"].filter((one) => processes.findKeptBinary(one) !== undefined).join("");
+  };
+  deepStrictEqual([serve("a"), serve("b", "a"), serve("b"), serve("c", "b"), serve("d", "b"), serve("d")], [
+    "a",
+    "ab",
+    "ab",
+    "bc",
+    "bcd",
+    "cd",
+  ]);
+});

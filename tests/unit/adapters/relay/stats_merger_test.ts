@@ -62,7 +62,7 @@ Deno.test("an epoch is not sent the statistics that a successor has requested fr
     { b: 1, [GENERATION]: 1 },
     1n,
   ]);
-  assert.deepEqual([merger.hasCounterDeltas("1"), merger.hasCounterDeltas("2")], [false, true]);
+  assert.deepEqual(toValues(merger.takeCounterDeltas({ recipient: "2" }).counterDeltas), { a: 10 });
 });
 
 Deno.test("a reply that is limited to one epoch's gauges still counts the connections of all", () => {

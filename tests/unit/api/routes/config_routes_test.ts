@@ -90,8 +90,10 @@ Deno.test("an invalid configuration returns 422, a body that is not a JSON objec
   }
   assert.equal((await patchEdgeService(api, "")).status, 415);
   assert.equal((await sendRequest(api.path, "PUT", "/v1/config", "content-type: text/plain\r\n", {})).status, 415);
-  assert.equal((await sendRequest(api.path, "POST", "/v1/config/rollback", "", { to: {} })).status, 400);
-  assert.equal((await sendRequest(api.path, "POST", "/v1/config/rollback", "", { to: 99 })).status, 404);
+  for (const to of ["0", "../x", "abcd", "ABCDABCD"]) {
+    assert.equal((await sendRequest(api.path, "POST", `/v1/rollback?to=${to}`)).status, 400, to);
+  }
+  assert.equal((await sendRequest(api.path, "POST", "/v1/rollback?to=99")).status, 404);
   assert.deepEqual(api.logged.filter(({ kind }) => kind === "bug"), []);
 });
 
@@ -154,22 +156,22 @@ Deno.test("POST reload restarts every service, and GET history lists patches, ro
   assert.equal(reloaded.status, 202);
   assert.deepEqual(control.triggers.map(({ service }) => service), ["edge", "core"]);
   await patchEdgeService(api, { watchdog: "5s" });
-  const back = await sendRequest(api.path, "POST", "/v1/config/rollback");
+  const back = await sendRequest(api.path, "POST", "/v1/rollback");
   assert.deepEqual([back.status, parseJsonBody(back).verdict], [200, "dynamic"]);
-  const to = await sendRequest(api.path, "POST", "/v1/config/rollback", "", { to: 2 });
+  const to = await sendRequest(api.path, "POST", "/v1/rollback?to=2");
   assert.equal(to.status, 200);
-  const { configurations } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history"));
-  const entries = configurations as Record<string, unknown>[];
-  assert.deepEqual(entries.map(({ id, source, running }) => [id, source, running]), [
-    [4, "rollback", true],
-    [3, "rollback", false],
-    [2, "patch", false],
-    [1, "start", false],
+  const { revisions } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history"));
+  const entries = revisions as Record<string, unknown>[];
+  assert.deepEqual(entries.map(({ id, source, state }) => [id, source, state]), [
+    [4, "rollback", "running"],
+    [3, "rollback", "rolled_back"],
+    [2, "patch", "rolled_back"],
+    [1, "start", "replaced"],
   ]);
   assert.match(String(entries[0]?.at), /^\d{4}-\d\d-\d\dT/);
   await patchEdgeService(api, { base_id: 9 });
   await patchEdgeService(api, { base_id: 8 }, "?dry_run=true");
-  const { refusals } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=configuration"));
+  const { refusals } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=revision"));
   const [refused, ...others] = refusals as { who: string; source: string; refusal: { name: string } }[];
   assert.match(String(refused?.who), /^uid \d+, gid \d+, pid \d+/);
   assert.deepEqual([refused?.source, refused?.refusal.name], ["patch", "static_parameter"]);

@@ -28,29 +28,32 @@ Deno.test("a restart request has no outcome until the awaited handoff stage is r
   ]);
 });
 
-Deno.test("with --wait=verdict the outcome is the traffic verdict, even after the predecessor has exited", () => {
-  const makeVerdictFact = (outcome: "good" | "bad" | "none"): Fact => (
-    { kind: "epoch_judged", epoch: 1, handoff: 1, requests: ["r1"], outcome, why: "3 of 900" }
-  );
-  const live = { ...facts.live, verdictInMs: 60_000 } as Fact;
-  const outcomesForVerdict = (outcome: "good" | "bad" | "none") =>
-    collectRestartRequestOutcomes("verdict", [live, facts.done, makeVerdictFact(outcome)]);
-  for (const verdict of ["good", "none"] as const) {
-    assert.deepEqual(outcomesForVerdict(verdict), [undefined, undefined, {
-      kind: "verdict",
-      from: 0,
-      to: 1,
-      verdict,
-      why: "3 of 900",
-    }]);
+Deno.test("with --wait=probation the outcome is the probation's result, even after the predecessor has exited", () => {
+  const live = { ...facts.live, probationMs: 60_000 } as Fact;
+  const collectOutcomes = (outcome: "passed" | "failed" | "unknown") =>
+    collectRestartRequestOutcomes("probation", [
+      live,
+      facts.done,
+      { kind: "probation_ended", epoch: 1, handoff: 1, requests: ["r1"], outcome, why: "3 of 900" },
+    ]);
+  for (const probation of ["passed", "unknown"] as const) {
+    const outcome = { kind: "probation", from: 0, to: 1, probation, why: "3 of 900" };
+    assert.deepEqual(collectOutcomes(probation), [undefined, undefined, outcome]);
   }
-  assert.deepEqual(outcomesForVerdict("bad").at(-1), {
+  assert.deepEqual(collectOutcomes("failed").at(-1), {
     kind: "refused",
-    refusal: { name: "verdict_bad", detail: "3 of 900" },
+    refusal: { name: "probation_failed", detail: "3 of 900" },
   });
   assert.deepEqual(collectRestartRequestOutcomes("live", [live]), [{ kind: "live", from: 0, to: 1, tookMs: 300 }]);
-  // The error rate check after LIVE (the verdict) is disabled here, so a request that waits for it completes at LIVE.
-  assert.equal(collectRestartRequestOutcomes("verdict", [facts.live])[0]?.kind, "verdict");
+});
+
+Deno.test("with --wait=probation a handoff without a probation, such as a rollback, ends at LIVE", () => {
+  assert.deepEqual(collectRestartRequestOutcomes("probation", [facts.live]), [{
+    kind: "live",
+    from: 0,
+    to: 1,
+    tookMs: 300,
+  }]);
 });
 
 Deno.test("a restart request that was coalesced with others counts as accepted", () => {

@@ -199,16 +199,3 @@ Deno.test("push: each refusal is returned with its name and the matching HTTP st
     cases.map(([name]) => name),
   );
 });
-
-Deno.test("a binary rollback accepts only `installed` or a digest prefix as its target", async () => {
-  await using api = await startTestApi();
-  const requestRollback = (query: string) =>
-    sendRaw(api.path, `POST ${path}/rollback${query} HTTP/1.1\r\nhost: localhost\r\n\r\n`);
-  for (const query of ["", "?to=installed", "?to=abcd"]) {
-    assert.equal(parseStatusCode(await requestRollback(query)), 202);
-  }
-  for (const query of ["?to=../x", "?to=abc", "?to=ABCD"]) {
-    assert.equal(parseStatusCode(await requestRollback(query)), 400);
-  }
-  assert.deepEqual(api.binaries.rolledBack, [undefined, "installed", "abcd"]);
-});

@@ -98,7 +98,7 @@ Deno.test("POST restart rejects unknown services and invalid parameters without 
   await using api = await startTestApi();
   const cases = [
     ["/v1/services/nobody/restart", 404, "no service nobody, expected one of: edge"],
-    ["/v1/services/edge/restart?wait=soon", 400, "wait=soon: expected accepted, live, drained, verdict"],
+    ["/v1/services/edge/restart?wait=soon", 400, "wait=soon: expected accepted, live, drained, probation"],
     ["/v1/services/edge/restart?force=yes", 400, "force=yes: expected true, false"],
     [
       "/v1/services/edge/restart?wiat=live",

@@ -95,19 +95,19 @@ Deno.test("every API request is counted once, labelled by route pattern, known m
   ]);
 });
 
-Deno.test("GET /v1/history returns handoffs and configurations, and can be filtered by kind", async () => {
+Deno.test("GET /v1/history returns handoffs and revisions, and can be filtered by kind", async () => {
   await using api = await startTestApi();
   api.telemetry.handoffRecords = [entry];
   const fetchHistory = async (query: string) =>
     JSON.parse((await sendRequest(api.path, "GET", `/v1/history${query}`)).body);
   const all = await fetchHistory("");
   assert.deepEqual(all.handoffs, [{ kind: "handoff", ...entry }]);
-  assert.deepEqual(all.configurations.map(({ kind, id }: { kind: string; id: number }) => [kind, id]), [[
-    "configuration",
+  assert.deepEqual(all.revisions.map(({ kind, id }: { kind: string; id: number }) => [kind, id]), [[
+    "revision",
     1,
   ]]);
-  assert.deepEqual((await fetchHistory("?kind=handoff")).configurations, []);
-  assert.deepEqual((await fetchHistory("?kind=configuration")).handoffs, []);
+  assert.deepEqual((await fetchHistory("?kind=handoff")).revisions, []);
+  assert.deepEqual((await fetchHistory("?kind=revision")).handoffs, []);
   assert.equal((await sendRequest(api.path, "GET", "/v1/history?kind=rumour")).status, 400);
 });
 

@@ -6,11 +6,10 @@ import type {
   Upload,
 } from "../../../../lib/runtime/binaries/binaries.ts";
 
-/** An in-memory binary store that records uploads and rollbacks and returns a result chosen by the test. */
+/** An in-memory binary store that records uploads and returns a result chosen by the test. */
 export class FakeBinaries implements Binaries {
   /** The uploads received so far. `uploadError` is set if reading the body failed. */
   readonly pushed: { readonly upload: Upload; readonly bytes: Uint8Array; readonly uploadError?: string }[] = [];
-  readonly rolledBack: (string | undefined)[] = [];
   result: SwitchResult = { kind: "switched", digest: "ab".repeat(32), version: "1.40.0", request: "r1" };
   /** If true, `push` returns without reading the body, as the real store does when that digest is already running. */
   skipsBody = false;
@@ -28,12 +27,6 @@ export class FakeBinaries implements Binaries {
     const bytes = new Uint8Array(pieces.flatMap((piece) => [...piece]));
     this.pushed.push({ upload, bytes, uploadError });
     return this.result;
-  }
-
-  rollBack(service: string, to: string | undefined): Promise<SwitchResult | undefined> {
-    if (service !== "envoy") return Promise.resolve(undefined);
-    this.rolledBack.push(to);
-    return Promise.resolve(this.result);
   }
 
   list(service: string): Promise<ListResult | undefined> {

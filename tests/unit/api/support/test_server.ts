@@ -30,7 +30,7 @@ export async function startTestApi(
   more: ConfigFixtureOptions = {},
 ): Promise<TestApiServer> {
   const configFixture = await createConfigFixture(more);
-  const { configuration, runningServices } = configFixture;
+  const { configuration, runningServices, revisions, rollback } = configFixture;
   const dir = tempDir();
   runningServices.onTrigger = (name, source, force) => control.trigger(name, source, { force })?.request;
   const path = dir.at("api.sock");
@@ -38,7 +38,7 @@ export async function startTestApi(
   const telemetry = new FakeTelemetry();
   const log = { supervisor: (fact: SupervisorFact) => void logged.push(fact) };
   const binaries = new FakeBinaries();
-  const api = await startApi({ path, control, configuration, telemetry, binaries, limits, log });
+  const api = await startApi({ path, control, configuration, telemetry, binaries, revisions, rollback, limits, log });
   if (logged.some(({ kind }) => kind === "api_failed")) {
     throw new Error(`the API server did not start: ${JSON.stringify(logged)}`);
   }

@@ -1,0 +1,98 @@
+/**
+ * Types for the probation of a change, and for rollbacks.
+ *
+ * @module
+ */
+
+import type { Plan } from "./epoch.ts";
+import type { PodSlot } from "./pod_slot.ts";
+import type { Refusal } from "./refusal.ts";
+import type { ErrorCheck } from "./traffic.ts";
+
+/** A file that epochd can watch for changes. */
+export type WatchedFile = "bootstrap" | "binary";
+
+/** How a probation ended. `unknown` means that there is evidence neither of a failure nor of success. */
+export interface ProbationResult {
+  readonly outcome: "passed" | "failed" | "unknown";
+  /** One line, with the measured numbers if there are any. */
+  readonly why: string;
+}
+
+/** The probation of the newest change. A finished one is kept for the status. */
+export interface Probation {
+  readonly epoch: number;
+  readonly plan: Plan;
+  /** Absent if no handoff of this supervisor started the epoch. */
+  readonly handoff?: number;
+  readonly requests: readonly string[];
+  /** Set if a cold restart lies between the last good plan and this one, so that a rollback needs one too. */
+  readonly needsColdRestart?: true;
+  /** Set if the last good plan ran in the pod's other container: the file name of its bootstrap snapshot. */
+  readonly handBackTo?: string;
+  readonly step:
+    /** `errors` is absent unless `rollback_on` is `errors` and the change was not forced. */
+    | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck }
+    /** The probation has failed, and the last good plan does not serve yet. */
+    | {
+      readonly kind: "rolling_back";
+      readonly why: string;
+      readonly errors?: ErrorCheck;
+      readonly failedAtMs: number;
+      readonly tries: number;
+      readonly notBeforeMs: number;
+    }
+    /** `rollbackEpoch` is the epoch that has replaced the failed one. */
+    | ProbationResult & { readonly kind: "ended"; readonly endedAtMs: number; readonly rollbackEpoch?: number };
+}
+
+/** A file whose content was rolled back. As long as it has that content, epochd uses the last good one instead. */
+export interface RolledBackFile {
+  readonly path: string;
+  readonly digest: string;
+  readonly refusal: Refusal;
+  /** The id of the gate's approval for that content, if the approval had one. */
+  readonly mark?: string;
+  /** For a binary: the one to run instead while this supervisor has no last good plan. */
+  readonly lastGood?: BinaryReference;
+}
+
+/** The files whose content was rolled back. */
+export type RolledBackFiles = Readonly<Partial<Record<WatchedFile, RolledBackFile>>>;
+
+/** A binary's digest, and the path from which it has run. The file may have other content by now. */
+export interface BinaryReference {
+  readonly digest: string;
+  readonly path: string;
+}
+
+/** A request that the pod's other container take over again, which rolls back a takeover. */
+export interface HandBackRequest {
+  readonly source: "probation" | "rollback";
+  /** The file name of the bootstrap snapshot to run. */
+  readonly snapshot: string;
+  /** The content of the bootstrap file that counts as rolled back afterwards. */
+  readonly rolledBack?: RolledBackFile;
+  readonly drained?: boolean;
+  readonly force?: boolean;
+  /** Why the probation failed. */
+  readonly why?: string;
+}
+
+/** What a preflight uses in place of the configured bootstrap and binary. */
+export interface Substitutes {
+  /** The file name of a bootstrap snapshot. */
+  readonly snapshot?: string;
+  readonly binary?: BinaryReference;
+  /** Limits each substitute to the case that the configured file has this digest. */
+  readonly insteadOf?: Readonly<Partial<Record<WatchedFile, string>>>;
+}
+
+/** What `epochd rollback` restores. The Envoy flags come from the current settings. */
+export interface RollbackTarget extends Pick<Substitutes, "binary"> {
+  readonly snapshot: string;
+  /** The current digests of the configured files. Those that differ from the target count as rolled back. */
+  readonly fileDigests: Readonly<Partial<Record<WatchedFile, string>>>;
+  /** Set if the target ran in the pod's other container, which then takes over again with its own binary. */
+  readonly slot?: PodSlot;
+}

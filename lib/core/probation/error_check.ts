@@ -1,0 +1,263 @@
+/**
+ * Decides whether the clients of a new epoch see more errors than those of its predecessor. Each signal of each
+ * listener, stat prefix and cluster has its own sequential test, so a large healthy one cannot hide a small broken one.
+ *
+ * @module
+ */
+
+import { formatDuration } from "../../base/duration.ts";
+import {
+  type Baseline,
+  type BaselineCount,
+  type CheckedCount,
+  type Count,
+  type ErrorCheck,
+  type FailureCount,
+  type SequentialTest,
+  type Signal,
+  SIGNALS,
+  type Traffic,
+} from "../model/traffic.ts";
+import {
+  boundFailureShare,
+  createAddressMatcher,
+  failureShare,
+  formatCount,
+  indexCounts,
+  keepPeakFailures,
+  subtractCounts,
+  sumCounts,
+  toCountKey,
+} from "./counts.ts";
+import { measureEvidence, NEW_TEST, type Observation, updateTest } from "./sequential_test.ts";
+import { SIGNAL_RULES } from "./signals.ts";
+
+/** How many standard deviations the predecessor's true share of failures may be above the measured one. */
+const BASELINE_Z = 3;
+/** What is added to the limit of a signal that clients alone can cause. */
+const CLIENTS_FAULT_MARGIN = 0.1;
+/** How long a listener must be missing. A single sample could race with an update from the control plane. */
+const MISSING_LISTENER_MS = 500;
+/** How many standard deviations above its limit a count must be to prevent a pass. 1.64 is 95 % confidence. */
+const DOUBT_Z = 1.64;
+/** The number of successes that the baseline must predict before their absence prevents a pass. */
+const EXPECTED_SUCCESSES = 10;
+/** How long samples, or the responses to pending requests, may be absent at the end of a probation that passes. */
+const MAX_SILENCE_MS = 5_000;
+
+/** Begins the check of an epoch whose counters start at zero. */
+export function beginErrorCheck(baseline: Baseline | undefined, nowMs: number): ErrorCheck {
+  const missingAddresses = baseline?.listeners.flatMap(({ addresses }) => addresses) ?? [];
+  return { baseline, beganAtMs: nowMs, counts: [], combined: {}, missingAddresses };
+}
+
+/**
+ * Adds a sample of the new epoch's counters.
+ *
+ * @param maxErrorIncrease By how much the share of failures may rise. 0.02 means two percentage points.
+ */
+export function addSample(check: ErrorCheck, sample: Traffic, nowMs: number, maxErrorIncrease: number): ErrorCheck {
+  const traffic = keepPeakFailures(sample, check.last?.traffic);
+  const intervalMs = nowMs - (check.last?.atMs ?? check.beganAtMs);
+  const findBaseline = createBaselineLookup(check.baseline, traffic);
+  const counts = indexCounts(check.counts);
+  const observations = new Map<Signal, Observation[]>(SIGNALS.map((signal) => [signal, []]));
+  for (const added of subtractCounts(traffic, check.last?.traffic)) {
+    const { total = 0, failed = 0, peakPending = 0, activeAtMs = check.beganAtMs, test = NEW_TEST } =
+      counts.get(toCountKey(added)) ?? {};
+    const before = findBaseline(added);
+    const limit = computeLimit(added.signal, before, maxErrorIncrease);
+    const earlier = { ...added, total, failed, peakPending, activeAtMs, before, limit, test };
+    const observation = added.total > 0 && limit < 1 ? observe(earlier, added, nowMs) : undefined;
+    if (observation !== undefined) observations.get(added.signal)!.push(observation);
+    counts.set(toCountKey(added), {
+      ...earlier,
+      ...sumCounts([earlier, added]),
+      peakPending: Math.max(peakPending, added.pending ?? 0),
+      activeAtMs: added.total > 0 ? nowMs : activeAtMs,
+      test: observation === undefined ? test : updateTest(test, [observation], intervalMs),
+    });
+  }
+  const combined = { ...check.combined };
+  for (const [signal, all] of observations) {
+    if (all.length > 0) combined[signal] = updateTest(combined[signal] ?? NEW_TEST, all, intervalMs);
+  }
+  // A listener that has existed once was not removed by the change, but for example by the control plane.
+  const isListening = createListenerMatcher(traffic);
+  const missingAddresses = check.missingAddresses.filter((address) => !isListening(address));
+  return { ...check, last: { atMs: nowMs, traffic }, counts: [...counts.values()], combined, missingAddresses };
+}
+
+function createListenerMatcher({ listeners = [] }: Traffic): (address: string) => boolean {
+  return createAddressMatcher(listeners.flatMap(({ addresses }) => addresses));
+}
+
+/**
+ * Returns a function that finds the baseline of a count. A new scope may be one of those that have disappeared, under a
+ * new name. It gets the worst of them on its own listener, or else the worst of the rest if that may be mostly failing.
+ */
+function createBaselineLookup(
+  baseline: Baseline | undefined,
+  traffic: Traffic,
+): (count: Count) => BaselineCount | undefined {
+  const [exact, current] = [indexCounts(baseline?.counts ?? []), indexCounts(traffic.counts)];
+  const addresses = new Set(traffic.listeners?.map(({ addresses }) => addresses[0]));
+  const gone = Map.groupBy(
+    [...exact.values()].filter((one) => !current.has(toCountKey(one)))
+      .sort((one, other) => failureShare(other) - failureShare(one)),
+    ({ signal, listener }) => addresses.has(listener) ? `${signal} ${listener}` : signal,
+  );
+  return (count) => {
+    const worst = gone.get(count.signal)?.[0];
+    const isMostlyFailing = worst !== undefined && worst.failed > 0 && boundFailureShare(worst, BASELINE_Z) > 0.5;
+    return exact.get(toCountKey(count)) ?? gone.get(`${count.signal} ${count.listener}`)?.[0] ??
+      (isMostlyFailing ? worst : undefined);
+  };
+}
+
+/** Returns the highest acceptable share of failures. With little or no baseline, a clear majority is too much. */
+function computeLimit(signal: Signal, before: FailureCount | undefined, maxErrorIncrease: number): number {
+  const { canBeClientsFault, canBeNormal } = SIGNAL_RULES[signal];
+  if (before === undefined) return canBeNormal ? 1 : 0.5 + maxErrorIncrease;
+  const plausible = boundFailureShare(before, BASELINE_Z) + (canBeClientsFault ? CLIENTS_FAULT_MARGIN : 0);
+  const halfOfSuccessesLost = (1 + failureShare(before)) / 2;
+  return (canBeNormal ? plausible : Math.min(plausible, halfOfSuccessesLost)) + maxErrorIncrease;
+}
+
+/** Raises the number of operations of one sample for the harmless reasons why its share of failures can be high. */
+function observe({ before, limit, activeAtMs, peakPending }: CheckedCount, added: Count, nowMs: number): Observation {
+  const { total: usualTotal = 0, failed: usualFailed = 0, durationMs = Infinity } = before ?? {};
+  const elapsedMs = nowMs - activeAtMs;
+  // Failures can be quick and successes slow, so that a new epoch at first finishes only failures.
+  const begun = added.total + Math.max(0, (added.pending ?? 0) - peakPending);
+  // A health checker that has always failed is all that remains while the other clients pause.
+  const total = Math.max(begun, Math.min(usualTotal, (usualFailed + 1) / limit) * elapsedMs / durationMs);
+  const usualSuccesses = (before?.leastSuccessesPerSecond ?? 0) * elapsedMs / 1_000;
+  return { total, failed: added.failed, limit, counted: added, usualSuccesses };
+}
+
+function hasFailed(signal: Signal, test: SequentialTest): boolean {
+  if (measureEvidence(test) < 1) return false;
+  const { recent: { total, failed }, usualSuccesses } = test;
+  if (!SIGNAL_RULES[signal].canBeClientsFault || usualSuccesses === 0 || failed === total) return true;
+  // A scanner adds failures to the usual successes. A bad change replaces them.
+  return total - failed < usualSuccesses * (1 - CLIENTS_FAULT_MARGIN) - BASELINE_Z * Math.sqrt(usualSuccesses);
+}
+
+/** Returns why the epoch has failed the check, in one line, or undefined if it has not so far. */
+export function findFailure(check: ErrorCheck): string | undefined {
+  const { last, beganAtMs, counts, combined, baseline } = check;
+  const missing = describeMissingListener(check);
+  if (missing !== undefined && last!.atMs - beganAtMs >= MISSING_LISTENER_MS) return missing;
+  for (const signal of SIGNALS) {
+    const failed = counts.find((one) => one.signal === signal && hasFailed(signal, one.test));
+    if (failed !== undefined) return describeFailures(failed.scope, signal, failed.test.recent, failed.before);
+    const test = combined[signal] ?? NEW_TEST;
+    if (!hasFailed(signal, test)) continue;
+    const scopes = counts.filter((one) => one.signal === signal);
+    const where = scopes.length === 1 ? scopes[0]!.scope : "all listeners";
+    return describeFailures(where, signal, test.recent, sumSignal(baseline?.counts ?? [], signal));
+  }
+  return undefined;
+}
+
+/** Whether the latest samples point to a failure, so that the next one should not be delayed. */
+export function isFailureLikely({ counts, combined }: ErrorCheck): boolean {
+  return [...counts.map(({ test }) => test), ...Object.values(combined)].some((test) => measureEvidence(test) > 0.2);
+}
+
+function describeMissingListener({ last, missingAddresses: [address] }: ErrorCheck): string | undefined {
+  if (address === undefined || last?.traffic.listeners === undefined) return undefined;
+  return `listener ${address} had traffic and is gone; use --force if that is intended`;
+}
+
+function describeFailures(scope: string, signal: Signal, now: FailureCount, before: FailureCount | undefined): string {
+  const comparison = before?.total ? `before ${formatCount(before)}` : "with no earlier traffic to compare";
+  return `${scope}: ${formatCount(now)} ${SIGNAL_RULES[signal].description}, ${comparison}`;
+}
+
+function sumSignal(counts: readonly Count[], signal: Signal): FailureCount {
+  return sumCounts(counts.filter((count) => count.signal === signal));
+}
+
+/** Returns the result of a check that has not failed by the end of the probation. A pass needs evidence of success. */
+export function concludeErrorCheck(
+  check: ErrorCheck,
+  nowMs: number,
+): { readonly outcome: "passed" | "unknown"; readonly why: string } {
+  const doubt = findGapInMeasurement(check, nowMs) ?? describeMissingListener(check) ?? findExcessFailures(check) ??
+    findSilentListener(check) ?? findHangingRequests(check);
+  if (doubt !== undefined) return { outcome: "unknown", why: doubt };
+  const successes = [
+    { count: countSuccessfulRequests(check.counts), of: sumSignal(check.counts, "responses"), unit: "requests" },
+    { count: countProxied(check.counts), of: sumSignal(check.counts, "tcp_connections"), unit: "TCP connections" },
+  ].filter(({ count }) => count > 0).map(({ count, of, unit }) => `${count} of ${of.total} ${unit}`);
+  if (successes.length > 0) return { outcome: "passed", why: `${successes.join(" and ")} succeeded` };
+  const hadTraffic = check.counts.some(({ total, pending = 0 }) => total + pending > 0);
+  return { outcome: "unknown", why: hadTraffic ? "no request or TCP connection succeeded" : "there was no traffic" };
+}
+
+function findGapInMeasurement({ last }: ErrorCheck, nowMs: number): string | undefined {
+  if (last === undefined) return "Envoy's statistics could not be read";
+  if (nowMs - last.atMs <= MAX_SILENCE_MS) return last.traffic.hidden;
+  return `Envoy's statistics could not be read for the last ${formatSeconds(nowMs - last.atMs)}`;
+}
+
+/** Finds failures that are above their limit, but were too few or too brief to fail the sequential test. */
+function findExcessFailures({ counts }: ErrorCheck): string | undefined {
+  const found = counts.find((count) => boundFailureShare(count, -DOUBT_Z) > count.limit);
+  return found && `too few or too brief to decide: ${describeFailures(found.scope, found.signal, found, found.before)}`;
+}
+
+/** Finds a listener that should have had many successes by now, and has had none. */
+function findSilentListener({ baseline, counts, last, beganAtMs }: ErrorCheck): string | undefined {
+  if (baseline === undefined || last === undefined) return undefined;
+  const isListening = createListenerMatcher(last.traffic);
+  const createSuccessMatcher = (signal: Signal) =>
+    createAddressMatcher(
+      counts.flatMap((one) => one.signal === signal && one.total > one.failed ? one.listener ?? [] : []),
+    );
+  const [hasResponded, hasAccepted] = [createSuccessMatcher("responses"), createSuccessMatcher("connections")];
+  const silent = baseline.counts.find((before) =>
+    before.listener !== undefined && isListening(before.listener) &&
+    expectsSuccesses(before, last.atMs - beganAtMs) && !hasResponded(before.listener) &&
+    (before.signal === "responses" || (before.signal === "connections" && !hasAccepted(before.listener)))
+  );
+  return silent && `listener ${silent.listener} had traffic before the change, and no success since`;
+}
+
+/** Finds a scope whose responses have stopped while requests wait. Clients without a timeout cause no failure. */
+function findHangingRequests({ counts, last }: ErrorCheck): string | undefined {
+  for (const { scope, signal, pending = 0, activeAtMs, before } of counts) {
+    const silentMs = (last?.atMs ?? 0) - activeAtMs;
+    if (signal === "unanswered" && pending > 0 && silentMs > MAX_SILENCE_MS && expectsSuccesses(before, silentMs)) {
+      return `${scope}: ${pending} requests are waiting, and none got a response for ${formatSeconds(silentMs)}`;
+    }
+  }
+  return undefined;
+}
+
+function expectsSuccesses(before: BaselineCount | undefined, withinMs: number): boolean {
+  if (before === undefined) return false;
+  return (before.total - before.failed) * Math.min(1, withinMs / before.durationMs) >= EXPECTED_SUCCESSES;
+}
+
+/** Estimates the successful requests. The signals overlap, and a failed gRPC call has the HTTP status 200. */
+function countSuccessfulRequests(counts: readonly Count[]): number {
+  const failed = (...signals: Signal[]) => sumCounts(signals.map((signal) => sumSignal(counts, signal))).failed;
+  return sumSignal(counts, "responses").total - Math.max(
+    failed("responses", "client_errors"),
+    failed("missing_clusters", "denials", "upstream_responses"),
+    failed("grpc_statuses"),
+    failed("resets"),
+  );
+}
+
+function countProxied(counts: readonly Count[]): number {
+  const { total, failed } = sumSignal(counts, "tcp_connections");
+  return total - failed - sumSignal(counts, "tcp_upstreams").failed;
+}
+
+function formatSeconds(ms: number): string {
+  return formatDuration(Math.round(ms / 1_000) * 1_000);
+}

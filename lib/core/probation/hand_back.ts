@@ -1,0 +1,142 @@
+/**
+ * Rolls back a takeover between a pod's two Envoy containers (slots). The serving container asks for that in
+ * owner.json, and the other one takes over again by an ordinary handoff (standing_by.ts).
+ *
+ * @module
+ */
+
+import type { Handoff, PendingHandBack } from "../model/envoys.ts";
+import { digestOfSnapshot, type Epoch, snapshotName } from "../model/epoch.ts";
+import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
+import type { HandBackRequest, RolledBackFile } from "../model/probation.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
+import type { Settings } from "../model/settings.ts";
+import type { QueuedTriggers, State } from "../model/state.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import { HAND_BACK_WAIT_MS } from "../model/timing.ts";
+import { finishRollback, isRollbackPossible } from "./rollback.ts";
+
+/** Returns the bootstrap that the other container serves if the unfinished probation is rolled back by a hand-back. */
+export function handBackSnapshot({ probation }: State, { rollbackOn }: Settings): string | undefined {
+  return rollbackOn === "never" || probation?.step.kind === "ended" ? undefined : probation?.handBackTo;
+}
+
+/** Whether the other container is to serve next if the serving Envoy dies now. */
+export function isCrashHandedBack({ state, settings }: StepBuilder): boolean {
+  return state.handBack !== undefined || handBackSnapshot(state, settings) !== undefined;
+}
+
+/** Asks the other container to take over, if the failed probation is that of a takeover. */
+export function handBackAfterFailedProbation(b: StepBuilder, epoch: Epoch): void {
+  const { probation, rolledBack, gate, handBack } = b.state;
+  const snapshot = handBackSnapshot(b.state, b.settings);
+  if (probation?.step.kind !== "rolling_back" || snapshot === undefined || handBack !== undefined) return;
+  const { why } = probation.step;
+  const digest = probation.plan.bootstrapDigest;
+  const mark = gate?.digest === digest ? gate.mark : undefined;
+  const failed = { path: b.settings.envoyConfig, digest, refusal: refusal("probation_failed", why), mark };
+  const file = rolledBack.bootstrap ?? (digest === digestOfSnapshot(snapshot) ? undefined : failed);
+  const drained = probation.needsColdRestart;
+  beginHandBack(b, epoch, [], { source: "probation", snapshot, rolledBack: file, drained, why });
+}
+
+/** Asks the other container to take over, if `epochd rollback` restores what ran there. Returns whether it did. */
+export function handBackOnRequest(b: StepBuilder, epoch: Epoch, triggers: QueuedTriggers): boolean {
+  const { rollbackTo, requests, drained, force } = triggers;
+  const { slot, envoyConfig: path } = b.settings;
+  if (slot === undefined || rollbackTo?.slot === undefined || rollbackTo.slot === slot.name) return false;
+  const { snapshot, fileDigests: { bootstrap: digest } } = rollbackTo;
+  const rolledBack = digest === undefined || digest === digestOfSnapshot(snapshot)
+    ? undefined
+    : { path, digest, refusal: refusal("rolled_back", "rolled back on request") };
+  beginHandBack(b, epoch, requests, { source: "rollback", snapshot, rolledBack, drained, force: force || undefined });
+  return true;
+}
+
+function beginHandBack(b: StepBuilder, { number }: Epoch, requests: readonly string[], request: HandBackRequest): void {
+  const { source, drained, force = false } = request;
+  const id = b.state.handoffs + 1;
+  const handoff: Handoff = { id, source, requests, when: "always", force, drained, tries: 0, beganAtMs: b.nowMs };
+  b.set({ handoffs: id, handBack: { handoff, from: number, request }, retry: undefined });
+  b.report({ kind: "hand_back_requested", handoff: id, epoch: number, source, requests });
+}
+
+/** Completes the hand-back, because the other container has published `owner`. */
+export function finishHandBack(b: StepBuilder, owner: Owner): void {
+  const { handBack, draining } = b.state;
+  if (handBack === undefined) return;
+  const { handoff, from } = handBack;
+  const of = { handoff: handoff.id, from, to: owner.epoch, requests: handoff.requests };
+  const isDraining = draining.some(({ number }) => number === from);
+  b.report({
+    kind: "handoff_live",
+    ...of,
+    tookMs: b.nowMs - handoff.beganAtMs,
+    drainedFirst: !isDraining || undefined,
+  });
+  if (!isDraining) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
+  b.set({ handBack: undefined, draining: draining.map((one) => one.number === from ? { ...one, handoff } : one) });
+  finishRollback(b, owner.epoch);
+}
+
+/**
+ * Withdraws the request if the other container has not taken over in time. A change that this container has made since
+ * its takeover is then still rolled back here.
+ */
+export function abandonOverdueHandBack(b: StepBuilder, { handoffUnderWay }: PeerObservation): void {
+  const { handBack } = b.state;
+  if (handBack === undefined) return;
+  const timeoutMs = HAND_BACK_WAIT_MS + (handoffUnderWay === true ? b.settings.liveTimeoutMs : 0);
+  if (b.nowMs - handBack.handoff.beganAtMs < timeoutMs) return;
+  const why = `the other slot did not take over within ${
+    timeoutMs / 1000
+  } s: run \`epochd status\` there for the reason`;
+  withdrawRequest(b, handBack, refusal("no_other_slot", why));
+  if (!isRollbackPossible(b.state)) finishRollback(b, undefined);
+}
+
+/** Fails the hand-back, if any, because this container has started an Envoy again or is exiting. */
+export function failHandBack(b: StepBuilder, reason: Refusal): void {
+  const { handBack } = b.state;
+  if (handBack === undefined) return;
+  withdrawRequest(b, handBack, reason);
+  finishRollback(b, undefined);
+}
+
+function withdrawRequest(b: StepBuilder, { handoff, from }: PendingHandBack, reason: Refusal): void {
+  const { id, requests, drained, beganAtMs } = handoff;
+  const to = drained ? 0 : from + 1;
+  b.report({ kind: "handoff_failed", handoff: id, from, to, requests, refusal: reason, tookMs: b.nowMs - beganAtMs });
+  const { probation } = b.state;
+  const isFailed = probation?.step.kind === "rolling_back";
+  b.set({ handBack: undefined, probation: isFailed ? { ...probation, handBackTo: undefined } : probation });
+}
+
+/** Returns the fields of owner.json that the other container needs in order to roll back, or to be rolled back. */
+export function buildRollbackFieldsForOwnerFile(
+  state: State,
+  settings: Settings,
+): Pick<OwnerSlot, "lastGood" | "rolledBack" | "fallback" | "handBack"> {
+  const { lastGood, probation, rolledBack, handBack } = state;
+  const isOnTakeoverProbation = probation?.handBackTo !== undefined && probation.step.kind !== "ended";
+  return {
+    lastGood: isOnTakeoverProbation ? undefined : lastGood && snapshotName(lastGood),
+    rolledBack: rolledBack.bootstrap,
+    fallback: handBack?.request.snapshot ?? handBackSnapshot(state, settings),
+    handBack: handBack?.request,
+  };
+}
+
+/** Takes the record of a rolled-back bootstrap from owner.json, if the pod's other container has written that. */
+export function learnRolledBackBootstrap(b: StepBuilder, { owner }: PeerObservation): void {
+  const { slot } = b.settings;
+  if (slot === undefined || owner?.slot === undefined || owner.slot.name === slot.name) return;
+  adoptRolledBackBootstrap(b, owner.slot.rolledBack);
+}
+
+/** Replaces the record of a rolled-back bootstrap with the other container's, unless the file has changed since. */
+export function adoptRolledBackBootstrap(b: StepBuilder, file: RolledBackFile | undefined): void {
+  const { seen, rolledBack: { bootstrap: _, ...others } } = b.state;
+  const isChanged = seen.bootstrap?.kind === "usable" && seen.bootstrap.digest !== file?.digest;
+  b.set({ rolledBack: file === undefined || isChanged ? others : { ...others, bootstrap: file } });
+}

@@ -1,0 +1,178 @@
+/**
+ * The probation of a change: for `probation` after the commit, a crash or more errors for clients make it fail.
+ * `rollback_on` decides whether a failure is rolled back to the last good plan (ADR 29).
+ *
+ * @module
+ */
+
+import type { Handoff } from "../model/envoys.ts";
+import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
+import type { Baseline, ErrorCheck, Traffic } from "../model/traffic.ts";
+import type { Probation, ProbationResult } from "../model/probation.ts";
+import { refusal } from "../model/refusal.ts";
+import type { Settings } from "../model/settings.ts";
+import type { State } from "../model/state.ts";
+import type { StepBuilder } from "../model/step_builder.ts";
+import { holdLockAfterFailure, releaseInheritedLockOfRevertedChange } from "../gate/gate.ts";
+import { currentServingEpoch } from "../envoys/running.ts";
+import { addSample, beginErrorCheck, concludeErrorCheck, findFailure } from "./error_check.ts";
+import { failHandBack, handBackSnapshot } from "./hand_back.ts";
+import { setLastGood } from "./last_good.ts";
+import { beginRollback, finishManualRollback, finishRollback, isRollbackPossible } from "./rollback.ts";
+
+/** The change that has started an epoch. */
+export interface Change {
+  readonly handoff: Handoff;
+  /** The predecessor's recent traffic, if it is known. */
+  readonly baseline: Baseline | undefined;
+  /** See `Probation.handBackTo`. */
+  readonly handBackTo?: string;
+}
+
+const ROLLED_BACK_ON_REQUEST: ProbationResult = { outcome: "failed", why: "rolled back on request" };
+
+/** Returns the length of the probation that follows a handoff. Recoveries and rollbacks have none. */
+export function probationMsAfter({ source }: Handoff, { probationMs }: Settings): number | undefined {
+  return source === "recovery" || source === "probation" || source === "rollback" ? undefined : probationMs;
+}
+
+/** Begins, continues or ends the probation when an epoch starts to serve. `change` is absent without a handoff. */
+export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Change | undefined): void {
+  failHandBack(b, refusal("no_other_slot", "the other slot did not start its Envoy, so this one serves again"));
+  const { lastGood, probation, gate } = b.state;
+  const { plan } = epoch;
+  if (change?.handoff.rollbackTo !== undefined) {
+    if (probation?.step.kind === "running") endProbation(b, probation, ROLLED_BACK_ON_REQUEST);
+    return finishManualRollback(b, epoch, change.handoff.rollbackTo);
+  }
+  if (lastGood === undefined) {
+    // The probation of this container's earlier time as the serving one says nothing about this epoch.
+    b.set({ probation: undefined });
+    const isHandBack = change !== undefined && probationMsAfter(change.handoff, b.settings) === undefined;
+    // With a gate, the next supervisor starts the saved plan instead of the configured one, so it must pass first.
+    if (isHandBack || (change === undefined && gate === undefined)) return setLastGood(b, plan);
+    b.set({ lastGood: plan });
+    return beginProbation(b, epoch, change);
+  }
+  if (change !== undefined && probationMsAfter(change.handoff, b.settings) !== undefined) {
+    return beginProbation(b, epoch, change);
+  }
+  if (plan.key === lastGood.key && probation?.step.kind === "rolling_back") return finishRollback(b, epoch.number);
+  // A successor whose predecessor has died, or a takeover from a peer, can bring a new plan without a handoff.
+  if (plan.key !== lastGood.key && plan.key !== probation?.plan.key) return beginProbation(b, epoch, undefined);
+  if (probation?.step.kind !== "running") return;
+  // The same plan continues in a new process, whose counters start at zero.
+  const errors = probation.step.errors && beginErrorCheck(probation.step.errors.baseline, b.nowMs);
+  b.set({ probation: { ...probation, epoch: epoch.number, step: { ...probation.step, errors } } });
+}
+
+function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change | undefined): void {
+  const { probation: last } = b.state;
+  const { probationMs, rollbackOn } = b.settings;
+  const unfinished = last?.step.kind === "ended" ? undefined : last?.step;
+  if (last?.step.kind === "running") {
+    endProbation(b, last, { outcome: "unknown", why: `epoch ${number} replaced it during its probation` });
+  }
+  // An epoch that has not passed is no standard for its successor.
+  const baseline = unfinished?.errors?.baseline ?? change?.baseline;
+  const { id, requests = [], force = false, drained = false } = change?.handoff ?? {};
+  const errors = rollbackOn === "errors" && !force ? beginErrorCheck(baseline, b.nowMs) : undefined;
+  const needsColdRestart = drained || (unfinished !== undefined && last?.needsColdRestart) || undefined;
+  const handBackTo = change?.handBackTo ?? (unfinished && last?.handBackTo);
+  const step = { kind: "running", endsAtMs: b.nowMs + probationMs, errors } as const;
+  const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, step };
+  b.set({ probation });
+  b.setTimer("probation", probationMs);
+  // The binary store no longer points to a binary that is being rolled back, so it must not pass in another plan.
+  const hasFailedBinary = last?.plan.binaryDigest === plan.binaryDigest && isStoredBinaryOnProbation(b.state);
+  if (unfinished?.kind === "rolling_back" && hasFailedBinary) failProbation(b, probation, unfinished.why, true);
+}
+
+/** Adds a sample of the serving epoch's traffic to the error check, and fails the probation once that is clear. */
+export function checkErrors(b: StepBuilder, attempt: number, traffic: Traffic | undefined): void {
+  const { probation } = b.state;
+  if (probation?.step.kind !== "running" || probation.step.errors === undefined) return;
+  if (traffic === undefined || currentServingEpoch(b.state)?.attempt !== attempt) return;
+  const errors = addSample(probation.step.errors, traffic, b.nowMs, b.settings.maxErrorIncrease);
+  const why = findFailure(errors);
+  if (why === undefined) b.set({ probation: { ...probation, step: { ...probation.step, errors } } });
+  else failProbation(b, probation, why, canRollBack(b));
+}
+
+/**
+ * Fails the running probation, if any, because the serving epoch has died.
+ *
+ * @param mayRollBack False if the caller has already chosen which plan serves next.
+ */
+export function failProbationAfterCrash(b: StepBuilder, { number }: Epoch, exit: Exit, mayRollBack: boolean): void {
+  const { probation } = b.state;
+  if (probation?.step.kind !== "running") return;
+  const isWanted = b.settings.rollbackOn !== "never" || isStoredBinaryOnProbation(b.state);
+  const why = `epoch ${number} died: ${formatExit(exit)}`;
+  failProbation(b, probation, why, mayRollBack && isWanted && canRollBack(b));
+}
+
+function canRollBack({ state, settings }: StepBuilder): boolean {
+  return isRollbackPossible(state) || handBackSnapshot(state, settings) !== undefined;
+}
+
+/** Whether a new binary from the store is on probation. Its crash is rolled back whatever `rollback_on` says. */
+export function isStoredBinaryOnProbation({ probation, lastGood }: State): boolean {
+  return probation?.step.kind === "running" && probation.plan.isBinaryStored === true &&
+    probation.plan.binaryDigest !== lastGood?.binaryDigest;
+}
+
+function failProbation(b: StepBuilder, probation: Probation, why: string, isRolledBack: boolean): void {
+  endProbation(b, probation, { outcome: "failed", why }, isRolledBack);
+  holdLockAfterFailure(b, refusal("probation_failed", why));
+  if (isRolledBack) beginRollback(b, probation, why);
+}
+
+/**
+ * Ends a probation that has lasted its full time, and makes its plan the last good one.
+ *
+ * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
+ */
+export function onProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean): void {
+  const { probation } = b.state;
+  if (probation?.step.kind !== "running") return;
+  const result = concludeProbation(b, probation.step.errors);
+  endProbation(b, probation, result);
+  setLastGood(b, probation.plan);
+  if (result.outcome === "unknown") {
+    holdLockAfterFailure(b, refusal("probation_failed", `the result of the probation is unknown: ${result.why}`));
+  } else if (runsWatchedFiles) releaseInheritedLockOfRevertedChange(b);
+}
+
+function concludeProbation({ state: { phase }, nowMs }: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
+  if ("health" in phase && phase.health.kind === "hung") return { outcome: "unknown", why: "Envoy is hung" };
+  if (errors !== undefined) return concludeErrorCheck(errors, nowMs);
+  return { outcome: "passed", why: "it did not crash; errors were not checked" };
+}
+
+/** Stops a running error check after `rollback_on` has been changed. A new `probation` applies to the next change. */
+export function stopDisabledErrorCheck(b: StepBuilder): void {
+  const { probation } = b.state;
+  if (probation?.step.kind !== "running" || b.settings.rollbackOn === "errors") return;
+  b.set({ probation: { ...probation, step: { ...probation.step, errors: undefined } } });
+}
+
+/** Ends the probation once this supervisor no longer serves. */
+export function endProbationIfNotServing(b: StepBuilder): void {
+  const { phase, probation, handBack } = b.state;
+  const isReplaced = phase.kind === "standing_by" || (phase.kind === "superseded" && phase.verified);
+  if (!isReplaced && phase.kind !== "ended") return;
+  // When this container serves again, other changes may have happened in between.
+  if (phase.kind === "standing_by") b.set({ lastGood: undefined });
+  if (probation?.step.kind === "running") {
+    const unknown = { outcome: "unknown", why: `epoch ${probation.epoch} no longer serves` } as const;
+    endProbation(b, probation, handBack === undefined ? unknown : ROLLED_BACK_ON_REQUEST);
+  } else if (handBack === undefined) finishRollback(b, undefined);
+  if (phase.kind === "ended") failHandBack(b, refusal("stopping", `supervisor is exiting: ${phase.reason}`));
+}
+
+function endProbation(b: StepBuilder, probation: Probation, result: ProbationResult, isRolledBack = false): void {
+  const { epoch, handoff, requests } = probation;
+  b.report({ kind: "probation_ended", epoch, handoff, requests, ...result, isRolledBack: isRolledBack || undefined });
+  b.set({ probation: { ...probation, step: { kind: "ended", ...result, endedAtMs: b.nowMs } } });
+}

@@ -1,0 +1,268 @@
+import { TaskQueue } from "../../base/task_queue.ts";
+import { type Epoch, extractEnvoyReleaseNumber, type Plan, snapshotName } from "../../core/model/epoch.ts";
+import type { TriggerSource } from "../../core/model/event.ts";
+import type { PodSlot } from "../../core/model/pod_slot.ts";
+import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
+import type { RecordedFact } from "../../observe/record.ts";
+import type { AppliedChange } from "../configuration/configuration.ts";
+import type { RevisionStore, RollbackServices } from "./ports.ts";
+import {
+  copyServiceSettings,
+  HOT_RESTART_KEYS,
+  KEPT_REVISIONS,
+  listChangedParts,
+  markEpochRolledBack,
+  type Revision,
+  type RevisionContent,
+  type RevisionSettings,
+  type ServiceRevision,
+  summariseChanges,
+} from "./revision.ts";
+
+/** Why a revision is added. */
+export interface Cause extends Pick<Revision, "source" | "who" | "reason" | "wallMs"> {
+  /** Equal for all the handoffs of one change, which share a revision. */
+  readonly changeId?: string;
+  /** Precedes the summary of the differences. */
+  readonly title?: string;
+}
+
+export interface RevisionHistoryOptions {
+  readonly store: RevisionStore;
+  readonly services: Pick<RollbackServices, "getServingEpoch" | "getLastGoodPlan" | "hashBinary">;
+  readonly getSettings: () => RevisionSettings;
+  readonly findRequester: (
+    source: TriggerSource | "join",
+    requests: readonly string[],
+  ) => { readonly who: string; readonly peer?: string; readonly reason?: string };
+  readonly log: (fact: SupervisorFact) => void;
+}
+
+/** A start or handoff whose epoch is not LIVE yet. */
+interface Attempt {
+  readonly source: TriggerSource | "join" | "start";
+  readonly requests: readonly string[];
+  readonly wallMs: number;
+  /** The settings of its preflight. */
+  readonly settings: RevisionSettings;
+}
+
+interface TrackedService {
+  /** The epoch that last became LIVE. */
+  epoch?: Epoch;
+  attempt?: Attempt;
+  /** The settings with which the serving and the last good plan were made, by `Plan.key`. */
+  readonly settingsByPlan: Map<string, RevisionSettings>;
+  /** The change that added the service, until it is LIVE. */
+  addedBy?: Cause;
+  /** The failed probation that is being rolled back. */
+  failure?: { readonly why: string; readonly wallMs: number };
+}
+
+/** Adds a revision whenever a change takes effect. Settings that need a new epoch count only once that is LIVE. */
+export class RevisionHistory {
+  readonly #services = new Map<string, TrackedService>();
+  readonly #causesByRequest = new Map<string, Cause>();
+  readonly #queue = new TaskQueue();
+  /** The revision that this supervisor added last, and the services whose handoffs it includes. */
+  #newest: { readonly id: number; readonly cause: Cause; readonly atMs: number; services: Set<string> } | undefined;
+
+  constructor(private readonly options: RevisionHistoryOptions) {}
+
+  /** Returns the revisions, newest first, including those that are still being written. */
+  list(): Promise<readonly Revision[]> {
+    return this.#queue.run(() => this.options.store.read());
+  }
+
+  /** Returns what runs now. */
+  readRunning(): Promise<RevisionContent> {
+    return this.#captureRunning()();
+  }
+
+  /** Returns the settings with which the serving or the last good plan was made. */
+  findSettingsOf(service: string, plan: Plan | undefined): RevisionSettings | undefined {
+    return plan && this.#services.get(service)?.settingsByPlan.get(plan.key);
+  }
+
+  /** Returns the plan that last became LIVE, even if its epoch has died. */
+  findLastLivePlan(service: string): Plan | undefined {
+    return this.#services.get(service)?.epoch?.plan;
+  }
+
+  readonly observe = ({ service: name, wallMs, fact }: RecordedFact): void => {
+    switch (fact.kind) {
+      case "handoff_began":
+        return this.#beginAttempt(name, { source: fact.source, requests: fact.requests, wallMs });
+      case "start_began": {
+        // A takeover between slots has already been announced as a handoff.
+        const { source = "start" } = this.#track(name).attempt ?? {};
+        if ((source !== "start" && source !== "join") || (fact.cause !== "first" && fact.cause !== "join")) return;
+        return this.#beginAttempt(name, { source: fact.cause === "join" ? "join" : "start", requests: [], wallMs });
+      }
+      case "epoch_live":
+        return this.#onEpochLive(name, wallMs);
+      case "handoff_failed":
+        this.#track(name).attempt = undefined;
+        return this.#onRequestsFailed(fact.requests);
+      case "trigger_dropped":
+        return this.#onRequestsFailed(fact.requests);
+      case "probation_ended":
+        this.#track(name).failure = fact.isRolledBack ? { why: fact.why, wallMs } : undefined;
+        return;
+      case "standby_began":
+      case "ended":
+        return void this.#services.delete(name);
+      case "successor_vanished":
+        // The peer may have added a revision that no longer runs.
+        return void this.recordIfServing({ source: "recovery", who: "epochd", wallMs });
+    }
+  };
+
+  /** Records a change of the settings now, or together with the epochs that it starts. */
+  onSettingsChanged({ options: { source, who, reason }, wallMs, requests, added }: AppliedChange): void {
+    // A rollback records its own revision.
+    if (source === "rollback" || source === "failed_rollback" || source === "probation") return;
+    const cause = { source, who, reason, wallMs, changeId: crypto.randomUUID() };
+    this.expect(cause, requests, added);
+    const hasHandoffBegun = [...this.#services.values()].some(({ attempt }) =>
+      attempt?.requests.some((one) => requests.includes(one))
+    );
+    if (!hasHandoffBegun) void this.recordIfServing(cause);
+  }
+
+  /** Attributes the epochs of these requests and of these added services to `cause`. */
+  expect(cause: Cause, requests: readonly string[], addedServices: readonly string[] = []): void {
+    for (const request of requests) this.#causesByRequest.set(request, cause);
+    for (const name of addedServices) this.#track(name).addedBy = cause;
+  }
+
+  /** Adds a revision if what runs has changed. Does nothing on standby or after a peer has taken over. */
+  async recordIfServing(cause: Cause): Promise<void> {
+    const { services } = this.options;
+    if ([...this.#services.keys()].some((name) => services.getServingEpoch(name))) await this.#record(cause);
+  }
+
+  /** Changes the stored revisions, after those that are still being written. */
+  update(change: (revisions: readonly Revision[]) => readonly Revision[]): Promise<void> {
+    return this.#queue.run(() => this.#write(change));
+  }
+
+  #track(name: string): TrackedService {
+    if (!this.#services.has(name)) this.#services.set(name, { settingsByPlan: new Map() });
+    return this.#services.get(name)!;
+  }
+
+  #beginAttempt(name: string, attempt: Omit<Attempt, "settings">): void {
+    this.#track(name).attempt = { ...attempt, settings: this.options.getSettings() };
+  }
+
+  /** Records the dynamic settings of a change whose handoff has failed. */
+  #onRequestsFailed(requests: readonly string[]): void {
+    const cause = this.#takeCause(requests);
+    if (cause !== undefined && cause.source !== "rollback") void this.recordIfServing(cause);
+  }
+
+  #takeCause(requests: readonly string[]): Cause | undefined {
+    const causes = requests.map((request) => this.#causesByRequest.get(request));
+    for (const request of requests) this.#causesByRequest.delete(request);
+    return causes.findLast((cause) => cause !== undefined);
+  }
+
+  #onEpochLive(name: string, wallMs: number): void {
+    const { services, getSettings } = this.options;
+    const [tracked, epoch] = [this.#track(name), services.getServingEpoch(name)];
+    if (epoch === undefined) return;
+    const { attempt, settingsByPlan, failure } = tracked;
+    const { key } = epoch.plan;
+    const hasPreflight = attempt !== undefined && attempt.source !== "recovery" && attempt.source !== "probation";
+    if (hasPreflight || !settingsByPlan.has(key)) settingsByPlan.set(key, attempt?.settings ?? getSettings());
+    const kept = [key, services.getLastGoodPlan(name)?.key];
+    for (const other of settingsByPlan.keys()) if (!kept.includes(other)) settingsByPlan.delete(other);
+    const isAutomaticRollback = failure !== undefined && !hasPreflight;
+    const cause = isAutomaticRollback
+      ? { source: "probation", who: "epochd", title: "automatic rollback", reason: failure.why, wallMs: failure.wallMs }
+      : this.#takeCause(attempt?.requests ?? []) ?? tracked.addedBy ?? this.#buildCause(attempt, epoch.plan, wallMs);
+    this.#services.set(name, { epoch, settingsByPlan });
+    void this.#record(cause, name);
+  }
+
+  #buildCause(attempt: Attempt | undefined, plan: Plan, nowMs: number): Cause {
+    const { source = "recovery", requests = [], wallMs = nowMs } = attempt ?? {};
+    if (source === "start") return { source, who: "epochd run", title: "start", wallMs, changeId: source };
+    const { who, peer, reason } = this.options.findRequester(source, requests);
+    // Several services may watch the same file.
+    const changeId = source === "bootstrap" ? plan.bootstrapDigest : source === "binary" ? plan.binaryPath : undefined;
+    return { source, who: peer ?? who, reason, wallMs, changeId };
+  }
+
+  /** Notes what runs now. The returned function completes it with the binaries' hashes, which can take a while. */
+  #captureRunning(): () => Promise<RevisionContent> {
+    const { document, written } = this.options.getSettings();
+    let settings: RevisionSettings = { document, written };
+    const epochs = Object.keys(written.services).flatMap((name) => {
+      const { epoch } = this.#services.get(name) ?? {};
+      const started = this.findSettingsOf(name, epoch?.plan);
+      if (started !== undefined) settings = copyServiceSettings(settings, started, name, HOT_RESTART_KEYS);
+      return epoch === undefined ? [] : [[name, epoch] as const];
+    });
+    return async () => {
+      const services: Record<string, ServiceRevision> = {};
+      for (const [name, { plan, version }] of epochs) {
+        const sha256 = await this.options.services.hashBinary(name, plan.binaryDigest);
+        const binary = { sha256, path: plan.binaryPath, version: extractEnvoyReleaseNumber(version) };
+        services[name] = { snapshot: snapshotName(plan), binary, slot: written.services[name]!.slot as PodSlot };
+      }
+      return { ...settings, services };
+    };
+  }
+
+  /** @param service The service that has a new epoch, if any. */
+  #record(cause: Cause, service?: string): Promise<void> {
+    const readRunning = this.#captureRunning();
+    const atMs = Date.now();
+    return this.#queue.run(async () => {
+      const running = await readRunning();
+      await this.#write((before) => {
+        const content = withServicesStillStarting(running, before[0]);
+        const isUnchanged = before[0] !== undefined && listChangedParts(before[0], content).length === 0;
+        if (isUnchanged) return before;
+        const revisions = cause.source === "probation" ? markEpochRolledBack(before, content, service!) : before;
+        if (this.#belongsToNewest(revisions, cause, service)) return this.#extendNewest(revisions, content, service);
+        const id = (revisions[0]?.id ?? 0) + 1;
+        this.#newest = { id, cause, atMs, services: new Set(service === undefined ? [] : [service]) };
+        return [buildRevision(id, cause, content, revisions[0]), ...revisions].slice(0, KEPT_REVISIONS);
+      });
+    });
+  }
+
+  /** Whether the newest revision is from the same change, which affects several services. */
+  #belongsToNewest([head]: readonly Revision[], cause: Cause, service: string | undefined): boolean {
+    const newest = this.#newest;
+    if (newest === undefined || newest.id !== head?.id || newest.services.has(service ?? "")) return false;
+    if (cause.changeId !== undefined) return cause.changeId === newest.cause.changeId;
+    return cause.source === newest.cause.source && cause.source !== "probation" && cause.wallMs <= newest.atMs;
+  }
+
+  #extendNewest(revisions: readonly Revision[], content: RevisionContent, service: string | undefined) {
+    const { id, cause, services } = this.#newest!;
+    if (service !== undefined) services.add(service);
+    return [buildRevision(id, cause, content, revisions[1]), ...revisions.slice(1)];
+  }
+
+  async #write(change: (revisions: readonly Revision[]) => readonly Revision[]): Promise<void> {
+    const problem = await this.options.store.update(change);
+    if (problem !== undefined) this.options.log({ kind: "revision_history_failed", problem });
+  }
+}
+
+/** Assumes that a service that is not LIVE yet will run what it ran under the previous supervisor. */
+function withServicesStillStarting(running: RevisionContent, newest: Revision | undefined): RevisionContent {
+  const earlier = Object.entries(newest?.services ?? {}).filter(([name]) => name in running.written.services);
+  return { ...running, services: { ...Object.fromEntries(earlier), ...running.services } };
+}
+
+function buildRevision(id: number, cause: Cause, content: RevisionContent, previous: Revision | undefined): Revision {
+  const { source, who, reason, wallMs, title } = cause;
+  const parts = [...(title === undefined ? [] : [title]), ...(previous ? summariseChanges(previous, content) : [])];
+  return { id, wallMs, source, who, reason, why: parts.join(", ") || "start", ...content };
+}

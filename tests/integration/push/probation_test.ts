@@ -1,0 +1,161 @@
+/**
+ * Tests the probation and the automatic rollback of an Envoy binary that was pushed or replaced in place.
+ *
+ * @module
+ */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { serverInfo } from "../../support/envoy/admin.ts";
+import { envoyPath } from "../../support/envoy/envoys.ts";
+import type { Epochd } from "../../support/epochd.ts";
+import { freePorts } from "../../support/ports.ts";
+import { until } from "../../support/until.ts";
+import { mountSmallFileSystem } from "../faults/support/small_file_system.ts";
+import { createFixture, findEvents, type Fixture, installByRename, waitForHandoff } from "../fixture.ts";
+import { listStoreEntries, readBinaryStoreSymlink, startWithBinaryStore, writeEnvoyWrapper } from "./helpers.ts";
+
+const OPTIONS = { drainTimeMs: 1_000, parentShutdownTimeMs: 300_000, envoyPath: envoyPath("1.38.3") };
+const WATCHED = ["--watch-binary", "--watch-config", "--rollback-on", "crash"];
+
+const getVersion = async ({ admin }: Fixture) => (await serverInfo(admin)).version;
+
+async function push(epochd: Epochd, file: string): Promise<void> {
+  const { code, stderr } = await epochd.command("push", file, "--wait=live");
+  assert.equal(code, 0, stderr);
+}
+
+/** Runs `act` and waits until one more epoch is LIVE. */
+async function waitForNextEpoch(epochd: Epochd, act: () => void): Promise<void> {
+  const since = epochd.log.nextEventIndex();
+  act();
+  await epochd.waitForEvent("epoch_live", undefined, { since });
+}
+
+function crashServingEpoch(epochd: Epochd): Promise<void> {
+  return waitForNextEpoch(epochd, () => Deno.kill(Number(findEvents(epochd, "epoch_live").at(-1)?.pid), "SIGKILL"));
+}
+
+/** Starts Envoy 1.39.3, replaces its file with 1.40.0, and lets that crash. Returns the options for another start. */
+async function rollBackReplacedBinary(fixture: Fixture, ...more: string[]) {
+  const envoy = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), envoy);
+  const options = { ...OPTIONS, envoyPath: envoy, extraArguments: [...WATCHED, ...more] };
+  const epochd = await fixture.start(options);
+  await waitForNextEpoch(epochd, () => installByRename(envoyPath("1.40.0"), envoy));
+  await crashServingEpoch(epochd);
+  assert.equal(await getVersion(fixture), "1.39.3");
+  return { epochd, options: { ...options, baseId: epochd.baseId } };
+}
+
+async function stop(epochd: Epochd): Promise<void> {
+  epochd.signal("SIGTERM");
+  assert.equal((await epochd.exit).code, 0);
+}
+
+Deno.test("a replaced binary that was rolled back stays unused after edits and restarts, until SIGHUP", async () => {
+  await using fixture = createFixture();
+  const { epochd, options } = await rollBackReplacedBinary(fixture);
+  await waitForNextEpoch(epochd, () => fixture.editBootstrap({ generation: "second" }));
+  assert.equal(await getVersion(fixture), "1.39.3");
+  await stop(epochd);
+  const later = await fixture.start(options);
+  const { path } = await later.waitForEvent("last_good_binary_used");
+  assert.deepEqual([await getVersion(fixture), path], ["1.39.3", options.envoyPath]);
+  assert.ok(JSON.stringify(await later.status()).includes(`"rolledBackFile":"${options.envoyPath}"`));
+  await waitForNextEpoch(later, () => fixture.editBootstrap({ generation: "third" }));
+  assert.equal(await getVersion(fixture), "1.39.3");
+  const copy = `${later.stateDir}/last_good_envoy`;
+  assert.ok(existsSync(copy));
+  await waitForNextEpoch(later, () => later.signal("SIGHUP"));
+  assert.equal(await getVersion(fixture), "1.40.0");
+  await until("the copy is removed", () => !existsSync(copy));
+  await crashServingEpoch(later);
+  assert.equal(await getVersion(fixture), "1.39.3");
+  await until("the copy is saved again", () => existsSync(copy));
+});
+
+Deno.test("a supervisor that takes over from a peer runs the last good binary too", async () => {
+  await using fixture = createFixture();
+  const { epochd, options } = await rollBackReplacedBinary(fixture, "--cross-pod");
+  await until("the copy is saved", () => existsSync(`${epochd.stateDir}/last_good_envoy`));
+  const successor = await fixture.start(options);
+  assert.ok(Number(findEvents(successor, "epoch_live")[0]?.epoch) > 0);
+  assert.equal(await getVersion(fixture), "1.39.3");
+  await stop(epochd);
+});
+
+for (
+  const [what, mountOptions, problem] of [["is small", "8m", /less than \d+ MB free/], [
+    "is noexec",
+    "1g,noexec",
+    /noexec/,
+  ]] as const
+) {
+  Deno.test(`if the state directory ${what}, the last good binary is not saved and both supervisors log it`, async () => {
+    await using stack = new AsyncDisposableStack();
+    const disk = mountSmallFileSystem(stack, mountOptions);
+    if (disk === undefined) return;
+    await using fixture = createFixture();
+    const { epochd, options } = await rollBackReplacedBinary(fixture, "--state-dir", disk.path);
+    assert.match(String((await epochd.waitForEvent("last_good_binary_not_saved")).problem), problem);
+    await stop(epochd);
+    const later = await fixture.start(options);
+    assert.match(String((await later.waitForEvent("last_good_unavailable")).problem), /no usable copy/);
+    assert.equal(await getVersion(fixture), "1.40.0");
+  });
+}
+
+Deno.test("a crash after two pushes and an edit restores the last good binary and applies the edit again", async () => {
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...OPTIONS, extraArguments: ["--watch-config"] });
+  await push(epochd, envoyPath("1.39.3"));
+  await push(epochd, envoyPath("1.40.0"));
+  await waitForNextEpoch(epochd, () => fixture.editBootstrap({ generation: "second" }));
+  const edited = findEvents(epochd, "preflight_passed").at(-1)?.bootstrapDigest;
+  await crashServingEpoch(epochd);
+  await waitForHandoff(epochd, 4);
+  assert.equal(findEvents(epochd, "preflight_passed").at(-1)?.bootstrapDigest, edited);
+  assert.equal(await getVersion(fixture), "1.38.3");
+  assert.deepEqual(listStoreEntries(fixture).filter((name) => name.length !== 64), []);
+});
+
+Deno.test("a pushed binary stays on probation if the next push fails", async () => {
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, OPTIONS);
+  await push(epochd, envoyPath("1.39.3"));
+  const dies = writeEnvoyWrapper(fixture, "dies", 'case "$*" in *--restart-epoch*) exit 3;; esac');
+  assert.equal((await epochd.command("push", dies, "--wait")).code, 1);
+  await epochd.waitForEvent("binary_rolled_back");
+  assert.match((await epochd.command("binaries")).stdout, /1\.39\.3.*running, current, on probation/);
+  await stop(epochd);
+  assert.equal(findEvents(epochd, "binary_kept").length, 1);
+  assert.ok(!listStoreEntries(fixture).includes("pending.json"));
+});
+
+Deno.test("a pushed binary is rolled back if it crashes while a successor starts", async () => {
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, OPTIONS);
+  const stalls = 'case "$*" in *--restart-epoch?2*) exec sleep 60;; esac';
+  await push(epochd, writeEnvoyWrapper(fixture, "stalls", stalls));
+  epochd.signal("SIGHUP");
+  await epochd.waitForEvent("epoch_spawned", ({ epoch }) => epoch === 2);
+  await crashServingEpoch(epochd);
+  await epochd.waitForEvent("binary_rolled_back");
+  assert.deepEqual([await getVersion(fixture), readBinaryStoreSymlink(fixture, "current")], ["1.38.3", undefined]);
+});
+
+for (const flags of [[], ["--drained"]]) {
+  Deno.test(`with rollback_on: errors, ${["push", ...flags].join(" ")} rolls back a binary whose requests fail`, async () => {
+    await using fixture = createFixture();
+    const epochd = await startWithBinaryStore(fixture, { ...OPTIONS, extraArguments: ["--rollback-on", "errors"] });
+    const broken = fixture.editBootstrap({ upstreamPort: freePorts(1)[0]! }, fixture.directory.at("broken.yaml"));
+    const useBroken = `for one; do case "$one" in */bootstrap/*) one=${broken};; esac; set -- "$@" "$one"; shift; done`;
+    fixture.startTraffic({ requestsPerSecond: 100, path: "/" });
+    const file = writeEnvoyWrapper(fixture, "fails", useBroken);
+    const { code, stderr } = await epochd.command("push", file, "--wait=probation", ...flags);
+    assert.deepEqual([code, /probation_failed/.test(stderr)], [1, true], stderr);
+    await waitForHandoff(epochd, 2);
+    await epochd.waitForEvent("binary_rolled_back");
+    assert.deepEqual([await getVersion(fixture), readBinaryStoreSymlink(fixture, "current")], ["1.38.3", undefined]);
+  });
+}

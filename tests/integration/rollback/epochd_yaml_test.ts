@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { createConfigFixture } from "../config/config_fixture.ts";
+
+Deno.test("an edit of epochd.yaml stays rolled back after a restart, until a reload", async () => {
+  await using fixture = createConfigFixture();
+  const first = await fixture.start();
+  const edited = fixture.readConfig().replace("parent_shutdown_time: 2s", "parent_shutdown_time: 3s");
+  Deno.writeTextFileSync(fixture.directory.at("epochd.yaml"), edited);
+  await first.waitForEvent("handoff_live");
+  const { stdout, stderr } = await first.command("rollback", "--wait");
+  assert.match(stdout, /^rolled back to revision 1, not saved to epochd\.yaml\n/, stderr);
+  first.signal("SIGTERM");
+  await first.exit;
+
+  const epochd = await fixture.start();
+  const readSetting = async () => (await epochd.command("config", "get", "services.edge.parent_shutdown_time")).stdout;
+  assert.deepEqual([await readSetting(), fixture.readConfig()], ["2s\n", edited]);
+  assert.match((await epochd.command("status")).stdout, /epochd\.yaml differs from what runs: .*`epochd reload`/);
+  assert.equal((await epochd.command("reload", "--wait")).code, 0);
+  assert.equal(await readSetting(), "3s\n");
+  assert.doesNotMatch((await epochd.command("status")).stdout, /differs/);
+});

@@ -1,0 +1,166 @@
+/**
+ * Tests `epochd rollback` on real Envoys.
+ *
+ * @module
+ */
+import assert from "node:assert/strict";
+import { serverInfo } from "../../support/envoy/admin.ts";
+import { envoyPath } from "../../support/envoy/envoys.ts";
+import type { Epochd } from "../../support/epochd.ts";
+import { until } from "../../support/until.ts";
+import {
+  assertNoFailures,
+  createFixture,
+  findEvents,
+  type Fixture,
+  installByRename,
+  waitForHandoff,
+} from "../fixture.ts";
+import { listStoredBinaries, readBinaryStoreSymlink, startWithBinaryStore } from "../push/helpers.ts";
+
+const WATCHED = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000, extraArguments: ["--debounce", "50ms"] };
+
+/** Runs a command that must succeed, and returns its output. */
+async function run(epochd: Epochd, ...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await epochd.command(...args);
+  assert.equal(code, 0, `${args.join(" ")}: ${stdout}${stderr}`);
+  return stdout;
+}
+
+async function editBootstrap(fixture: Fixture, epochd: Epochd, generation: string): Promise<void> {
+  const count = findEvents(epochd, "handoff_began").length;
+  fixture.editBootstrap({ generation });
+  await waitForHandoff(epochd, count + 1);
+}
+
+/** Waits until no other epoch runs, then asserts which bootstrap responds to a request. */
+async function assertServes(fixture: Fixture, epochd: Epochd, generation: string): Promise<void> {
+  const count = (event: string) => findEvents(epochd, event).length;
+  await until("only one epoch runs", () => count("epoch_spawned") - count("epoch_exited") === 1);
+  const response = await fetch(`http://127.0.0.1:${fixture.listener.port}/`, { headers: { connection: "close" } });
+  await response.body?.cancel();
+  assert.equal(response.headers.get("x-generation"), generation);
+}
+
+async function restartEpochd(fixture: Fixture, epochd: Epochd, options: Parameters<Fixture["start"]>[0]) {
+  epochd.signal("SIGTERM");
+  await epochd.exit;
+  return await fixture.start({ ...options, baseId: epochd.baseId });
+}
+
+function setZone(zone: string, ...more: string[]): string[] {
+  return [
+    "config",
+    "set",
+    `services.envoy.envoy_args=["--service-zone", "${zone}"]`,
+    ...more,
+    "--no-persist",
+    "--wait",
+  ];
+}
+
+function readServingArguments(epochd: Epochd): string {
+  return Deno.readTextFileSync(`/proc/${findEvents(epochd, "epoch_live").at(-1)!.pid}/cmdline`);
+}
+
+Deno.test("an edit of the bootstrap stays rolled back until the user asks for it again", async () => {
+  await using fixture = createFixture();
+  const first = await fixture.start(WATCHED);
+  const traffic = fixture.startTraffic();
+  await editBootstrap(fixture, first, "second");
+  const edited = Deno.readTextFileSync(fixture.bootstrapPath);
+  const preview = await run(first, "rollback", "--dry-run");
+  assert.match(preview, /^would roll back to revision 1, [^]*\n-.*second.*\n\+.*first/);
+  assert.match(await run(first, "rollback", "--wait", "--reason", "typo"), /^rolled back to revision 1\n/);
+  await assertServes(fixture, first, "first");
+  assertNoFailures(await traffic.stop());
+  assert.equal(findEvents(first, "handoff_began").length, 2);
+  const history = await run(first, "history");
+  assert.match(history, /\n3 \* .* revision +running +rollback .* rollback to 1, envoy: bootstrap .*\(reason: typo\)/);
+  assert.match(history, /\n2 .* envoy 0 -> 1 .*\n2 .* revision +rolled back +bootstrap /);
+
+  const epochd = await restartEpochd(fixture, first, WATCHED);
+  await assertServes(fixture, epochd, "first");
+  await run(epochd, ...setZone("b"));
+  await assertServes(fixture, epochd, "first");
+  assert.match(await run(epochd, "status"), /envoy\.yaml differs from what runs: .*`epochd restart`/);
+  assert.match(await run(epochd, "history", "--kind", "revision"), /^ID .*\n4 \* .* patch /);
+  assert.equal(Deno.readTextFileSync(fixture.bootstrapPath), edited);
+
+  await run(epochd, "restart", "--wait");
+  await assertServes(fixture, epochd, "second");
+  assert.doesNotMatch(await run(epochd, "status"), /differs/);
+});
+
+Deno.test("rollbacks in a row undo edits whose file is invalid or missing, and a new edit is applied", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start(WATCHED);
+  for (const generation of ["second", "third", "fourth"]) await editBootstrap(fixture, epochd, generation);
+  Deno.writeTextFileSync(fixture.bootstrapPath, "x: [");
+  await run(epochd, "rollback");
+  await run(epochd, "rollback", "--wait");
+  await assertServes(fixture, epochd, "second");
+  Deno.removeSync(fixture.bootstrapPath);
+  await run(epochd, "rollback", "--wait");
+  await assertServes(fixture, epochd, "first");
+  const none = await epochd.command("rollback");
+  assert.deepEqual([none.code, /no earlier revision/.test(none.stderr)], [1, true], none.stderr);
+  await editBootstrap(fixture, epochd, "fifth");
+  await assertServes(fixture, epochd, "fifth");
+});
+
+Deno.test("--to restores bootstrap, flags and binary with one handoff, or nothing if the binary is gone", async () => {
+  await using fixture = createFixture();
+  const epochd = await startWithBinaryStore(fixture, { ...WATCHED, envoyPath: envoyPath("1.39.3") });
+  const traffic = fixture.startTraffic();
+  await editBootstrap(fixture, epochd, "second");
+  await run(epochd, ...setZone("b"));
+  await run(epochd, "push", envoyPath("1.40.0"), "--wait");
+  const preview = await run(epochd, "rollback", "--to", "1", "--dry-run");
+  assert.match(preview, /binary \w{12} \(1\.40\.0\) -> \w{12} \(1\.39\.3\)\n.*envoy_args: /);
+  await run(epochd, "rollback", "--to", "1", "--wait");
+  await assertServes(fixture, epochd, "first");
+  assertNoFailures(await traffic.stop());
+  assert.deepEqual([(await serverInfo(fixture.admin)).version, readBinaryStoreSymlink(fixture, "current")], [
+    "1.39.3",
+    undefined,
+  ]);
+  assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
+
+  const [stored] = await listStoredBinaries(epochd);
+  Deno.removeSync(fixture.directory.at("slots/envoy", stored!.digest), { recursive: true });
+  const refused = await epochd.command("rollback", "--to", "4");
+  assert.match(refused.stderr, /nothing was changed: cannot roll back service envoy to revision 4: /);
+  assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
+  assert.equal(findEvents(epochd, "handoff_began").length, 4);
+});
+
+Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback` then goes further back", async () => {
+  await using fixture = createFixture();
+  const extraArguments = [...WATCHED.extraArguments, "--rollback-on", "crash"];
+  const epochd = await fixture.start({ ...WATCHED, extraArguments });
+  await run(epochd, "config", "set", "services.envoy.probation=1s", "--no-persist");
+  await editBootstrap(fixture, epochd, "second");
+  await epochd.waitForEvent("probation_ended");
+  await run(epochd, ...setZone("bad", "services.envoy.probation=10m"));
+  Deno.kill(Number(findEvents(epochd, "epoch_live").at(-1)!.pid), "SIGKILL");
+  await until("the last good plan serves", () => findEvents(epochd, "epoch_live").length === 4);
+  await epochd.waitForEvent("config_applied", ({ source }) => source === "probation");
+  assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
+  assert.match(await run(epochd, "history", "--kind", "revision"), /\n5 \* .*automatic rollback.*\n4 .* rolled back /);
+  assert.match(await run(epochd, "rollback", "--wait"), /^rolled back to revision 3,.*\n.*probation: 10m -> 1s/);
+  await editBootstrap(fixture, epochd, "third");
+  assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
+});
+
+Deno.test("a rollback restores a binary that was replaced in place, and leaves the new file", async () => {
+  await using fixture = createFixture();
+  const installed = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), installed);
+  const epochd = await fixture.start({ ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] });
+  installByRename(envoyPath("1.40.0"), installed);
+  await waitForHandoff(epochd, 1, "done");
+  await run(epochd, "rollback", "--wait");
+  assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
+  assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
+});
