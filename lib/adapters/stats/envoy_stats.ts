@@ -139,15 +139,17 @@ export class EnvoyStats implements Stats {
     ]);
     if (counters === undefined || gauges === undefined) return undefined;
     const bound = refreshed ?? this.#listeners.get(pid)?.bound;
-    const addresses = await this.#mapScopesToAddresses(endpoint, bound ?? [], gauges);
+    const byScope = Map.groupBy(await this.#listListenerScopes(endpoint, bound ?? [], gauges), ({ scope }) => scope);
+    const addresses = new Map([...byScope].map(([scope, [first]]) => [scope, first!.addresses[0]!]));
     const { isHidden, why } = findHiddenTrafficStats(visibility);
-    const connected = new Set(
-      [...addresses].flatMap(([scope, address]) => gauges.get(`${scope}.downstream_cx_active`) ? [address] : []),
-    );
+    // Listeners that share a `stat_prefix` cannot be told apart, so they count as one.
+    const listeners = [...byScope].map(([scope, sharing]) => ({
+      addresses: sharing.flatMap((one) => one.addresses),
+      hasConnections: Boolean(gauges.get(`${scope}.downstream_cx_active`)),
+    }));
     return {
       counts: countFailures(new Map([...counters, ...gauges]), { addresses, isHidden }),
-      listeners: bound?.map(formatListenerAddresses).filter((all) => all.length > 0)
-        .map((all) => ({ addresses: all, hasConnections: connected.has(all[0]!) })),
+      listeners: bound && listeners,
       hidden: why ?? (bound === undefined ? "Envoy's /listeners could not be read" : undefined),
     };
   }
@@ -170,27 +172,28 @@ export class EnvoyStats implements Stats {
     return undefined;
   }
 
-  /** Returns each listener's first address, by the start of the names of its statistics. */
-  async #mapScopesToAddresses(
+  /** Returns each listener's addresses, and the start of the names of its statistics. */
+  async #listListenerScopes(
     endpoint: EnvoyEndpoint,
     bound: readonly JsonObject[],
     gauges: ReadonlyMap<string, number>,
-  ): Promise<ReadonlyMap<string, string>> {
-    const toEntries = (listeners: readonly JsonObject[]) =>
+  ): Promise<readonly { readonly scope: string; readonly addresses: readonly string[] }[]> {
+    const toScopes = (listeners: readonly JsonObject[]) =>
       listeners.flatMap((listener) => {
-        const [scope, [address]] = [getListenerStatScope(listener), formatListenerAddresses(listener)];
-        return scope === undefined || address === undefined ? [] : [[scope, address] as const];
+        const [scope, addresses] = [getListenerStatScope(listener), formatListenerAddresses(listener)];
+        return scope === undefined || addresses.length === 0 ? [] : [{ scope, addresses }];
       });
-    const byAddress = new Map(toEntries(bound));
+    const byAddress = toScopes(bound);
+    const names = new Set(byAddress.map(({ scope }) => scope));
     const hasStatPrefix = gauges.keys().some((name) => {
       const scope = /^(listener\.(?!admin\.).+?)(\.worker_\d+)?\.downstream_cx_active$/.exec(name)?.[1];
-      return scope !== undefined && !byAddress.has(scope);
+      return scope !== undefined && !names.has(scope);
     });
     if (!hasStatPrefix) return byAddress;
-    // The configurations include listeners that were removed and still drain.
-    const active = new Set(byAddress.values());
-    const configured = toEntries(await this.#loadListenerConfigs(endpoint) ?? []);
-    return new Map([...byAddress, ...configured.filter(([, address]) => active.has(address))]);
+    const configs = toScopes(await this.#loadListenerConfigs(endpoint) ?? []);
+    const configured = Map.groupBy(configs, ({ addresses }) => addresses[0]);
+    // A TCP and a UDP listener can have the same address. The configurations also include removed listeners.
+    return byAddress.flatMap((one) => configured.get(one.addresses[0]) ?? one);
   }
 
   /**

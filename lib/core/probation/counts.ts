@@ -71,13 +71,18 @@ export function formatCount(count: FailureCount): string {
 /** Returns a predicate for whether a listener on one of `addresses` may receive the clients of another address. */
 export function createAddressMatcher(addresses: readonly string[]): (address: string) => boolean {
   const exact = new Set(addresses);
-  const ports = new Set(addresses.map(toPort));
+  // A listener that moves from a wildcard to a loopback address refuses all remote clients.
+  const ports = new Set(addresses.filter((address) => !isLoopback(address)).map(toPort));
   const wildcardPorts = new Set(addresses.filter(isWildcard).map(toPort));
   return (address) => exact.has(address) || (isWildcard(address) ? ports : wildcardPorts).has(toPort(address));
 }
 
 function isWildcard(address: string): boolean {
   return address.startsWith("0.0.0.0:") || address.startsWith("[::]:");
+}
+
+function isLoopback(address: string): boolean {
+  return address.startsWith("127.") || address.startsWith("[::1]:");
 }
 
 function toPort(address: string): string {

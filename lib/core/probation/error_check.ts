@@ -42,6 +42,8 @@ const MISSING_LISTENER_MS = 500;
 const DOUBT_Z = 1.64;
 /** The number of successes that the baseline must predict before their absence prevents a pass. */
 const EXPECTED_SUCCESSES = 10;
+/** The part of the expected successes below which a scope has lost its traffic, although a health check still works. */
+const REMAINING_SHARE = 0.1;
 /** How long samples, or the responses to pending requests, may be absent at the end of a probation that passes. */
 const MAX_SILENCE_MS = 5_000;
 
@@ -144,13 +146,29 @@ function hasFailed(signal: Signal, test: SequentialTest): boolean {
   return total - failed < usualSuccesses * (1 - CLIENTS_FAULT_MARGIN) - BASELINE_Z * Math.sqrt(usualSuccesses);
 }
 
+/**
+ * Whether a listener's connections fail and its requests have stopped. Clients that had kept their connections made no
+ * handshakes in the baseline, so the successful handshakes alone would not show a loss.
+ */
+function hasLockedOutClients({ signal, listener, test }: CheckedCount, check: ErrorCheck): boolean {
+  if (signal !== "connections" || listener === undefined || measureEvidence(test) < 1) return false;
+  const isResponses = (one: Count) => one.signal === "responses" && one.listener === listener;
+  const usualRate = (check.baseline?.counts ?? []).filter(isResponses)
+    .reduce((sum, one) => sum + one.leastSuccessesPerSecond, 0);
+  const expected = usualRate * (check.last!.atMs - check.beganAtMs) / 1_000;
+  return expected >= EXPECTED_SUCCESSES &&
+    sumCounts(check.counts.filter(isResponses)).total < expected * REMAINING_SHARE;
+}
+
 /** Returns why the epoch has failed the check, in one line, or undefined if it has not so far. */
 export function findFailure(check: ErrorCheck): string | undefined {
   const { last, beganAtMs, counts, combined, baseline } = check;
   const missing = describeMissingListener(check);
   if (missing !== undefined && last!.atMs - beganAtMs >= MISSING_LISTENER_MS) return missing;
   for (const signal of SIGNALS) {
-    const failed = counts.find((one) => one.signal === signal && hasFailed(signal, one.test));
+    const failed = counts.find((one) =>
+      one.signal === signal && (hasFailed(signal, one.test) || hasLockedOutClients(one, check))
+    );
     if (failed !== undefined) return describeFailures(failed.scope, signal, failed.test.recent, failed.before);
     const test = combined[signal] ?? NEW_TEST;
     if (!hasFailed(signal, test)) continue;
@@ -186,7 +204,7 @@ export function concludeErrorCheck(
   nowMs: number,
 ): { readonly outcome: "passed" | "unknown"; readonly why: string } {
   const doubt = findGapInMeasurement(check, nowMs) ?? describeMissingListener(check) ?? findExcessFailures(check) ??
-    findSilentListener(check) ?? findHangingRequests(check);
+    findSilentScope(check) ?? findHangingRequests(check);
   if (doubt !== undefined) return { outcome: "unknown", why: doubt };
   const successes = [
     { count: countSuccessfulRequests(check.counts), of: sumSignal(check.counts, "responses"), unit: "requests" },
@@ -209,37 +227,51 @@ function findExcessFailures({ counts }: ErrorCheck): string | undefined {
   return found && `too few or too brief to decide: ${describeFailures(found.scope, found.signal, found, found.before)}`;
 }
 
-/** Finds a listener that should have had many successes by now, and has had none. */
-function findSilentListener({ baseline, counts, last, beganAtMs }: ErrorCheck): string | undefined {
+/** Finds a listener or stat prefix that should have had many successes by now, and has had none. */
+function findSilentScope({ baseline, counts, last, beganAtMs }: ErrorCheck): string | undefined {
   if (baseline === undefined || last === undefined) return undefined;
   const isListening = createListenerMatcher(last.traffic);
-  const createSuccessMatcher = (signal: Signal) =>
-    createAddressMatcher(
-      counts.flatMap((one) => one.signal === signal && one.total > one.failed ? one.listener ?? [] : []),
-    );
-  const [hasResponded, hasAccepted] = [createSuccessMatcher("responses"), createSuccessMatcher("connections")];
+  const known = indexCounts(baseline.counts);
+  const succeeding = indexCounts(counts.filter(({ total, failed }) => total > failed));
+  const hasSucceeded = (before: BaselineCount) => {
+    if (succeeding.has(toCountKey(before))) return true;
+    const isSameListener = createAddressMatcher([before.listener ?? ""]);
+    return succeeding.values().some((one) => {
+      const isRenamed = one.signal === before.signal && !known.has(toCountKey(one));
+      const impliesConnection = before.signal === "connections" && one.signal === "responses";
+      return (isRenamed || impliesConnection) && isSameListener(one.listener ?? "");
+    });
+  };
   const silent = baseline.counts.find((before) =>
-    before.listener !== undefined && isListening(before.listener) &&
-    expectsSuccesses(before, last.atMs - beganAtMs) && !hasResponded(before.listener) &&
-    (before.signal === "responses" || (before.signal === "connections" && !hasAccepted(before.listener)))
+    ["responses", "tcp_connections", "connections"].includes(before.signal) &&
+    (before.listener === undefined || isListening(before.listener)) &&
+    expectSuccesses(before, last.atMs - beganAtMs) >= EXPECTED_SUCCESSES && !hasSucceeded(before)
   );
-  return silent && `listener ${silent.listener} had traffic before the change, and no success since`;
+  return silent && `${silent.scope} had traffic before the change, and no success since`;
 }
 
 /** Finds a scope whose responses have stopped while requests wait. Clients without a timeout cause no failure. */
-function findHangingRequests({ counts, last }: ErrorCheck): string | undefined {
-  for (const { scope, signal, pending = 0, activeAtMs, before } of counts) {
-    const silentMs = (last?.atMs ?? 0) - activeAtMs;
-    if (signal === "unanswered" && pending > 0 && silentMs > MAX_SILENCE_MS && expectsSuccesses(before, silentMs)) {
+function findHangingRequests({ counts, last, beganAtMs }: ErrorCheck): string | undefined {
+  const nowMs = last?.atMs ?? 0;
+  for (const { scope, signal, total, pending = 0, activeAtMs, before } of counts) {
+    if (signal !== "unanswered" || pending === 0) continue;
+    const silentMs = nowMs - activeAtMs;
+    if (silentMs > MAX_SILENCE_MS && expectSuccesses(before, silentMs) >= EXPECTED_SUCCESSES) {
       return `${scope}: ${pending} requests are waiting, and none got a response for ${formatSeconds(silentMs)}`;
+    }
+    if (
+      pending >= Math.max(total, EXPECTED_SUCCESSES) &&
+      total < expectSuccesses(before, nowMs - beganAtMs) * REMAINING_SHARE
+    ) {
+      return `${scope}: ${pending} requests are waiting, and only ${total} got a response`;
     }
   }
   return undefined;
 }
 
-function expectsSuccesses(before: BaselineCount | undefined, withinMs: number): boolean {
-  if (before === undefined) return false;
-  return (before.total - before.failed) * Math.min(1, withinMs / before.durationMs) >= EXPECTED_SUCCESSES;
+/** Returns the number of successes that the baseline predicts within a time. */
+function expectSuccesses(before: BaselineCount | undefined, withinMs: number): number {
+  return before === undefined ? 0 : (before.total - before.failed) * Math.min(1, withinMs / before.durationMs);
 }
 
 /** Estimates the successful requests. The signals overlap, and a failed gRPC call has the HTTP status 200. */

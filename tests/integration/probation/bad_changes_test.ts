@@ -154,3 +154,16 @@ Deno.test("a certificate that clients do not trust is rolled back", { ignore: !h
   await assertRolledBack(epochd, ended, /failed at TLS|without a valid request/);
   await clients.waitFor(10);
 });
+
+Deno.test("a typo in the port of one of two listeners that share a listener stat_prefix is rolled back", async () => {
+  const [otherPort, typoPort] = freePorts(2) as [number, number];
+  const change = ({ static_resources: { listeners } }: Json) => {
+    for (const listener of listeners) listener.stat_prefix = "ingress";
+  };
+  await using fixture = createFixture({ bootstrap: { extraListenPorts: [otherPort], change } });
+  const epochd = await startWithErrorCheck(fixture, "10m");
+  await using clients = startClients(`http://127.0.0.1:${fixture.listener.port}/`);
+  await clients.waitFor(10);
+  const ended = await applyChange(fixture, epochd, { listenPort: typoPort });
+  await assertRolledBack(epochd, ended, new RegExp(`^listener 127.0.0.1:${fixture.listener.port} had traffic and is`));
+});

@@ -193,9 +193,40 @@ Deno.test("a busy listener without any success prevents a pass, and a quiet one 
     traffic([count(100 * s, 0), count(rate * s, 0, { scope: "b", listener: "[::]:81" })], [ADDRESS, "[::]:81"]);
   assert.equal(
     check(both(5), both(0)),
-    "unknown: listener [::]:81 had traffic before the change, and no success since",
+    "unknown: b had traffic before the change, and no success since",
   );
   assert.match(check(both(0.2), both(0)), /^passed/);
+});
+
+Deno.test("a listener that moves from a wildcard to a loopback address is gone", () => {
+  const on = (address: string): Script => (s) => traffic([count(100 * s, 0, { listener: address })], [address]);
+  assert.match(check(on("0.0.0.0:80"), on("127.0.0.1:80")), /^failed at 0.5 s: listener 0.0.0.0:80 had traffic/);
+  assert.match(check(on("0.0.0.0:80"), on("10.0.0.1:80")), /^passed/);
+});
+
+Deno.test("a silent stat prefix or TCP proxy prevents a pass although others succeed, unless it was renamed", () => {
+  for (const more of [{}, { signal: "tcp_connections", listener: undefined }] as const) {
+    const both = (scope: string, rate: number): Script => (s) =>
+      traffic([count(1_000 * s, 0), count(rate * s, 0, { scope, ...more })]);
+    assert.match(check(both("tenant", 20), both("tenant", 0)), /^unknown: tenant had traffic before the change/);
+    assert.match(check(both("tenant", 20), both("renamed", 20)), /^passed/);
+  }
+});
+
+Deno.test("a health check that succeeds does not hide requests that hang", () => {
+  const serving = (rate: number, hanging: number): Script => (s) =>
+    traffic([count(rate * s, 0), count(rate * s, 0, { signal: "unanswered", pending: hanging * s })]);
+  assert.equal(
+    check(serving(100, 0), serving(1, 100)),
+    "unknown: web: 2000 requests are waiting, and only 20 got a response",
+  );
+});
+
+Deno.test("failed handshakes next to a health check fail if the requests stop, and not if they continue", () => {
+  const serving = (requests: number, failures: number): Script => (s) =>
+    traffic([count(requests * s, 0), count((failures + 1) * s, failures * s, { signal: "connections" })]);
+  assert.match(check(serving(100, 0), serving(1, 100)), /^failed at 1(\.\d+)? s: .* connections failed/);
+  assert.doesNotMatch(check(serving(100, 0), serving(100, 100)), /^failed at 1(\.\d+)? s/);
 });
 
 Deno.test("requests that begin to hang prevent a pass", () => {
