@@ -174,6 +174,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     file,
     stateDir,
     onApplied: (change) => revisions.onSettingsChanged(change),
+    onFileState: (state) => supervisor.reportConfigFileState(state),
     log: (fact) => log.supervisor(fact),
     applyLogConfig: (next) => log.configure(toLogOptions(next)),
     applyApiConfig: (next): void => supersession.api?.updateClientCertificateRoles(next),

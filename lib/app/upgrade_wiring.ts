@@ -46,7 +46,8 @@ export function createSelfUpgradeController(
       isAwaitingHandover: isAwaitingHandover(running().apiSocket),
     }),
     checkConfiguration: async () =>
-      await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
+      refuseDuringProbation(supervisor, configuration) ??
+        await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     checkExecutable: async (executable) =>
       await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
@@ -62,6 +63,20 @@ export function createSelfUpgradeController(
       return response.kind === "ok" && response.value.pid === pid ? response.value.services : undefined;
     },
   });
+}
+
+/** Refuses an upgrade while a change can still be rolled back, because the new supervisor would accept that change. */
+function refuseDuringProbation(supervisor: Supervisor, configuration: Configuration): UpgradeRefusal | undefined {
+  const [name] =
+    Object.entries(supervisor.status().services).find(([name, { probation }]) =>
+      probation?.outcome === "running" && probation.handoff !== undefined &&
+      configuration.running.config.services[name]?.rollbackOn !== "never"
+    ) ?? [];
+  if (name === undefined) return undefined;
+  return {
+    name: "busy",
+    detail: `service ${name} has a change on probation: wait until that is over (see epochd status)`,
+  };
 }
 
 /**

@@ -55,6 +55,7 @@ import {
 } from "./lifecycle/shutdown.ts";
 import {
   doWatchedFilesMatchCurrentPlan,
+  onConfigFileState,
   onContentRead,
   onDebounceElapsed,
   onReferencedFileChanged,
@@ -128,6 +129,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onSlotFileChanged(b, event.slot);
     case "last_good_found":
       return b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
+    case "config_file":
+      return onConfigFileState(b, event.state);
     case "gate_found":
       return onGateRecordLoaded(b, event.record);
     case "gate_response":

@@ -164,6 +164,11 @@ export class Supervisor implements Control {
     this.#submitToAll({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
   }
 
+  /** Tells every service whether epochd.yaml is rolled back, because the fleet lock must then be kept. */
+  reportConfigFileState(state: Extract<EventData, { kind: "config_file" }>["state"]): void {
+    this.#submitToAll({ kind: "config_file", state });
+  }
+
   reopenLogs(): void {
     this.#submitToAll({ kind: "reopen_logs" });
   }

@@ -201,3 +201,13 @@ Deno.test({
     assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
   },
 });
+
+Deno.test("an upgrade is refused as busy while a change can be rolled back automatically", async () => {
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({
+    extraArguments: ["--cross-pod", "--rollback-on", "crash", "--probation", "10m"],
+  });
+  assert.equal((await epochd.command("restart", "--wait")).code, 0);
+  const refused = await fixture.upgrade(fixture.other);
+  assert.match(refused.stderr, /refused \(busy\): service envoy has a change on probation/);
+});

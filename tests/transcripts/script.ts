@@ -68,6 +68,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
  *     gate [held|kept|by_digest]          the saved gate record, read before the start
+ *     config_file rolled_back|changed|reapplied      the state of epochd.yaml
  *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
  *     rolled_back DIGEST [SNAPSHOT]       a saved rollback of the bootstrap, and what to start instead
  *     open [DIGEST [MARK [again]]] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
@@ -132,6 +133,8 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       return { kind: "links_written" };
     case "stop":
       return { kind: "stop", source: rest(0) };
+    case "config_file":
+      return { kind: "config_file", state: args[0] as "rolled_back" | "changed" | "reapplied" };
     case "reopen":
       return { kind: "reopen_logs" };
     case "terminate":

@@ -124,6 +124,7 @@ const service = z.looseObject(
     }).optional().describe("resources loaded by the serving epoch"),
     handoffs: count,
     refusals: count.describe("number of handoffs refused before an Envoy was started"),
+    isDebouncing: z.boolean().optional().describe("whether a changed file is about to be applied"),
     waiting: waiting.optional(),
     refused: z.array(z.looseObject({
       refusal,

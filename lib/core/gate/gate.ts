@@ -224,10 +224,14 @@ export function holdLockAfterFailure(b: StepBuilder, failure: Refusal): void {
   b.report({ kind: "fleet_lock_kept", why: detail });
 }
 
-/** Allows the fleet lock to be released again, because the failed change has been reverted or replaced. */
+/**
+ * Allows the fleet lock to be released again, because the failed change has been reverted or replaced. That is not the
+ * case while a file still has content that was rolled back, which the other nodes would get next.
+ */
 export function stopKeepingFleetLockForFailure(b: StepBuilder): void {
-  const { gate } = b.state;
+  const { gate, rolledBack, isConfigFileRolledBack } = b.state;
   if (gate?.lock?.keptFor === undefined) return;
+  if (isConfigFileRolledBack || (rolledBack.bootstrap ?? rolledBack.binary) !== undefined) return;
   updateGate(b, gate, { lock: { ...gate.lock, keptFor: undefined } });
 }
 

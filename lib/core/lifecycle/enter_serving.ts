@@ -54,8 +54,7 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   liftRollbackOfAppliedFiles(b, entry);
   if (change !== undefined && !isRecoveryHandoff(change.handoff)) {
     b.set({ requestedLiveAtMs: b.nowMs });
-    // A change that leaves out the rolled-back bootstrap says nothing about it, and the other nodes would get it next.
-    if (b.state.rolledBack.bootstrap === undefined) stopKeepingFleetLockForFailure(b);
+    stopKeepingFleetLockForFailure(b);
     markBinarySwitchCommitted(b, change.handoff);
   }
   updateProbationAtCommit(b, epoch, change);

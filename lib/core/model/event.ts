@@ -179,6 +179,8 @@ export type EventData =
    * the first epoch runs instead of the configured files.
    */
   | { readonly kind: "last_good_found"; readonly rolledBack: RolledBackFiles; readonly firstStart?: Substitutes }
+  /** epochd.yaml was rolled back, or no longer is: because it has changed, or because the user has asked for it. */
+  | { readonly kind: "config_file"; readonly state: "rolled_back" | "changed" | "reapplied" }
   /** The fleet lock as the previous supervisor saved it. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
   | { readonly kind: "gate_response"; readonly response: GateResponse }

@@ -275,6 +275,8 @@ export interface State {
   readonly lastGood: Plan | undefined;
   readonly probation: Probation | undefined;
   readonly rolledBack: RolledBackFiles;
+  /** Set while epochd.yaml has content that was rolled back. */
+  readonly isConfigFileRolledBack?: boolean;
   readonly handBack?: PendingHandBack;
   readonly switched: BinarySwitch | undefined;
   /** The serving epoch's recent traffic, with which its successor's is compared. */

@@ -73,7 +73,7 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   if (last?.step.kind === "running") {
     endProbation(b, last, { outcome: "unknown", why: `epoch ${number} replaced it during its probation` });
   }
-  // An epoch that has not passed is no standard for its successor.
+  // An epoch that is still on probation is no standard for its successor.
   const baseline = unfinished?.errors?.baseline ?? change?.baseline;
   const { id, requests = [], force = false, drained = false } = change?.handoff ?? {};
   const errors = rollbackOn === "errors" && !force ? beginErrorCheck(baseline, b.nowMs) : undefined;
@@ -160,6 +160,9 @@ export function stopDisabledErrorCheck(b: StepBuilder): void {
 /** Ends the probation once this supervisor no longer serves. */
 export function endProbationIfNotServing(b: StepBuilder): void {
   const { phase, probation, handBack } = b.state;
+  const isErrorCheckCutShort = phase.kind === "stopping" && phase.after === undefined &&
+    probation?.step.kind === "running" && probation.step.errors !== undefined && probation.handoff !== undefined;
+  if (isErrorCheckCutShort) holdLockAfterFailure(b, refusal("probation_failed", "epochd stopped during the probation"));
   const isReplaced = phase.kind === "standing_by" || (phase.kind === "superseded" && phase.verified);
   if (!isReplaced && phase.kind !== "ended") return;
   // When this container serves again, other changes may have happened in between.

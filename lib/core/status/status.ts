@@ -126,6 +126,8 @@ export interface ServiceStatus {
   readonly handoffs: number;
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
+  /** Set while a watched file has changed and its `debounce` has not elapsed. */
+  readonly isDebouncing?: true;
   readonly waiting?: WaitingStatus;
   /** Refused changes, newest first. epochd does not start these again by itself. */
   readonly refused: readonly {

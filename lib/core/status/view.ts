@@ -31,6 +31,7 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     ...loadedResourcesStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
+    ...(state.debouncing && { isDebouncing: true }),
     waiting: pending && queuedTriggersStatus(state, pending, nowMs),
     refused: [...rolledBackFilesStatus(state), ...state.refused.map((one) => refusalStatus(state, one, nowMs))],
     watch: (["bootstrap", "binary"] as const).flatMap((subject) => {

@@ -6,7 +6,7 @@
  */
 
 import { digestInPlan, type Plan } from "../model/epoch.ts";
-import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
+import type { Content, Event, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
 import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { MAX_REFUSED, type QueuedTriggers, type RefusedContent, type State } from "../model/state.ts";
@@ -123,6 +123,7 @@ export function findEarlierRefusal(
 export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Content, jitter: number): void {
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
+  if (content.kind === "usable") liftRollback(b, (one, { digest }) => one === subject && digest !== content.digest);
   const isReverted = before !== undefined && doWatchedFilesMatchCurrentPlan(b.state) && !isChangeInDoubt(b.state);
   if (isReverted) stopKeepingFleetLockForFailure(b);
   if (content.kind === "unusable") {
@@ -132,7 +133,6 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
     return;
   }
   const { digest } = content;
-  liftRollback(b, (one, file) => one === subject && file.digest !== digest);
   // A file that becomes readable again may have different content.
   if (before?.kind === "unusable" && !differsFromPlan(b.state, subject)) {
     b.report({ kind: "content_restored", subject, digest });
@@ -142,6 +142,12 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
   // Compare both files: the other one may have been refused only in combination with this one's previous content.
   if (b.state.debouncing === undefined && !SUBJECTS.some((one) => hasChangeToApply(b.state, one))) return;
   debounce(b, subject, jitter);
+}
+
+/** Records whether epochd.yaml is rolled back. Editing it allows the fleet lock to be released, as for a bootstrap. */
+export function onConfigFileState(b: StepBuilder, state: Extract<Event, { kind: "config_file" }>["state"]): void {
+  b.set({ isConfigFileRolledBack: state === "rolled_back" });
+  if (state === "changed" && !isChangeInDoubt(b.state)) stopKeepingFleetLockForFailure(b);
 }
 
 /** Whether the last change did not pass its probation, and the user has not reverted it. */

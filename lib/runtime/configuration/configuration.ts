@@ -53,6 +53,8 @@ export interface ConfigurationOptions {
   /** The directory that holds the `FileRecord`. */
   readonly stateDir: string;
   readonly onApplied: (change: AppliedChange) => void;
+  /** Called when epochd.yaml becomes rolled back, and when it no longer is. */
+  readonly onFileState?: (state: "rolled_back" | "changed" | "reapplied") => void;
   readonly log: (fact: SupervisorFact) => void;
   /** Applies a new log level and format to epochd's own log immediately. */
   readonly applyLogConfig: (log: LogConfig) => void;
@@ -92,6 +94,7 @@ export class Configuration {
     this.#origin = origin;
     this.#running = { config, document: sections, written };
     this.#file = options.file;
+    if (options.file?.replacement !== undefined) options.onFileState?.("rolled_back");
   }
 
   get running(): RunningConfig {
@@ -287,6 +290,10 @@ export class Configuration {
   async #setFile(file: KnownFile): Promise<void> {
     const hasRecord = (one: FileRecord | undefined) => one?.isWrittenByEpochd || one?.replacement !== undefined;
     const needsSave = hasRecord(this.#file) || hasRecord(file);
+    if (file.replacement !== undefined) this.options.onFileState?.("rolled_back");
+    else if (this.#file?.replacement !== undefined) {
+      this.options.onFileState?.(file.digest === this.#file.digest ? "reapplied" : "changed");
+    }
     this.#file = file;
     const { written: _, ...record } = file;
     const problem = needsSave ? await saveFileRecord(this.options.stateDir, record) : undefined;

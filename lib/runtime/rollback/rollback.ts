@@ -67,6 +67,8 @@ const BUSY_POLL_MS = 20;
 export class Rollback {
   readonly #queue = new TaskQueue();
   #finished: Promise<unknown> = Promise.resolve();
+  /** The rollback whose handoffs have not ended. */
+  #unfinished: Pick<RollbackRequest, "to" | "service"> | undefined;
 
   constructor(private readonly options: RollbackOptions) {}
 
@@ -76,13 +78,10 @@ export class Rollback {
   }
 
   /** Checks and starts a rollback. Resolves without waiting for its handoffs. */
-  run(request: RollbackRequest): Promise<RollbackDone | ChangeRefused> {
+  run(asked: RollbackRequest): Promise<RollbackDone | ChangeRefused> {
     return this.#queue.run(async () => {
-      // A cold restart is the remedy for a hung epoch, on which a handoff can wait forever.
-      if (!await this.#waitUntilIdle(request.service) && request.drained !== true) {
-        const detail = "nothing was changed: a handoff or another rollback is still in progress; see `epochd status`";
-        return buildRefusedChangeOutcome("rollback_not_now", detail);
-      }
+      const request = await this.#waitForHandoffs(asked);
+      if ("kind" in request) return request;
       const wallMs = Date.now();
       let checked!: CheckedRollback;
       const outcome = await this.options.configuration.restore(async (settings) => {
@@ -98,14 +97,26 @@ export class Rollback {
     });
   }
 
+  /** Waits until the last change is known. Returns the request to carry out, or a refusal. */
+  async #waitForHandoffs(request: RollbackRequest): Promise<RollbackRequest | ChangeRefused> {
+    const refuse = (why: string) =>
+      buildRefusedChangeOutcome("rollback_not_now", `nothing was changed: ${why}; see \`epochd status\``);
+    // A repeated request must not undo one more change. With a cold restart it is the remedy for a hung epoch.
+    if (this.#unfinished !== undefined && request.to === undefined) {
+      return request.drained ? { ...request, ...this.#unfinished } : refuse("another rollback is in progress");
+    }
+    const isIdle = await this.#waitUntilIdle(request.service);
+    return isIdle || request.drained ? request : refuse("a handoff or another rollback is still in progress");
+  }
+
   /** The last change is only known once the handoff that is in progress has succeeded or failed. */
   async #waitUntilIdle(service: string | undefined): Promise<boolean> {
     const { control, busyTimeoutMs = BUSY_TIMEOUT_MS } = this.options;
     const deadlineMs = performance.now() + busyTimeoutMs;
     if (await resolveWithin(this.#finished.then(() => true), busyTimeoutMs) === undefined) return false;
     const isBusy = () =>
-      Object.entries(control.status().services).some(([name, { phase }]) =>
-        phase === "replacing" && (service ?? name) === name
+      Object.entries(control.status().services).some(([name, { phase, isDebouncing }]) =>
+        (phase === "replacing" || isDebouncing) && (service ?? name) === name
       );
     while (isBusy()) {
       if (performance.now() > deadlineMs) return false;
@@ -179,7 +190,9 @@ export class Rollback {
       requests[name] = started;
       history.expect(cause, [started]);
     }
+    this.#unfinished = { to: target.revision?.id.toString() ?? request.to, service: request.service };
     this.#finished = outcomes.listSucceeded(requests).then((succeeded) => {
+      this.#unfinished = undefined;
       const failed = [...handoffs.keys()].filter((name) => !succeeded.includes(name));
       return this.#finish(checked, failed, cause, request);
     });

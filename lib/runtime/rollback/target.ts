@@ -4,9 +4,21 @@
  * @module
  */
 
+import type { SerializedConfig } from "../../config/fields/serialize.ts";
+import { getValueAtPath } from "../../config/file/edits.ts";
+import { mergePatch } from "../../config/file/merge_patch.ts";
+import type { Sections } from "../../config/load.ts";
 import { buildRefusedChangeOutcome, type ChangeRefused } from "../../config/rules/change.ts";
 import type { RollbackServices } from "./ports.ts";
-import { copyServiceSettings, findUndoTarget, type Revision, type RevisionContent, SERVICE_KEYS } from "./revision.ts";
+import {
+  copyServiceSettings,
+  findUndoTarget,
+  listChangedParts,
+  type Revision,
+  type RevisionContent,
+  type RevisionSettings,
+  SERVICE_KEYS,
+} from "./revision.ts";
 
 /** A revision's ID, or a binary: a prefix of a stored binary's digest, or `installed`. */
 export const TARGET_PATTERN = "^([1-9][0-9]{0,6}|[0-9a-f]{8,64}|installed)$";
@@ -48,6 +60,13 @@ export async function chooseTarget(
       : `revision ${to} is not in the history, expected one of: ${revisions.map(({ id }) => id).join(", ")}`;
     return buildRefusedChangeOutcome("history_unknown", detail);
   }
+  const [newest] = revisions;
+  // Someone who reacts to the errors of a bad change may not know that it is gone, and would undo a good one.
+  if (to === undefined && newest?.source === "probation" && listChangedParts(current, newest).length === 0) {
+    const detail = "nothing was changed: the last change has already been rolled back automatically; " +
+      `to undo an earlier one too, use --to ${revision.id}`;
+    return buildRefusedChangeOutcome("rollback_not_now", detail);
+  }
   if (service !== undefined && revision.services[service] === undefined) {
     return buildRefusedChangeOutcome("history_unknown", `service ${service} did not run in revision ${revision.id}`);
   }
@@ -61,9 +80,22 @@ function mergeRevision(current: RevisionContent, revision: Revision, service: st
   // The pod's other container has its own settings.
   if (isOtherSlot(current, { services })) return { ...current, services };
   const { document, written } = service === undefined
-    ? revision
+    ? keepClientRoles(current, revision)
     : copyServiceSettings(current, revision, service, SERVICE_KEYS);
   return { document, written, services };
+}
+
+/** Keeps the current `api.client_roles` unless nothing else differs, so that no revoked role returns as a side effect. */
+function keepClientRoles(current: RevisionContent, revision: Revision): RevisionSettings {
+  const copy = (into: unknown, from: unknown) =>
+    mergePatch(into, { api: { client_roles: getValueAtPath(from, ["api", "client_roles"]) ?? null } });
+  const kept = {
+    ...revision,
+    document: copy(revision.document, current.document) as Sections,
+    written: copy(revision.written, current.written) as SerializedConfig,
+  };
+  const isUnaffected = listChangedParts(revision, kept).length === 0;
+  return isUnaffected || listChangedParts(current, kept).length === 0 ? revision : kept;
 }
 
 function isOtherSlot(current: RevisionContent, { services }: Pick<RevisionContent, "services">): boolean {

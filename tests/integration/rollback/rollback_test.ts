@@ -135,7 +135,7 @@ Deno.test("--to restores bootstrap, flags and binary with one handoff, or nothin
   assert.equal(findEvents(epochd, "handoff_began").length, 4);
 });
 
-Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback` then goes further back", async () => {
+Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback` then needs --to", async () => {
   await using fixture = createFixture();
   const extraArguments = [...WATCHED.extraArguments, "--rollback-on", "crash"];
   const epochd = await fixture.start({ ...WATCHED, extraArguments });
@@ -148,7 +148,11 @@ Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback`
   await epochd.waitForEvent("config_applied", ({ source }) => source === "probation");
   assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
   assert.match(await run(epochd, "history", "--kind", "revision"), /\n5 \* .*automatic rollback.*\n4 .* rolled back /);
-  assert.match(await run(epochd, "rollback", "--wait"), /^rolled back to revision 3,.*\n.*probation: 10m -> 1s/);
+  assert.match((await epochd.command("rollback")).stderr, /already been rolled back automatically.*--to 3/);
+  assert.match(
+    await run(epochd, "rollback", "--to", "3", "--wait"),
+    /^rolled back to revision 3,.*\n.*probation: 10m -> 1s/,
+  );
   await editBootstrap(fixture, epochd, "third");
   assert.doesNotMatch(readServingArguments(epochd), /service-zone/);
 });
@@ -163,4 +167,12 @@ Deno.test("a rollback restores a binary that was replaced in place, and leaves t
   await run(epochd, "rollback", "--wait");
   assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
+});
+
+Deno.test("a rollback right after an edit waits for the debounce, and undoes that edit", async () => {
+  await using fixture = createFixture();
+  const epochd = await fixture.start({ extraArguments: ["--debounce", "5s"] });
+  fixture.editBootstrap({ generation: "second" });
+  await epochd.waitForEvent("content_changed");
+  assert.match(await run(epochd, "rollback", "--wait"), /^rolled back to revision 1/);
 });

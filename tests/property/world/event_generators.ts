@@ -232,6 +232,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   }),
   fleet_lock_released: fc.record({ kind: kind("fleet_lock_released"), problem: fc.option(text, { nil: undefined }) }),
   force_release_fleet_lock: fc.record({ kind: kind("force_release_fleet_lock") }),
+  config_file: fc.record({ kind: kind("config_file"), state: fc.constantFrom("rolled_back", "changed", "reapplied") }),
   settings: fc.record({ kind: kind("settings") }),
   links_written: fc.record({ kind: kind("links_written") }),
   handoff_lock: fc.record({ kind: kind("handoff_lock"), attempt, taken: fc.boolean() }),

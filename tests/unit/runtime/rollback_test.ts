@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { RevisionsFile } from "../../../lib/adapters/files/revisions_file.ts";
+import { getValueAtPath } from "../../../lib/config/file/edits.ts";
 import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../../lib/config/load.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { diffBootstraps } from "../../../lib/runtime/rollback/bootstrap_diff.ts";
 import { restoreSettingsOfLastGoodPlan } from "../../../lib/runtime/rollback/failed_settings.ts";
-import { KEPT_REVISIONS } from "../../../lib/runtime/rollback/revision.ts";
+import { KEPT_REVISIONS, type Revision } from "../../../lib/runtime/rollback/revision.ts";
 import type { RollbackRequest } from "../../../lib/runtime/rollback/rollback.ts";
+import { chooseTarget } from "../../../lib/runtime/rollback/target.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import { type ConfigFixture, createConfigFixture } from "./config_fixture.ts";
 
@@ -119,7 +121,7 @@ Deno.test("--service undoes that service's last change and leaves the others", a
   assert.match(String(await rollBack(fixture, { service: "none" })), /^unknown_service/);
 });
 
-Deno.test("a rollback never picks a revision that was rolled back automatically", async () => {
+Deno.test("after an automatic rollback, only --to undoes an earlier change", async () => {
   await using fixture = await createConfigFixture();
   await patch(fixture, { log: { level: "debug" } });
   editBootstrap(fixture, "bad\n");
@@ -131,7 +133,19 @@ Deno.test("a rollback never picks a revision that was rolled back automatically"
     "3 bootstrap undone",
     "2 patch",
   ]);
-  assert.equal(await rollBack(fixture), 1);
+  assert.match(String(await rollBack(fixture)), /^rollback_not_now: .* rolled back automatically; .* use --to 1$/);
+  assert.equal(await rollBack(fixture, { to: "1" }), 1);
+});
+
+Deno.test("a repeated rollback is refused while the first is queued, and with --drained has the same target", async () => {
+  await using fixture = await createConfigFixture();
+  await patch(fixture, { services: { edge: { drain_time: "20s" } } });
+  await patch(fixture, { services: { edge: { drain_time: "10s" } } });
+  assert.equal((await fixture.rollback.run({ who: "unix socket" })).kind, "done");
+  const repeated = await fixture.rollback.run({ who: "unix socket" });
+  assert.match(repeated.kind === "refused" ? repeated.refusal.detail : "", /another rollback is in progress/);
+  assert.equal(await rollBack(fixture, { drained: true }), 2);
+  assert.equal(getEdgeSetting(fixture, "drain_time"), "20s");
 });
 
 Deno.test("settings whose handoff has failed are in no revision, and are undone without a handoff", async () => {
@@ -313,4 +327,20 @@ Deno.test("a corrupt revisions.json counts as empty, and revisions that cannot b
   const nowhere = new RevisionsFile(fixture.dir.at("none"));
   assert.match(await nowhere.update(() => revisions) ?? "", /^write .*revisions\.json: no such file/);
   assert.deepEqual(await nowhere.read(), revisions);
+});
+
+Deno.test("a revoked client role is restored only if nothing else differs", async () => {
+  await using fixture = await createConfigFixture();
+  editBootstrap(fixture, "second\n");
+  const [newest, oldest] = await fixture.revisions.list() as [Revision, Revision];
+  const withRoles = (revision: Revision, ...client_roles: string[]) =>
+    mergePatch(revision, { document: { api: { client_roles } }, written: { api: { client_roles } } }) as Revision;
+  const listRestoredRoles = async (from: Revision) => {
+    const revisions = [withRoles(from, "read:a", "admin:b")];
+    const target = await chooseTarget({ to: String(from.id) }, withRoles(newest, "read:a"), revisions, fixture.epochs);
+    assert.ok(target.kind === "target");
+    return [target.content.document, target.content.written].map((one) => getValueAtPath(one, ["api", "client_roles"]));
+  };
+  assert.deepEqual(await listRestoredRoles(oldest), [["read:a"], ["read:a"]]);
+  assert.deepEqual(await listRestoredRoles(newest), [["read:a", "admin:b"], ["read:a", "admin:b"]]);
 });
