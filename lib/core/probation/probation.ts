@@ -137,11 +137,13 @@ export function onProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean): v
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
   const result = concludeProbation(b, probation.step.errors);
+  const isFirstStart = probation.handoff === undefined && probation.plan.key === b.state.lastGood?.key;
   endProbation(b, probation, result);
   setLastGood(b, probation.plan);
-  if (result.outcome === "unknown") {
-    holdLockAfterFailure(b, refusal("probation_failed", `the result of the probation is unknown: ${result.why}`));
-  } else if (runsWatchedFiles) releaseInheritedLockOfRevertedChange(b);
+  if (result.outcome === "passed") return runsWatchedFiles ? releaseInheritedLockOfRevertedChange(b) : undefined;
+  // A lock that was acquired during the first start's probation belongs to the next change.
+  if (isFirstStart && !b.state.gate?.lock?.isInherited) return;
+  holdLockAfterFailure(b, refusal("probation_failed", `the result of the probation is unknown: ${result.why}`));
 }
 
 function concludeProbation({ state: { phase }, nowMs }: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
