@@ -193,6 +193,7 @@ export function createServiceAdapters(
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
         const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
         if (ended.length > 0) emit({ kind: "orphans_terminated", pids: ended.map(String), baseId: config.baseId });
+        await directories.waitForLeftoverRelays();
         const obstacle = await segment.checkBaseIdFreeForEpochZero(layout);
         // If the running Envoy belongs to another user, a new pod cannot see its socket files and tries to start epoch
         // 0 instead of hot restarting. Report the user mismatch, not just that the base ID is in use.

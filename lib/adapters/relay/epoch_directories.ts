@@ -46,7 +46,11 @@ export function getSocketName(socketPath: string, role: SocketRole, baseId: numb
   return `${socketPath}_${role}_${getSocketSuffix(baseId, epoch)}`;
 }
 
-/** The socket directories of one base id. All methods are synchronous, and only probe files and sockets. */
+/** How long a start waits for a leftover relay. An idle one checks its Envoy once a second. */
+const LEFTOVER_RELAY_TIMEOUT_MS = 3_000;
+const LEFTOVER_RELAY_POLL_MS = 10;
+
+/** The socket directories of one base id. Its methods only probe files and sockets. */
 export class EpochDirectories {
   /** Where new directories are created: in the state directory, unless socket paths would be too long there. */
   readonly root: string;
@@ -86,6 +90,14 @@ export class EpochDirectories {
   /** Removes what killed supervisors have left. Call it only while no other supervisor can be starting an Envoy. */
   removeUnused(): void {
     for (const one of this.listAll()) if (!hasRelay(one) && !this.#isRunning(one)) this.remove(one);
+  }
+
+  /** Waits until no relay of a killed supervisor outlives its Envoy, because such a relay still holds the admin address. */
+  async waitForLeftoverRelays(): Promise<void> {
+    const deadlineMs = performance.now() + LEFTOVER_RELAY_TIMEOUT_MS;
+    while (performance.now() < deadlineMs && this.listAll().some((one) => hasRelay(one) && !this.#isRunning(one))) {
+      await new Promise((resolve) => setTimeout(resolve, LEFTOVER_RELAY_POLL_MS));
+    }
   }
 
   /** Removes the directories of epochs that have drained and exited. Their supervisor may have died. */

@@ -84,3 +84,23 @@ Deno.test("a reserved base id refuses epoch 0 of another supervisor, but no late
   for (const reservation of reservations) reservation.release();
   assert.deepEqual(listHotRestartSockets(baseId), []);
 });
+
+Deno.test("a start waits for a relay only while that outlives its Envoy", async () => {
+  await using dir = tempDir();
+  const baseId = freeBaseId();
+  const directories = new EpochDirectories(dir.path, baseId);
+  const { path, socketPath } = directories.create(0);
+  const isWaiting = (wait: Promise<void>) =>
+    Promise.race([wait.then(() => false), new Promise((resolve) => setTimeout(resolve, 0, true))]);
+  let wait;
+  {
+    using _relay = UnixSocket.bind(`${path}/signal`, SOCK_DGRAM);
+    {
+      using _envoy = bindParentSocket(socketPath, baseId, 0);
+      assert.equal(await isWaiting(directories.waitForLeftoverRelays()), false);
+    }
+    wait = directories.waitForLeftoverRelays();
+    assert.equal(await isWaiting(wait), true);
+  }
+  await wait;
+});
