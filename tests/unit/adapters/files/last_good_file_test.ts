@@ -17,10 +17,13 @@ import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 const FAILED = refusal("probation_failed", "epoch 1 died");
 
+/** Hashes are cached by stat for the whole process, and inodes are reused, so each file needs its own mtime. */
+let nextMtimeSeconds = 1_000;
+
 function installBinary(directory: TempDir, name: string, text: string): string {
   const path = directory.write(`${name}.new`, `#!/bin/sh\n# ${text}\n`);
   Deno.chmodSync(path, 0o755);
-  Deno.utimeSync(path, 1_000, 1_000);
+  Deno.utimeSync(path, 1_000, nextMtimeSeconds++);
   Deno.renameSync(path, directory.at(name));
   return directory.at(name);
 }
