@@ -17,6 +17,8 @@ export interface ProbationResult {
   readonly outcome: "passed" | "failed" | "unknown";
   /** One line, with the measured numbers if there are any. */
   readonly why: string;
+  /** Set if the outcome is unknown only because another change or a stop came first. */
+  readonly isCutShort?: true;
 }
 
 /** The probation of the newest change. A finished one is kept for the status. */

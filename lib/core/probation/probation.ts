@@ -71,7 +71,11 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   const { probationMs, rollbackOn } = b.settings;
   const unfinished = last?.step.kind === "ended" ? undefined : last?.step;
   if (last?.step.kind === "running") {
-    endProbation(b, last, { outcome: "unknown", why: `epoch ${number} replaced it during its probation` });
+    endProbation(b, last, {
+      outcome: "unknown",
+      why: `epoch ${number} replaced it during its probation`,
+      isCutShort: true,
+    });
   }
   // An epoch that is still on probation is no standard for its successor.
   const baseline = unfinished?.errors?.baseline ?? change?.baseline;
@@ -170,7 +174,7 @@ export function endProbationIfNotServing(b: StepBuilder): void {
   // When this container serves again, other changes may have happened in between.
   if (phase.kind === "standing_by") b.set({ lastGood: undefined });
   if (probation?.step.kind === "running") {
-    const unknown = { outcome: "unknown", why: `epoch ${probation.epoch} no longer serves` } as const;
+    const unknown = { outcome: "unknown", why: `epoch ${probation.epoch} no longer serves`, isCutShort: true } as const;
     endProbation(b, probation, handBack === undefined ? unknown : ROLLED_BACK_ON_REQUEST);
   } else if (handBack === undefined) finishRollback(b, undefined);
   if (phase.kind === "ended") failHandBack(b, refusal("stopping", `supervisor is exiting: ${phase.reason}`));

@@ -303,16 +303,19 @@ export const catalogue: LogDefinitions<Fact> = {
     message: ({ epoch, why }) => `epoch ${epoch} takes over without a full comparison with its predecessor: ${why}`,
   },
   probation_ended: {
-    level: ({ outcome }) => outcome === "failed" ? "error" : outcome === "unknown" ? "warn" : "info",
+    level: ({ outcome, isCutShort }) =>
+      outcome === "failed" ? "error" : outcome === "unknown" && !isCutShort ? "warn" : "info",
     fields: {
       epoch: "number",
       handoff: "number",
       requests: "list",
       outcome: "text",
       why: "text",
+      isCutShort: "boolean",
       isRolledBack: "boolean",
     },
-    message: ({ epoch, outcome, why, isRolledBack }) => {
+    message: ({ epoch, outcome, why, isCutShort, isRolledBack }) => {
+      if (isCutShort) return `the probation of epoch ${epoch} ended early: ${why}`;
       if (outcome === "unknown") return `the result of the probation of epoch ${epoch} is unknown: ${why}`;
       return `epoch ${epoch} ${outcome} its probation: ${why}${isRolledBack ? "; rolling back" : ""}`;
     },
