@@ -22,8 +22,9 @@ async function fetchServiceStatus(
   return status.services.envoy;
 }
 
-const startNode = (node: Fixture, id: string, server: FleetLockServer) =>
+const startNode = (node: Fixture, id: string, server: FleetLockServer, baseId?: number) =>
   node.start({
+    baseId,
     extraArguments: ["--gate-url", server.url, "--gate-group", "edge", "--gate-id", id, "--probation", "1s"],
   });
 
@@ -61,7 +62,7 @@ Deno.test("two nodes that share one lock apply an edit in turn, and a failure bl
   first.signal("SIGKILL");
   await first.exit;
   await until("the killed epochd's Envoys have exited", () => first.envoyPids().length === 0);
-  first = await startNode(a, "a", server);
+  first = await startNode(a, "a", server, first.baseId);
   assert.equal((await fetchServiceStatus(first)).gate.lock, "kept");
   assert.deepEqual([...server.holders], ["a"]);
   assert.equal(await (await fetch(`http://127.0.0.1:${a.listener.port}/`)).headers.get("x-generation"), "second");
