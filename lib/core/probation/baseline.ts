@@ -93,7 +93,7 @@ function toPeriod({ pending: _, ...count }: Count, durationMs: number): Period {
   return { ...count, durationMs: Math.max(1, durationMs) };
 }
 
-/** @param periods One count's values for the whole history, and then for ever shorter ends of it. */
+/** @param periods One count's values for the whole history, and then for increasingly short ends of it. */
 function summarizePeriods(periods: readonly Period[]): BaselineCount {
   const all = periods[0]!;
   // The rate would be too low if it included the time before the traffic began.
