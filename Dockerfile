@@ -8,7 +8,7 @@
 #               `TOOLS_DIR=/opt/epochd-tools tools/setup.py --compile`), the build needs no network.
 # BASE_IMAGE    `system` for only the glibc of BUILD_IMAGE, or an image that has glibc, such as distroless/cc.
 # ALLOW_SUBSTITUTE_RUNTIME
-#               `true` accepts a third party's copy of Deno's runtime if Deno's own is unavailable (docs/releasing.md).
+#               `true` accepts a third party's copy of Deno's runtime if Deno's site cannot be reached (docs/releasing.md).
 ARG BUILD_IMAGE=debian:12-slim
 ARG BASE_IMAGE=system
 

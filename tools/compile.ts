@@ -8,7 +8,7 @@
 import { createHash } from "node:crypto";
 import { existsSync, rmSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import { type Build, buildFile, describeRuntime } from "../lib/base/build.ts";
+import { type Build, buildFile } from "../lib/base/build.ts";
 import { sha256File as sha256Of } from "../lib/install/file_copy.ts";
 import { formatManifest, type Manifest, manifestName, programFiles } from "../lib/install/manifest.ts";
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
@@ -199,12 +199,6 @@ async function runDeno(command: string, args: readonly string[], env: Record<str
   await run(command, args, { cwd: projectDir, env: { DENO_DIR: join(toolsDir, "cache", basename(command)), ...env } });
 }
 
-function formatSubstituteRuntimeWarning({ runtime }: Toolchain): string {
-  if (runtime.substitutePin === undefined) return "";
-  return `\nruntime: Deno ${runtime.version}, ${describeRuntime(runtime)}\n` +
-    "This build refuses client certificates (--api-client-ca). See docs/releasing.md.";
-}
-
 if (import.meta.main) Deno.exit(await main(Deno.args));
 
 async function main([flag, name = "", ...rest]: readonly string[]): Promise<number> {
@@ -218,7 +212,7 @@ async function main([flag, name = "", ...rest]: readonly string[]): Promise<numb
       ? `built ${distDirFor(processor)}`
       : `${distDirFor(processor)} is up to date`;
     Deno.stdout.writeSync(
-      new TextEncoder().encode(`${text}${formatSubstituteRuntimeWarning(await findToolchain(processor))}\n`),
+      new TextEncoder().encode(`${text}\n`),
     );
     return 0;
   } catch (error) {

@@ -30,7 +30,7 @@ const NAME = `epochd-${config.version}`;
 /**
  * Builds all release artifacts.
  *
- * @throws If Deno's own runtime is unavailable and `allowsSubstitute` is false.
+ * @throws If Deno's download site cannot be reached and `allowsSubstitute` is false.
  */
 export async function buildRelease(allowsSubstitute: boolean): Promise<void> {
   await runPython("tools/setup.py", "--compile", "--no-envoy", ...(allowsSubstitute ? [ALLOW_SUBSTITUTE_FLAG] : []));

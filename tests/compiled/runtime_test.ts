@@ -7,15 +7,17 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { cp } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { compile } from "../../tools/compile.ts";
 import { ALLOW_SUBSTITUTE_FLAG, findToolchain } from "../../tools/compile_toolchain.ts";
 import { OWN_PROCESSOR, PROCESSORS } from "../../tools/processor.ts";
 import { generateSbom } from "../../tools/release/sbom.ts";
 import { run } from "../../tools/run.ts";
 import { projectDir, toolsDir } from "../../tools/toolchain.ts";
+import { hasOpenssl, makeAuthority, makeCertificate } from "../support/certificates.ts";
 import { runEpochd } from "../support/epochd.ts";
-import { tempDir } from "../support/tempdir.ts";
+import { freePort } from "../support/ports.ts";
+import { type TempDir, tempDir } from "../support/tempdir.ts";
 
 const PYTHON = Deno.env.get("PYTHON") || "python3";
 const SUBSTITUTE_PIN = "bids-validator-deno==2.4.1";
@@ -33,8 +35,14 @@ except setup.Failure as failure:
     raise SystemExit(str(failure))
 `;
 
+function makeServerKeyPair(directory: TempDir): Deno.TlsCertifiedKeyPem {
+  makeAuthority(directory);
+  const { certPath, keyPath } = makeCertificate(directory, "site", { altNames: "IP:127.0.0.1" });
+  return { cert: Deno.readTextFileSync(certPath), key: Deno.readTextFileSync(keyPath) };
+}
+
 /** A copy of setup.py with its own checksum file and toolchain folder, and a local download site. */
-async function createSetupScriptFixture() {
+async function createSetupScriptFixture(scheme: "http" | "https" = "http") {
   const directory = tempDir();
   for (const name of ["setup.py", "denort.sha256"]) {
     await cp(join(projectDir, "tools", name), directory.at("tools", name));
@@ -44,16 +52,30 @@ async function createSetupScriptFixture() {
   await Deno.copyFile("/bin/true", directory.at("denort"));
   await run(PYTHON, ["-m", "zipfile", "-c", "denort.zip", "denort"], { cwd: directory.path });
   const archive = await Deno.readFile(directory.at("denort.zip"));
-  const site = { requests: 0, respond: () => new Response(archive) };
-  const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, () => {
-    site.requests++;
-    return site.respond();
-  });
-  const recordChecksums = (text: string) => void directory.write("tools/denort.sha256", text);
   const checksum = createHash("sha256").update(archive).digest("hex");
-  recordChecksums(`${checksum}  ${ARCHIVE_NAME}\n`);
+  const site = {
+    requests: 0,
+    archive: (): Response | Promise<Response> => new Response(archive),
+    checksumFile: () => new Response(`${checksum}  ${basename(ARCHIVE_NAME)}\n`),
+  };
+  const server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {}, ...(scheme === "https" && makeServerKeyPair(directory)) },
+    ({ url }) => {
+      site.requests++;
+      return url.endsWith(".zip.sha256sum") ? site.checksumFile() : site.archive();
+    },
+  );
+  const environment: Record<string, string> = {
+    SITE: `${scheme}://127.0.0.1:${server.addr.port}/`,
+    TOOLS_DIR: directory.at(".tools"),
+    no_proxy: "*",
+  };
+  const recordChecksums = (text: string) => void directory.write("tools/denort.sha256", text);
+  recordChecksums("");
   return {
     site,
+    environment,
+    caPath: directory.at("ca.crt"),
     checksum,
     recordChecksums,
     checksums: () => Deno.readTextFileSync(directory.at("tools/denort.sha256")),
@@ -63,7 +85,7 @@ async function createSetupScriptFixture() {
       const { code, stdout, stderr } = await new Deno.Command(PYTHON, {
         args: ["-c", SETUP, ...args],
         cwd: directory.at("tools"),
-        env: { SITE: `http://127.0.0.1:${server.addr.port}/`, TOOLS_DIR: directory.at(".tools"), no_proxy: "*" },
+        env: environment,
       }).output();
       const decoder = new TextDecoder();
       return { code, usedSubstitute: decoder.decode(stdout).includes(SUBSTITUTE_PIN), stderr: decoder.decode(stderr) };
@@ -75,54 +97,91 @@ async function createSetupScriptFixture() {
   };
 }
 
-Deno.test("setup installs Deno's runtime when the download matches the recorded checksum", async () => {
-  await using fixture = await createSetupScriptFixture();
-  const { code, usedSubstitute } = await fixture.setup("--compile");
-  assert.deepEqual([code, usedSubstitute], [0, false]);
-  assert.deepEqual(fixture.runtime(), { version: Deno.version.deno, compiler: "bin/deno" });
-  assert.ok(fixture.hasDenort());
-  await fixture.setup("--compile");
-  assert.equal(fixture.site.requests, 1, "the second run downloads nothing");
-});
+type Fixture = Awaited<ReturnType<typeof createSetupScriptFixture>>;
 
-Deno.test("a wrong checksum is an error, even when the substitute runtime is allowed", async () => {
-  await using fixture = await createSetupScriptFixture();
-  fixture.site.respond = () => new Response("tampered");
+const OFFICIAL = { version: Deno.version.deno, compiler: "bin/deno" };
+const OTHER_CHECKSUM = "0".repeat(64);
+
+/** Asserts that setup fails with this message although the substitute is allowed. */
+async function assertSetupFails(fixture: Fixture, message: RegExp): Promise<void> {
   const { code, usedSubstitute, stderr } = await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
-  assert.deepEqual([code, usedSubstitute, fixture.hasDenort()], [1, false, false]);
-  assert.match(
-    stderr,
-    new RegExp(`has the SHA-256 checksum [0-9a-f]{64}, but denort.sha256 expects ${fixture.checksum}`),
-  );
+  assert.deepEqual([code, usedSubstitute], [1, false], stderr);
+  assert.match(stderr, message);
+}
+
+Deno.test("without a recorded checksum, setup installs Deno's runtime if it matches the published one", async () => {
+  await using fixture = await createSetupScriptFixture();
+  fixture.recordChecksums(`${OTHER_CHECKSUM}  ${ARCHIVE_NAME.replace(/^v[\d.]+/, "v1.0.0")}\n`);
+  const { code, usedSubstitute } = await fixture.setup("--compile");
+  assert.deepEqual([code, usedSubstitute, fixture.runtime(), fixture.hasDenort()], [0, false, OFFICIAL, true]);
+  fixture.site.requests = 0;
+  await fixture.setup("--compile");
+  assert.equal(fixture.site.requests, 0, "the second run needs no network");
 });
 
-Deno.test("a failed download selects the substitute runtime only with the flag, and only until it succeeds", async () => {
+Deno.test("a recorded checksum takes precedence over the published one, also for an installed runtime", async () => {
   await using fixture = await createSetupScriptFixture();
-  const { respond } = fixture.site;
-  fixture.site.respond = () => new Response("", { status: 503 });
-  const allowed = await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
-  assert.deepEqual([allowed.code, allowed.usedSubstitute, fixture.runtime().substitutePin], [0, true, SUBSTITUTE_PIN]);
+  fixture.site.checksumFile = () => new Response(OTHER_CHECKSUM);
+  fixture.recordChecksums(`${fixture.checksum}  ${ARCHIVE_NAME}\n`);
+  assert.deepEqual([(await fixture.setup("--compile")).code, fixture.runtime()], [0, OFFICIAL]);
+  fixture.recordChecksums(`${OTHER_CHECKSUM}  ${ARCHIVE_NAME}\n`);
+  await assertSetupFails(fixture, /has the SHA-256 checksum [0-9a-f]{64}, but denort.sha256 expects 0{64}/);
+});
+
+Deno.test("a wrong, missing or malformed download is an error, and no reason to use the substitute", async () => {
+  await using fixture = await createSetupScriptFixture();
+  fixture.site.archive = () => new Response("tampered");
+  await assertSetupFails(fixture, new RegExp(`but its .sha256sum file expects ${fixture.checksum}`));
+  fixture.site.archive = () => new Response("", { status: 404 });
+  await assertSetupFails(fixture, /cannot download \S+\.zip: .*404/);
+  fixture.site.checksumFile = () => new Response("", { status: 404 });
+  await assertSetupFails(fixture, /cannot download \S+\.sha256sum: .*404/);
+  fixture.site.checksumFile = () => new Response("<html>");
+  await assertSetupFails(fixture, /does not start with a SHA-256 checksum/);
+  assert.equal(fixture.hasDenort(), false);
+});
+
+Deno.test("the runtime is downloaded only over verified TLS", { ignore: !hasOpenssl }, async () => {
+  await using fixture = await createSetupScriptFixture("https");
+  await assertSetupFails(fixture, /CERTIFICATE_VERIFY_FAILED/);
+  fixture.environment.SSL_CERT_FILE = fixture.caPath;
+  await using plain = await createSetupScriptFixture();
+  const { checksumFile } = fixture.site;
+  fixture.site.checksumFile = () => Response.redirect(`${plain.environment.SITE}a.zip.sha256sum`);
+  await assertSetupFails(fixture, /redirects to http:\S+ which does not use TLS/);
+  fixture.site.checksumFile = checksumFile;
+  assert.deepEqual([(await fixture.setup("--compile")).code, fixture.runtime()], [0, OFFICIAL]);
+});
+
+Deno.test("an unreachable site selects the substitute only with the flag, and only until it is reachable", async () => {
+  await using fixture = await createSetupScriptFixture();
+  const { archive } = fixture.site;
+  const reachable = fixture.environment.SITE!;
+  // The kernel completes the handshake, but nothing ever responds.
+  using silent = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  fixture.site.archive = () => new Response("blocked by the proxy", { status: 403 });
+  for (const site of [...[silent.addr.port, freePort()].map((port) => `http://127.0.0.1:${port}/`), reachable]) {
+    fixture.environment.SITE = site;
+    const { code, usedSubstitute, stderr } = await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
+    assert.deepEqual([code, usedSubstitute, fixture.runtime().substitutePin], [0, true, SUBSTITUTE_PIN], stderr);
+    assert.match(stderr, /^setup: cannot reach .*third party's bids-validator-deno.*\n$/);
+  }
   const refused = await fixture.setup("--compile");
   assert.deepEqual([refused.code, refused.usedSubstitute], [1, false]);
-  assert.match(refused.stderr, /\ncannot download .*503.*docs\/releasing\.md\n$/);
+  assert.match(refused.stderr, /^cannot reach .*403.*docs\/releasing\.md\n$/);
 
-  fixture.site.respond = respond;
+  fixture.site.archive = archive;
   await fixture.setup("--compile", ALLOW_SUBSTITUTE_FLAG);
-  assert.equal(fixture.runtime().substitutePin, undefined);
+  assert.deepEqual(fixture.runtime(), OFFICIAL);
 });
 
-Deno.test("setup downloads Deno's runtime only after a checksum was recorded for this version", async () => {
+Deno.test("--record-denort replaces the recorded checksums and keeps the comments", async () => {
   await using fixture = await createSetupScriptFixture();
-  fixture.recordChecksums(`# a comment\n${fixture.checksum}  ${ARCHIVE_NAME.replace(/^v[\d.]+/, "v1.0.0")}\n`);
-  const { code, stderr } = await fixture.setup("--compile");
-  assert.deepEqual([code, fixture.site.requests], [1, 0]);
-  assert.match(stderr, /has no checksum for .*make record-denort/);
-
+  fixture.recordChecksums(`# a comment\n${OTHER_CHECKSUM}  ${ARCHIVE_NAME}\n`);
   assert.equal((await fixture.setup("--record-denort")).code, 0);
   const lines = Object.keys(PROCESSORS)
     .map((processor) => `${fixture.checksum}  ${ARCHIVE_NAME.replace(OWN_PROCESSOR, processor)}\n`);
   assert.equal(fixture.checksums(), `# a comment\n${lines.join("")}`);
-  assert.equal((await fixture.setup("--compile")).code, 0);
 });
 
 Deno.test("epochd version says whether the executable contains the substitute runtime", async () => {
