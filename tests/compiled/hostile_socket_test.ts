@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { compile, distDir } from "../../tools/compile.ts";
-import { compileC, zig } from "../../tools/native/probe.ts";
+import { buildStaticExecutable } from "../../tools/native/probe.ts";
 import { runEpochd } from "../support/epochd.ts";
 import { OTHER_UID } from "../support/system/other_user.ts";
 import { rootSkipReason } from "../support/system/privileges.ts";
@@ -55,7 +55,7 @@ async function runDoctorAgainstFakeApi(dir: TempDir, prepare: (socketDir: string
     "envoy.c",
     `#include <stdio.h>\nint main(void) { return fopen("${dir.at("out/ran")}", "w") == 0; }\n`,
   );
-  await compileC(zig, ["cc", "-target", `${Deno.build.arch}-linux-musl`], source, dir.at("envoy"));
+  await buildStaticExecutable(source, dir.at("envoy"), `${Deno.build.arch}-linux-musl`);
   // For a UDP listener, doctor also runs the executable to get its version.
   const address = (protocol: string) => ({ socket_address: { address: "127.0.0.1", port_value: 1, protocol } });
   const bootstrap = dir.write(

@@ -6,14 +6,13 @@
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { compileC, type NativeTarget, nativeTargets, zig } from "./probe.ts";
+import { buildStaticExecutable, C_FLAGS, type NativeTarget, nativeTargets } from "./probe.ts";
 import { projectDir, toolsDir } from "../toolchain.ts";
 
 const source = join(projectDir, "lib/native/launch/launch.c");
-const flags = ["-std=c11", "-Os", "-Wall", "-Wextra", "-Werror", "-static", "-s", "-mcpu=baseline"];
 
 export async function buildLauncher(output: string, target: NativeTarget = nativeTargets[0]): Promise<void> {
-  await compileC(zig, ["cc", "-target", target, ...flags], source, output);
+  await buildStaticExecutable(source, output, target);
 }
 
 /**
@@ -21,7 +20,7 @@ export async function buildLauncher(output: string, target: NativeTarget = nativ
  * when running epochd from source.
  */
 export async function ensureLauncherBuilt(): Promise<string> {
-  const digest = createHash("sha256").update(await Deno.readTextFile(source)).update(flags.join(" ")).digest("hex");
+  const digest = createHash("sha256").update(await Deno.readTextFile(source)).update(C_FLAGS.join(" ")).digest("hex");
   const directory = join(toolsDir, "cache/launcher");
   const path = join(directory, `epochd-launch-${digest.slice(0, 16)}`);
   if (existsSync(path)) return path;

@@ -20,9 +20,13 @@ export type NativeTarget = typeof nativeTargets[number];
 
 export const zig: string = join(toolsDir, "zig/zig");
 const source = join(projectDir, "lib/native/probe/probe.c");
-// -mcpu=baseline targets the oldest CPU that Envoy's own builds support, instead of the build host's. -ffp-contract=off
-// makes doubles round as in JavaScript on both architectures.
-const flags = [
+/**
+ * The flags of every C program. zig builds its libc once for each optimization level and CPU, which takes minutes.
+ *
+ * -mcpu=baseline targets the oldest CPU that Envoy's own builds support, instead of the build host's. -ffp-contract=off
+ * makes doubles round as in JavaScript on both architectures.
+ */
+export const C_FLAGS: readonly string[] = [
   "-std=c11",
   "-Os",
   "-ffp-contract=off",
@@ -35,7 +39,12 @@ const flags = [
 ];
 
 export async function buildNativeProbe(output: string, target: NativeTarget = nativeTargets[0]): Promise<void> {
-  await compileC(zig, ["cc", "-target", target, ...flags], source, output);
+  await buildStaticExecutable(source, output, target);
+}
+
+/** Compiles one C file into a static executable, with the pinned zig. */
+export async function buildStaticExecutable(input: string, output: string, target: NativeTarget): Promise<void> {
+  await compileC(zig, ["cc", "-target", target, ...C_FLAGS], input, output);
 }
 
 /** Compiles the probe with a custom compiler and flags, for sanitizer builds. */

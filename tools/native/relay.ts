@@ -8,14 +8,13 @@
 import { basename, dirname, join } from "node:path";
 import { existsSync } from "node:fs";
 import { relayBuildCachePath } from "../../lib/native/relay/location.ts";
-import { compileC, type NativeTarget, nativeTargets, zig } from "./probe.ts";
+import { buildStaticExecutable, compileC, type NativeTarget, nativeTargets } from "./probe.ts";
 import { projectDir } from "../toolchain.ts";
 
 const source = join(projectDir, "lib/native/relay/relay.c");
-const flags = ["-std=c11", "-Os", "-Wall", "-Wextra", "-Werror", "-static", "-s", "-mcpu=baseline"];
 
 export async function buildRelayExecutable(output: string, target: NativeTarget = nativeTargets[0]): Promise<void> {
-  await compileC(zig, ["cc", "-target", target, ...flags], source, output);
+  await buildStaticExecutable(source, output, target);
 }
 
 /** Compiles the epochd-relay helper program with a custom compiler and flags, for sanitizer builds. */
