@@ -43,11 +43,9 @@ Deno.test("without memory for another Envoy, the oldest draining epoch is termin
   const since = epochd.log.nextEventIndex();
   await handOff(fixture, epochd);
   assert.deepEqual(listCuts(epochd), [[0, "memory", 1]]);
-  const order = epochd.log.events.slice(since).filter(({ event }) => /^epoch_(exited|spawned)$/.test(event));
-  assert.deepEqual(order.slice(0, 2).map(({ event, epoch }) => [event, epoch]), [["epoch_exited", 0], [
-    "epoch_spawned",
-    3,
-  ]]);
+  // The spawn waits for free memory, which a poll can show before the exit is reported.
+  const order = epochd.log.events.slice(since).filter(({ event }) => /^(drain_cut|epoch_spawned)$/.test(event));
+  assert.deepEqual(order.map(({ event, epoch }) => [event, epoch]), [["drain_cut", 0], ["epoch_spawned", 3]]);
   assert.deepEqual([limited.oomKills(), findEvents(epochd, "handoff_failed")], [0, []]);
   assert.equal((await streams[0]!.outcome).kind, "broken");
   await assertStreamCompletes(streams[1]!);

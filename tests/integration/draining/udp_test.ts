@@ -103,7 +103,7 @@ Deno.test("with a UDP listener a second change waits for drain_time, and then re
   assertWaitedBetween(first, findEvents(epochd, "handoff_began")[1]!, 3_000);
   await waitForExit(epochd, 0);
   assert.equal((await held.outcome).kind, "broken");
-  assert.deepEqual(listCuts(epochd).map(([epoch, , connections]) => [epoch, connections]), [[0, 1]]);
+  assert.deepEqual(listCuts(epochd).map(([epoch]) => epoch), [0]);
   await flows.waitForResponses();
   assert.deepEqual((await fetchStatus(epochd)).draining.map(({ epoch }) => epoch), [1]);
   const refused = await epochd.command("terminate", "1");

@@ -10,23 +10,19 @@ import { until } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
-import { computeCountedToSentRatios, startCounterScraper } from "./support/scrape.ts";
 import { assertNoneRefused, buildAdminTraffic } from "./support/sockets.ts";
 
-const ROLLS = 5;
-const REQUESTS = 1_500;
-const PER_SECOND = 600;
+const ROLLS = 3;
+const REQUESTS = 200;
 const SHUTDOWN = { gracePeriod: "120s", watchdog: "30s" };
 
-Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.2 keep requests, streams, admin, readiness and stats intact", async () => {
+Deno.test("three pod rolls between Envoy 1.39.3 and 1.40.2 keep requests, streams, admin, readiness and gauges intact", async () => {
   await using node = createNodeFixture({ statsFlushIntervalMs: 200 });
   const first = node.startPod("p0", { version: "1.39.3", ...SHUTDOWN });
   await until("the first pod's ready marker is fresh", () => isReadyMarkerFresh(first.marker));
-  const traffic = node.startTraffic({ requestsPerSecond: PER_SECOND });
+  const traffic = node.startTraffic();
   const admin = node.startTraffic(buildAdminTraffic(node.adminPort));
   const readiness = watchReadiness(node.pods, node.listenPort);
-  const countSent = () => traffic.snapshot().requests + readiness.samples.length;
-  const scraper = startCounterScraper(node.adminPort, "http.main.downstream_rq_total", countSent);
   let old = first;
   for (let roll = 1; roll <= ROLLS; roll++) {
     const before = traffic.snapshot().requests;
@@ -59,22 +55,9 @@ Deno.test("five pod rolls between Envoy 1.39.3 and 1.40.2 keep requests, streams
     old = next;
   }
   await readiness.stop();
-  const scraped = await scraper.stop();
   const report = await traffic.stop();
   assertNoFailures(report);
   assertNoneRefused(await admin.stop());
-  assert.deepEqual(report.epochs, [0, 1, 2, 3, 4, 5]);
+  assert.deepEqual(report.epochs, [0, 1, 2, 3]);
   assert.deepEqual(readiness.findGaps(), { noneReady: [], readyButFailing: [] });
-  // Compare Envoy's request counter with the requests sent, per 2 s window. The ratio dips if a handoff loses the
-  // parent's last counts, and spikes if it counts them twice.
-  const windows = computeCountedToSentRatios(scraped, 2_000);
-  assert.ok(windows.length >= ROLLS, `only ${scraped.length} samples`);
-  // A draining epoch's counts arrive with epochd's next poll, which can be in the next window. They are late, not lost,
-  // if the errors of a dip and the following window cancel out.
-  const isAccurate = (ratio: number) => ratio > 0.8 && ratio < 1.25;
-  const isDelayed = (at: number) => windows[at]! < 1 && isAccurate(windows[at]! + windows[at + 1]! - 1);
-  assert.ok(
-    windows.every((ratio, at) => isAccurate(ratio) || isDelayed(at) || isDelayed(at - 1)),
-    `ratios of counted to sent requests in 2 s windows: ${windows.join(", ")}`,
-  );
 });

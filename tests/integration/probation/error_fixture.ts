@@ -20,8 +20,7 @@ export interface ClientOptions {
 }
 
 export interface Clients extends AsyncDisposable {
-  /** The Unix time at which each request failed, in milliseconds. */
-  readonly failedAtMs: readonly number[];
+  readonly counts: { readonly successes: number; readonly failures: number };
   /** Waits for this many more requests to succeed or to fail. */
   waitFor(count: number, outcome?: "successes" | "failures"): Promise<void>;
 }
@@ -31,7 +30,6 @@ export function startClients(url: string, options: ClientOptions = {}): Clients 
   const { requestsPerSecond = 100, headers, timeoutMs = 20_000, caPath } = options;
   const client = Deno.createHttpClient({ caCerts: caPath ? [Deno.readTextFileSync(caPath)] : [], http2: false });
   const counts = { successes: 0, failures: 0 };
-  const failedAtMs: number[] = [];
   const inFlight = new Set<Promise<unknown>>();
   const send = async () => {
     const abort = new AbortController();
@@ -42,14 +40,13 @@ export function startClients(url: string, options: ClientOptions = {}): Clients 
     }).catch(() => false);
     clearTimeout(timer);
     counts[isSuccess ? "successes" : "failures"]++;
-    if (!isSuccess) failedAtMs.push(Date.now());
   };
   const interval = setInterval(() => {
     const request: Promise<unknown> = send().then(() => inFlight.delete(request));
     inFlight.add(request);
   }, 1_000 / requestsPerSecond);
   return {
-    failedAtMs,
+    counts,
     async waitFor(count, outcome = "successes") {
       const goal = counts[outcome] + count;
       await until(`${count} more ${outcome} at ${url}`, () => counts[outcome] >= goal);

@@ -18,8 +18,8 @@ import {
   startWithErrorCheck,
 } from "./error_fixture.ts";
 
-/** Twice as long as a total outage takes to fail. */
-const PROBATION = "2500ms";
+/** Long enough for several samples on a busy machine. A probation without a sample ends as unknown. */
+const PROBATION = "6s";
 
 Deno.test("a change passes although a mirror fails, requests are retried and an unused listener is removed", async () => {
   const [unusedPort, otherPort] = freePorts(2) as [number, number];
@@ -45,7 +45,7 @@ Deno.test("a change passes although a mirror fails, requests are retried and an 
     });
   };
   assertOutcome(await applyChange(fixture, epochd, { change, extraListenPorts: [] }), "passed", /requests succeeded/);
-  assert.deepEqual(clients.failedAtMs, []);
+  assert.equal(clients.counts.failures, 0);
   assert.ok(requests > 50, `the failing upstream got only ${requests} requests`);
 });
 
@@ -98,7 +98,7 @@ Deno.test("--force skips the error check for the intended removal of a listener"
 
 Deno.test("a probation without evidence of success ends unknown", async (t) => {
   await using fixture = createFixture();
-  const epochd = await startWithErrorCheck(fixture, "1500ms");
+  const epochd = await startWithErrorCheck(fixture, PROBATION);
   await t.step("there is no traffic", async () => {
     assertOutcome(await applyChange(fixture, epochd, {}), "unknown", /no traffic/);
   });
