@@ -12,8 +12,8 @@ export PYTHON TOOLS_DIR DENO_DIR DENO_TLS_CA_STORE
 
 help:
 	@echo 'make demo          hot restart a real Envoy under live traffic'
-	@echo 'make test          run static checks and tests with real Envoys; needs no root, takes about 25 minutes'
-	@echo 'make test-system   run the long tests; needs root, Go and Debian packages (ARGS=--install-packages installs those)'
+	@echo 'make test          run static checks and tests with real Envoys; needs no root, takes about 8 minutes'
+	@echo 'make test-system   run the long tests; needs root, Go, micromamba and Debian packages (ARGS=--install-packages installs those)'
 	@echo 'make check         check format, lint and types, and run the tests that start no process; takes a minute'
 	@echo 'make compile       build dist/epochd and its helper programs; ARCH=arm64 cross-compiles into dist/arm64/'
 	@echo 'make release       build archives, packages, images and the chart for amd64 and arm64 in dist/release'
@@ -24,7 +24,7 @@ help:
 	@echo 'make faults        inject every fault scenario into a real Envoy under traffic'
 	@echo 'make fmt           format the code'
 	@echo 'make setup         install the toolchain into .tools/ (the other targets do this automatically)'
-	@echo 'make test-cluster  test the chart on a one-node cluster (needs root, Go, gcc, Debian); part of test-system'
+	@echo 'make test-cluster  test the chart on a one-node cluster (needs root, micromamba, Go, Debian); part of test-system'
 	@echo 'make test-arm64    test the arm64 build, under qemu if necessary'
 	@echo 'make test-fleet    test the operator on a three-node cluster'
 	@echo 'make test-packages test the release and its packages'

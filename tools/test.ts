@@ -4,29 +4,28 @@
  *
  *     test.ts [GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]
  *
- * With CI=true it installs missing Debian packages, and a skipped test counts as a failure. The exception is
+ * With CI=true it installs missing Debian packages if it is root, and a skipped test counts as a failure. The exception is
  * an ordinary user's run of the default group, which has tests that need root.
  *
  * @module
  */
-import { existsSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { describeError } from "../lib/base/errors.ts";
-import { buildKubernetesOrSkipReason } from "../tests/cluster/support/binaries.ts";
+import { hasProgram, installKubernetesOrSkipReason } from "../tests/cluster/support/binaries.ts";
 import { compile } from "./compile.ts";
-import { zig } from "./native/probe.ts";
 import { ensureRelayExecutableBuilt } from "./native/relay.ts";
-import { captureStdout, runPython } from "./run.ts";
+import { runPython } from "./run.ts";
 import { runStaticChecks } from "./test/checks.ts";
 import { printSummary } from "./test/report.ts";
 import { findMissingPackages, installPackages, type Requirements } from "./test/requirements.ts";
 import { type FileOutcome, rerunFailedFiles } from "./test/rerun.ts";
 import { failSkippedTests, runDenoTest, skippedFileResult } from "./test/run.ts";
-import { CHECK, isSelectedBy, listTestFiles, SUITES, type TestFile } from "./test/suites.ts";
+import { CHECK, findRequirements, isInDefaultGroup, selectTestFiles, SUITES, type TestFile } from "./test/suites.ts";
 import { projectDir } from "./toolchain.ts";
 
-/** Run two test files per core, because most of them wait for processes. Three would saturate the cores. */
-const PARALLEL_FILES = 2 * navigator.hardwareConcurrency;
+const CORES = navigator.hardwareConcurrency;
+/** A file with real processes keeps about two thirds of a core busy. More files would only make each one slower. */
+const PARALLEL_FILES = Math.ceil(1.5 * CORES);
 const IS_CI = Deno.env.get("CI") === "true";
 const USAGE = `usage: make test ARGS='[GROUP | SUITE | FOLDER | FILE]... [--filter NAME] [--install-packages]'
 groups: default (make test), system (make test-system), manual (all other suites)
@@ -73,14 +72,11 @@ function parseTestSelection(args: readonly string[]): TestSelection {
     allowPositionals: true,
   });
   const targets = positionals.length > 0 ? positionals : ["default"];
-  const all = listTestFiles();
-  const unknown = targets.find((target) => target !== CHECK && !all.some((file) => isSelectedBy(file, target)));
-  if (unknown !== undefined) throw new Error(`${unknown}: expected a group, a suite, or a path with test files`);
   return {
     runsChecks: targets.includes(CHECK) || targets.includes("default"),
-    files: all.filter((file) => targets.some((target) => isSelectedBy(file, target))),
+    files: selectTestFiles(targets.filter((target) => target !== CHECK)),
     filter: values.filter,
-    mayInstallPackages: IS_CI || values["install-packages"] === true,
+    mayInstallPackages: (IS_CI && Deno.uid() === 0) || values["install-packages"] === true,
   };
 }
 
@@ -94,29 +90,27 @@ async function runSelectedTests(
   const failedSteps: string[] = [];
   const step = (name: string, action: () => Promise<unknown>) =>
     action().catch((error) => void failedSteps.push(`${name}: ${describeError(error)}`));
-  const needs = files.map(({ suite }) => suite.needs ?? {});
+  const needs = files.map(findRequirements);
   const missingPackages = await printRequirementsAndListMissingPackages(needs, plan.mayInstallPackages);
 
-  // On a fresh machine, building Kubernetes is the longest step, so start it first. If it fails, its tests report that.
-  const kubernetesBuilt = onKubernetes.length > 0 ? buildKubernetesOrSkipReason() : undefined;
+  // If this fails, the tests that need Kubernetes report it.
+  if (onKubernetes.length > 0) await installKubernetesOrSkipReason();
   if (plan.mayInstallPackages && missingPackages.length > 0) {
     await step("install Debian packages", () => installPackages(missingPackages));
   }
   const prepared = Promise.all([
     needs.some(({ http3 }) => http3) && step("install aioquic", () => runPython("tools/setup.py", "--bench")),
-    files.length > inProcess.length && step("compile", compile),
+    // An epochd that runs from source needs its own copy of epochd-relay.
+    files.length > inProcess.length && step("compile", () => compile().then(ensureRelayExecutableBuilt)),
   ]);
-  // An epochd that runs from source needs the epochd-relay helper program. Skip building it if the C compiler is
-  // missing, since `make check` does not install one.
-  if (existsSync(zig)) await step("build epochd-relay", ensureRelayExecutableBuilt);
   const [failedChecks, first] = await Promise.all([
     plan.runsChecks ? runStaticChecks(print) : [],
-    runTestFiles(inProcess, PARALLEL_FILES, plan),
+    runTestFiles(inProcess, CORES, plan),
     prepared,
   ]);
   const rest = await Promise.all([
     // Run the Kubernetes tests one at a time, because there is only one test cluster per machine.
-    Promise.resolve(kubernetesBuilt).then(() => runTestFiles(onKubernetes, 1, plan)),
+    runTestFiles(onKubernetes, 1, plan),
     runTestFiles(others, PARALLEL_FILES, plan),
   ]);
   const outcomes = await rerunFailedFiles([...first, ...rest.flat()], (file) => {
@@ -136,7 +130,9 @@ async function printRequirementsAndListMissingPackages(
   const missing = await findMissingPackages(packages);
   const lines: string[] = [];
   if (needs.some(({ root }) => root)) lines.push(`root: ${Deno.uid() === 0 ? "ok" : "MISSING"}`);
-  if (needs.some(({ go }) => go)) lines.push(`Go: ${await captureStdout("go", ["version"]) === "" ? "MISSING" : "ok"}`);
+  const check = async (program: string) => await hasProgram(program) ? "ok" : "MISSING";
+  if (needs.some(({ go }) => go)) lines.push(`Go: ${await check("go")}`);
+  if (needs.some(({ kubernetes }) => kubernetes)) lines.push(`micromamba: ${await check("micromamba")}`);
   if (packages.length > 0) {
     lines.push(
       `Debian packages (${packages.join(" ")}): ${missing.length === 0 ? "ok" : `MISSING ${missing.join(" ")}`}`,
@@ -178,7 +174,7 @@ async function runOrSkipTestFile(file: TestFile, { files, filter }: TestSelectio
     ? skippedFileResult(`${file.path} (needs root)`)
     : await runDenoTest(file, { filter, output: files.length === 1 ? undefined : writeOutput });
   // `make test` must also pass as an ordinary user, and some of its tests need root.
-  const maySkip = !IS_CI || (Deno.uid() !== 0 && file.suite.group === "default");
+  const maySkip = !IS_CI || (Deno.uid() !== 0 && isInDefaultGroup(file));
   return { file, ...(maySkip ? run : failSkippedTests(run)) };
 }
 

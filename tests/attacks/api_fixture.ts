@@ -114,6 +114,8 @@ export async function startWithMtlsApi(fixture: Fixture): Promise<MtlsApi> {
   Deno.copyFileSync(ca.certPath, caPath);
   const port = freePort();
   const epochd = await fixture.start({
+    // The substitute runtime has no mTLS.
+    program: "source",
     extraArguments: [
       ...["--api-listen", `127.0.0.1:${port}`, "--api-tls-cert", server.certPath, "--api-tls-key", server.keyPath],
       ...["--api-client-ca", caPath, "--api-client-role", "operate:CN=alice"],

@@ -6,10 +6,10 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { projectDir } from "../../tools/toolchain.ts";
-import { buildKubernetesOrSkipReason, helmPath } from "../cluster/support/binaries.ts";
+import { helmPath, installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 
 export const chartDir: string = join(projectDir, "charts/epochd");
-export const helmSkipReason: string | undefined = await buildKubernetesOrSkipReason();
+export const helmSkipReason: string | undefined = await installKubernetesOrSkipReason();
 
 export interface HelmResult {
   readonly code: number;

@@ -25,7 +25,8 @@ const NO_DEADLINE = { parentShutdownTimeMs: 300_000 };
 
 Deno.test("SIGHUP hot restarts Envoy without failing a request or breaking an open stream", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start(NO_DEADLINE);
+  // Other tests run dist/epochd, which does not contain the pinned Deno if it was built with the substitute runtime.
+  const epochd = await fixture.start({ ...NO_DEADLINE, program: "source" });
   const traffic = fixture.startTraffic();
   for (const number of [1, 2]) {
     const held = traffic.hold();

@@ -9,12 +9,12 @@ import { parseAllDocuments } from "yaml";
 import { GeneratedCredentials } from "../../lib/operator/credentials.ts";
 import { Kubernetes } from "../../lib/operator/kubernetes.ts";
 import { renderChart } from "../chart/helm.ts";
-import { buildKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
+import { installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl, makeCertificate } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 import { ApiServer } from "./api_server.ts";
 
-const skipReason = await buildKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await installKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 const SECRET = "edge-epochd-credentials";
 const CORE = "/api/v1/namespaces/edge";
 

@@ -4,12 +4,12 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { buildKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
+import { installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { until } from "../support/until.ts";
 import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./fixture.ts";
 
-const skipReason = await buildKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await installKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 
 Deno.test({
   name: `the operator and epochd fleet status report what is wrong${skipReason ? ` (${skipReason})` : ""}`,

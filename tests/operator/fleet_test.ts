@@ -6,12 +6,12 @@
 import assert from "node:assert/strict";
 import { type CoreV1Event, KubeConfig } from "@kubernetes/client-node";
 import { Kubernetes } from "../../lib/operator/kubernetes.ts";
-import { buildKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
+import { installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { pause, until } from "../support/until.ts";
 import { digestOf, INITIAL_BOOTSTRAP, OperatorFixture } from "./fixture.ts";
 
-const skipReason = await buildKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await installKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 const suffix = skipReason === undefined ? "" : ` (${skipReason})`;
 const REPOSITORY = "envoyproxy/envoy";
 const NEW_IMAGE = `${REPOSITORY}:distroless-v1.41.0`;

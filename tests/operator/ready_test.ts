@@ -4,13 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { buildKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
+import { installKubernetesOrSkipReason } from "../cluster/support/binaries.ts";
 import { hasOpenssl } from "../support/certificates.ts";
 import { computeHealth, FAILED, HEALTHY, PROGRESSING } from "../support/gitops/health.ts";
 import { until } from "../support/until.ts";
 import { digestOf, OperatorFixture } from "./fixture.ts";
 
-const skipReason = await buildKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
+const skipReason = await installKubernetesOrSkipReason() ?? (hasOpenssl ? undefined : "openssl is missing");
 
 Deno.test({
   name: `an EnvoyFleet reports the progress of its generation${skipReason === undefined ? "" : ` (${skipReason})`}`,

@@ -1,5 +1,5 @@
 /**
- * Tests the rule of `make test` for flaky files, with real test files that fail a given number of times.
+ * Tests how `make test` selects smoke tests and reruns flaky files, with real test files.
  *
  * @module
  */
@@ -7,28 +7,30 @@ import assert from "node:assert/strict";
 import { printSummary } from "../../tools/test/report.ts";
 import { rerunFailedFiles } from "../../tools/test/rerun.ts";
 import { runDenoTest } from "../../tools/test/run.ts";
-import { SUITES, type TestFile } from "../../tools/test/suites.ts";
+import { type Subset, SUITES, type TestFile } from "../../tools/test/suites.ts";
 import { tempDir } from "../support/tempdir.ts";
 
 interface Sample {
   readonly suite: string;
+  readonly subset?: Subset;
   /** The number of runs that fail before the file passes. */
   readonly failures: number;
   readonly throwsOnLoad?: true;
 }
 
-const FLAKY: Sample = { suite: "integration", failures: 1 };
+const FLAKY: Sample = { suite: "integration", subset: { kind: "smoke_tests", nameParts: ["sample"] }, failures: 1 };
 
 /** Runs one file for each sample as the runner does. Returns the totals, the summary and how often each file ran. */
 async function runSamples(...samples: readonly Sample[]) {
   await using directory = tempDir();
-  const files = samples.map(({ suite, failures, throwsOnLoad }, index): TestFile => {
+  const files = samples.map(({ suite, subset, failures, throwsOnLoad }, index): TestFile => {
     const counter = JSON.stringify(directory.write(`${index}.runs`, ""));
     const body = `Deno.writeTextFileSync(${counter}, ".", { append: true });
       const run = Deno.statSync(${counter}).size;
       if (run <= ${failures}) throw new Error("broke in run " + run);`;
     const source = throwsOnLoad ? `${body} Deno.test("sample", () => {});` : `Deno.test("sample", () => { ${body} });`;
-    return { path: directory.write(`${index}_test.js`, source), suite: SUITES.find(({ name }) => name === suite)! };
+    const path = directory.write(`${index}_test.js`, source);
+    return { path, suite: SUITES.find(({ name }) => name === suite)!, subset };
   });
   const runFile = async (file: TestFile) => ({ file, ...await runDenoTest(file, { output: () => {} }) });
   const outcomes = await rerunFailedFiles(await Promise.all(files.map(runFile)), runFile);
@@ -60,11 +62,31 @@ Deno.test("a third flaky file fails the run, and a fourth is not rerun", async (
 });
 
 Deno.test("a test without processes is not rerun", async () => {
-  const { totals } = await runSamples(...["unit", "transcripts", "property"].map((suite) => ({ suite, failures: 1 })));
+  const { totals } = await runSamples(
+    { suite: "unit", failures: 1 },
+    { suite: "transcripts", failures: 1 },
+    { suite: "property", subset: { kind: "first_property_cases" }, failures: 1 },
+  );
   assert.deepEqual(totals, { passed: 0, failed: 3, runs: [1, 1, 1] });
 });
 
 Deno.test("a run that includes a system suite reruns nothing", async () => {
-  const { totals } = await runSamples(FLAKY, { suite: "faults", failures: 1 });
+  const { totals } = await runSamples(FLAKY, { suite: "integration", failures: 1 });
   assert.deepEqual(totals, { passed: 0, failed: 2, runs: [1, 1] });
+});
+
+Deno.test("only the listed smoke tests of a file run, and a listed name that matches no test fails", async () => {
+  await using directory = tempDir();
+  const path = directory.write(
+    "smoke_test.js",
+    `Deno.test("exits (code 1.0)", () => {});
+    Deno.test("exits code 100", () => { throw new Error("not listed"); });
+    Deno.test("needs /proc", { ignore: true }, () => {});`,
+  );
+  const subset: Subset = { kind: "smoke_tests", nameParts: ["(code 1.0)", "needs /proc", "renamed"] };
+  const { cases } = await runDenoTest({ path, suite: SUITES[0]!, subset }, { output: () => {} });
+  assert.deepEqual(
+    cases.map(({ name, outcome }) => [name, outcome]),
+    [["exits (code 1.0)", "passed"], ["needs /proc", "skipped"], ["renamed", "failed"]],
+  );
 });

@@ -80,7 +80,7 @@ function listFailures({ fileError, cases }: Run): readonly Failure[] {
 }
 
 function formatFailure(label: string, { path, suite }: TestFile, { name, error }: Failure): string {
-  const variables = Object.entries(suite.rerunWith ?? {}).map(([key, value]) => `${key}=${value} `).join("");
+  const variables = Object.entries(suite.repeats?.environment ?? {}).map(([key, value]) => `${key}=${value} `).join("");
   return [
     `\n${label} ${path}: ${name ?? WHOLE_FILE_FAILURE}`,
     `  alone: ${variables}${formatRerunCommand(path, name)}`,

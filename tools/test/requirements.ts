@@ -9,7 +9,7 @@ export interface Requirements {
   /** The suite needs root. The runner skips it for any other user. */
   readonly root?: true;
   readonly go?: true;
-  /** The suite needs helm and Kubernetes, which the runner builds from Go modules into the user's cache folder. */
+  /** The suite needs helm and Kubernetes, which the runner installs with micromamba into the user's cache folder. */
   readonly kubernetes?: true;
   /** The suite needs the HTTP/3 client aioquic, which the runner installs into .tools/. */
   readonly http3?: true;

@@ -4,7 +4,7 @@
  * @module
  */
 import { hasFailed, type Run } from "./run.ts";
-import type { TestFile } from "./suites.ts";
+import { isInDefaultGroup, type TestFile } from "./suites.ts";
 
 /** A run with more flaky files than this fails. */
 export const MAX_FLAKY_FILES = 2;
@@ -27,7 +27,7 @@ export async function rerunFailedFiles(
   outcomes: readonly FileOutcome[],
   runFile: (file: TestFile) => Promise<FileOutcome>,
 ): Promise<readonly FileOutcome[]> {
-  if (outcomes.some(({ file }) => file.suite.group !== "default")) return outcomes;
+  if (!outcomes.every(({ file }) => isInDefaultGroup(file))) return outcomes;
   const failed = outcomes.filter((outcome) => hasFailed(outcome) && !outcome.file.suite.isInProcess);
   const results = [...outcomes];
   for (const firstRun of failed.slice(0, MAX_FLAKY_FILES + 1)) {

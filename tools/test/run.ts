@@ -10,6 +10,8 @@ import type { TestFile } from "./suites.ts";
 
 /** Timeout for one test file. The slowest file takes ten minutes. */
 const FILE_TIMEOUT_MS = 20 * 60_000;
+/** The share of each property's cases that `make test` runs. */
+const FIRST_PROPERTY_CASES = "0.15";
 
 export interface TestCase {
   readonly name: string;
@@ -34,8 +36,16 @@ export interface RunOptions {
   readonly output?: (text: Uint8Array) => void;
 }
 
-export async function runDenoTest({ path, suite }: TestFile, { filter, output }: RunOptions = {}): Promise<Run> {
+/**
+ * Runs a file, or its subset. A `filter` selects among all tests of the file, whether or not they are smoke tests.
+ *
+ * Tests start dist/epochd, unless they ask for the sources or EPOCHD_TEST_PROGRAM is `source`.
+ */
+export async function runDenoTest({ path, suite, subset }: TestFile, options: RunOptions = {}): Promise<Run> {
   const startMs = performance.now();
+  const { output } = options;
+  const nameParts = options.filter === undefined && subset?.kind === "smoke_tests" ? subset.nameParts : undefined;
+  const filter = nameParts === undefined ? options.filter : buildFilter(nameParts);
   const junit = await Deno.makeTempFile({ prefix: "epochd-test-", suffix: ".xml" });
   try {
     const command = new Deno.Command(Deno.execPath(), {
@@ -45,7 +55,12 @@ export async function runDenoTest({ path, suite }: TestFile, { filter, output }:
         path,
       ],
       cwd: projectDir,
-      env: { ...(suite.usesCompiledEpochd && { EPOCHD_TEST_PROGRAM: "dist" }), ...suite.rerunWith },
+      env: {
+        EPOCHD_TEST_PROGRAM: "dist",
+        ...(subset?.kind === "first_property_cases" && { EPOCHD_PROPERTY_RUNS: FIRST_PROPERTY_CASES }),
+        ...Deno.env.toObject(),
+        ...suite.repeats?.environment,
+      },
       stdin: "null",
       stdout: output === undefined ? "inherit" : "piped",
       stderr: output === undefined ? "inherit" : "piped",
@@ -54,14 +69,31 @@ export async function runDenoTest({ path, suite }: TestFile, { filter, output }:
     const { isOk, error } = output === undefined
       ? { isOk: (await command.spawn().status).success, error: "" }
       : await runThenForwardOutput(command, output);
-    const text = await Deno.readTextFile(junit);
+    const reported = parseJunitCases(await Deno.readTextFile(junit));
+    const isBroken = !isOk && !reported.some(({ outcome }) => outcome === "failed");
     // Deno reports tests that `--filter` excludes as skipped, so drop them.
-    const cases = parseJunitCases(text).filter(({ outcome }) => filter === undefined || outcome !== "skipped");
-    const isBroken = !isOk && !cases.some(({ outcome }) => outcome === "failed");
+    const cases = nameParts !== undefined && !isBroken
+      ? selectSmokeCases(reported, nameParts)
+      : reported.filter(({ outcome }) => filter === undefined || outcome !== "skipped");
     return { cases, fileError: isBroken ? error : undefined, durationMs: performance.now() - startMs };
   } finally {
     await Deno.remove(junit).catch(() => {});
   }
+}
+
+/** Returns a `--filter` value that matches the names that contain any of the parts. */
+function buildFilter(nameParts: readonly string[]): string {
+  return `/(${nameParts.map((part) => part.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|")})/`;
+}
+
+/** Returns the cases whose names contain any of the parts, and a failed case for each part that matches none. */
+function selectSmokeCases(cases: readonly TestCase[], nameParts: readonly string[]): readonly TestCase[] {
+  const error = "no test has this in its name, so update tests/smoke.ts";
+  return [
+    ...cases.filter(({ name }) => nameParts.some((part) => name.includes(part))),
+    ...nameParts.filter((part) => !cases.some(({ name }) => name.includes(part)))
+      .map((name): TestCase => ({ name, outcome: "failed", error })),
+  ];
 }
 
 /** Whether the whole file or any of its tests failed. */

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Stops everything that up.sh started, including pods, by killing pid 1 of each node's namespace. Removes the cluster's
-# state (images, etcd, logs) unless KEEP=1 is set. The binaries from build.sh are kept.
+# state (images, etcd, logs) unless KEEP=1 is set. The binaries from install.sh are kept.
 set -uo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/versions.sh"

@@ -1,7 +1,5 @@
-# Versions, paths, addresses and helper functions of the test cluster. Sourced by the other scripts. To upgrade
-# Kubernetes, change the versions here and in mod/go.mod, then run `go mod tidy` in mod/.
-export K8S_MINOR_PATCH=34.4 # k8s.io/kubernetes v1.34.4, staging modules v0.34.4; etcd comes with mod/go.mod
-export HELM_VERSION=v3.19.5 # the latest Helm 3 built on k8s.io v0.34, so it shares compiled packages with Kubernetes
+# Versions, paths, addresses and helper functions of the test cluster. Sourced by the other scripts.
+export CONDA_PACKAGES="kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=3.19.0 etcd=3.4.16"
 export CLUSTER_DIR=${CLUSTER_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/epochd-cluster}
 export BIN=$CLUSTER_DIR/bin PKI=$CLUSTER_DIR/pki IMG=$CLUSTER_DIR/img
 export KUBECONFIG=$CLUSTER_DIR/admin.conf

@@ -1,11 +1,11 @@
 /**
- * Locates the helm and Kubernetes binaries that the tests use, and builds them if necessary.
+ * Locates the helm and Kubernetes binaries that the tests use, and installs them if necessary.
  *
  * @module
  */
-import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { GO_BUILD_TIMEOUT_MS } from "../../support/system/go.ts";
+
+const INSTALL_TIMEOUT_MS = 15 * 60_000;
 
 export const nodeDir: string = join(import.meta.dirname!, "../node");
 export const clusterDir: string = Deno.env.get("CLUSTER_DIR") ??
@@ -15,25 +15,19 @@ export const helmPath: string = join(clusterDir, "bin/helm");
 export const kubectlPath: string = join(clusterDir, "bin/kubectl");
 
 /**
- * Builds helm and Kubernetes if they are missing or outdated. Returns the reason to skip the tests if that is
+ * Installs helm and Kubernetes if they are missing or outdated. Returns the reason to skip the tests if that is
  * impossible.
  */
-export async function buildKubernetesOrSkipReason(): Promise<string | undefined> {
+export async function installKubernetesOrSkipReason(): Promise<string | undefined> {
   if (Deno.build.os !== "linux") return "Linux is needed";
-  if (!await hasProgram("go") && !existsSync(kubectlPath)) return "Go is needed to build helm and Kubernetes";
-  if (!await hasProgram("go")) return undefined;
-  if (!existsSync(kubectlPath)) {
-    const text = "building helm and Kubernetes from Go modules, which takes minutes the first time\n";
-    Deno.stderr.writeSync(new TextEncoder().encode(text));
-  }
   const { success, stderr } = await new Deno.Command("bash", {
-    args: [join(nodeDir, "build.sh")],
+    args: [join(nodeDir, "install.sh")],
     stdin: "null",
     stdout: "null",
     stderr: "piped",
-    signal: AbortSignal.timeout(GO_BUILD_TIMEOUT_MS),
+    signal: AbortSignal.timeout(INSTALL_TIMEOUT_MS),
   }).output();
-  return success ? undefined : `cannot build helm and Kubernetes: ${lastLine(stderr)}`;
+  return success ? undefined : `cannot install helm and Kubernetes: ${lastLine(stderr)}`;
 }
 
 export async function hasProgram(program: string): Promise<boolean> {

@@ -9,10 +9,10 @@ import { CLUSTER_PACKAGES, findMissingPackages } from "../../../tools/test/requi
 import { writeImageArchive } from "../../support/image.ts";
 import { tempDir } from "../../support/tempdir.ts";
 import {
-  buildKubernetesOrSkipReason,
   clusterDir,
   hasProgram,
   helmPath,
+  installKubernetesOrSkipReason,
   kubectlPath,
   lastLine,
   nodeDir,
@@ -42,7 +42,7 @@ export async function clusterSkipReason(): Promise<string | undefined> {
   if (missing.length > 0) return `a cluster needs Debian packages: apt-get install ${missing.join(" ")}`;
   const namespaces = await runWithClusterEnv("unshare", ["--mount", "--net", "--pid", "--fork", "true"]);
   if (namespaces.code !== 0) return `cannot create namespaces: ${namespaces.stderr.trim()}`;
-  const binaries = await buildKubernetesOrSkipReason();
+  const binaries = await installKubernetesOrSkipReason();
   if (binaries !== undefined) return binaries;
   const pause = await new Deno.Command("bash", { args: [join(nodeDir, "pause.sh")], stdout: "null" }).output();
   return pause.success ? undefined : `pause.sh failed: ${lastLine(pause.stderr)}`;

@@ -28,6 +28,8 @@ Deno.test({
     const ports = await Promise.all([one, other].map(async (fixture) => {
       const port = freePort();
       const epochd = await fixture.start({
+        // The substitute runtime has no mTLS.
+        program: "source",
         extraArguments: [
           ...["--api-listen", `127.0.0.1:${port}`, "--api-tls-cert", server.certPath, "--api-tls-key", server.keyPath],
           ...["--api-client-ca", ca.certPath, "--api-client-role", "read:CN=alice"],
@@ -92,6 +94,7 @@ Deno.test({
       envoyPath: "",
       bootstrapPath: "",
       configPath,
+      program: "source",
       extraArguments: [
         ...["--api-listen", `127.0.0.1:${apiPort}`, "--api-tls-cert", server.certPath, "--api-tls-key", server.keyPath],
         ...["--api-client-ca", ca.certPath, "--api-client-role", "read:CN=alice"],

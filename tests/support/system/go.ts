@@ -4,7 +4,7 @@
  * @module
  */
 
-/** With empty caches, building Kubernetes takes 7 minutes on two idle cores, and more than 20 while other tests run. */
+/** With empty caches, building a gateway's controller takes minutes on two idle cores, and far longer on busy ones. */
 export const GO_BUILD_TIMEOUT_MS: number = 60 * 60_000;
 
 export interface GoOptions {

@@ -4,9 +4,9 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { meterMarkdown } from "../../../bench/meter/results/markdown.ts";
-import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
-import { tempDir } from "../../support/tempdir.ts";
+import { meterMarkdown } from "../../bench/meter/results/markdown.ts";
+import { runDropMeterScenarios } from "../../bench/meter/run.ts";
+import { tempDir } from "../support/tempdir.ts";
 import {
   buildOptionsForOtherSupervisor,
   buildSupervisorScript,
@@ -18,7 +18,7 @@ import {
 
 /** Shell command that kills Envoy and stays down for longer than any client's interval between requests. */
 const KILL_AND_PAUSE = "kill -9 $child; wait $child 2>/dev/null; sleep 0.6";
-const example = decodeURIComponent(new URL("../../../bench/meter/peer_example.sh", import.meta.url).pathname);
+const example = decodeURIComponent(new URL("../../bench/meter/peer_example.sh", import.meta.url).pathname);
 
 Deno.test("epochd-bench reports drops in every protocol for a supervisor that kills and restarts Envoy", async () => {
   await using directory = tempDir();

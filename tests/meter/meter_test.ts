@@ -4,13 +4,13 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { chooseLoadGenerator, startBackgroundHttpLoad } from "../../../bench/meter/load/load.ts";
-import { meterMarkdown, plotScenario } from "../../../bench/meter/results/markdown.ts";
-import { EPOCHD_DEFAULT_TIMES } from "../../../bench/meter/options.ts";
-import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
-import { freePort } from "../../support/ports.ts";
-import { until } from "../../support/until.ts";
-import { startUpstream } from "../../support/traffic/upstream.ts";
+import { chooseLoadGenerator, startBackgroundHttpLoad } from "../../bench/meter/load/load.ts";
+import { meterMarkdown, plotScenario } from "../../bench/meter/results/markdown.ts";
+import { EPOCHD_DEFAULT_TIMES } from "../../bench/meter/options.ts";
+import { runDropMeterScenarios } from "../../bench/meter/run.ts";
+import { freePort } from "../support/ports.ts";
+import { until } from "../support/until.ts";
+import { startUpstream } from "../support/traffic/upstream.ts";
 import { findProtocolRow, ignoreProgress, SHORT_RUN, TESTED_PROTOCOLS } from "./helpers.ts";
 
 Deno.test("epochd-bench finds no drops in any protocol during handoffs, and counts graceful closes separately", async () => {

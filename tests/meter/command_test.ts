@@ -4,10 +4,10 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { isAlive } from "../../support/system/procfs.ts";
-import { tempDir } from "../../support/tempdir.ts";
+import { isAlive } from "../support/system/procfs.ts";
+import { tempDir } from "../support/tempdir.ts";
 
-const main = decodeURIComponent(new URL("../../../bench/meter/main.ts", import.meta.url).pathname);
+const main = decodeURIComponent(new URL("../../bench/meter/main.ts", import.meta.url).pathname);
 
 Deno.test("Ctrl-C makes epochd-bench stop all its processes without writing a report", async () => {
   await using directory = tempDir();

@@ -4,10 +4,10 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { http3SkipReason } from "../../../bench/meter/clients/http3.ts";
-import type { Row, ScenarioReport } from "../../../bench/meter/results/meter_report.ts";
-import type { MeterOptions } from "../../../bench/meter/options.ts";
-import { type Protocol, PROTOCOL_NAMES } from "../../../bench/meter/protocols.ts";
+import { http3SkipReason } from "../../bench/meter/clients/http3.ts";
+import type { Row, ScenarioReport } from "../../bench/meter/results/meter_report.ts";
+import type { MeterOptions } from "../../bench/meter/options.ts";
+import { type Protocol, PROTOCOL_NAMES } from "../../bench/meter/protocols.ts";
 
 export const SHORT_RUN: Partial<MeterOptions> = {
   scenarios: ["restart"],

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { runDropMeterScenarios } from "../../../bench/meter/run.ts";
-import { epochdCommand } from "../../support/epochd.ts";
-import { tempDir } from "../../support/tempdir.ts";
+import { runDropMeterScenarios } from "../../bench/meter/run.ts";
+import { epochdCommand } from "../support/epochd.ts";
+import { tempDir } from "../support/tempdir.ts";
 import { ignoreProgress, SHORT_RUN } from "./helpers.ts";
 
 Deno.test("epochd-bench finds no drops in upgrades and stops, whether epochd is run directly or as a peer command", async () => {
