@@ -107,7 +107,6 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
     "metrics count the first start",
     "history records a handoff's caller",
     "events prints past events",
-    "each handoff exports one trace",
   ],
   "integration/observe/counters_test.ts": ["counters continue when another supervisor takes over"],
   "integration/observe/doctor_test.ts": ["doctor lists its checks", "doctor reports a stale INITIALIZING flag"],

@@ -24,7 +24,6 @@ import { serializeConfig } from "../config/fields/serialize.ts";
 import { type Log, mirrorFailuresToStderr, openLog, resolveLineOptions } from "../observe/log/log.ts";
 import { LogFile } from "../observe/log/log_file.ts";
 import { isStreamed, type SupervisorFact } from "../observe/log/supervisor_fact.ts";
-import { readOtelSettings } from "../observe/tracing/otel_settings.ts";
 import { Telemetry } from "../observe/telemetry.ts";
 import { runtime, version } from "../base/version.ts";
 import { Configuration } from "../runtime/configuration/configuration.ts";
@@ -165,8 +164,6 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.scrapeEnvoyMetrics(name, request),
     onHistoryError: (problem) => log.supervisor({ kind: "handoff_history_failed", problem }),
-    onTraceError: (problem) => log.supervisor({ kind: "traces_failed", problem }),
-    otel: readOtelSettings((name) => Deno.env.get(name)),
   });
   const configuration: Configuration = new Configuration({
     loaded,

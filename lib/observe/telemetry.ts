@@ -2,8 +2,6 @@ import type { ServiceStatus } from "../core/status/status.ts";
 import type { Observer } from "./record.ts";
 import type { HandoffRecord } from "./handoff_history/handoff_tracker.ts";
 import { HandoffHistory } from "./handoff_history/handoff_history.ts";
-import type { OtelSettings } from "./tracing/otel_settings.ts";
-import type { OtlpExporter } from "./tracing/otlp.ts";
 import type { Metrics } from "./metrics/metrics.ts";
 import type { ApiRequest, ConnectionCount, EnvoyScrape, ScrapeRequest, TelemetrySource } from "./telemetry_source.ts";
 
@@ -24,9 +22,6 @@ export interface TelemetryOptions {
   readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
   /** Called when the handoff history cannot be written. */
   readonly onHistoryError: (problem: string) => void;
-  readonly onTraceError?: (problem: string) => void;
-  /** Trace export settings, or an error message if they are invalid. Tracing is off if absent. */
-  readonly otel?: OtelSettings | string;
 }
 
 /**
@@ -38,13 +33,12 @@ const LOAD_METRICS_AFTER = 500;
 const CONNECTION_COUNT_AGE_MS = 1_000;
 
 /**
- * Provides metrics, handoff history, connection counts and traces for the supervisor's services. Metrics and tracing
- * are loaded lazily so that they do not slow down startup, and earlier facts are replayed.
+ * Provides metrics, handoff history and connection counts for the supervisor's services. The metrics are loaded lazily
+ * so that they do not slow down startup, and earlier facts are replayed.
  */
 export class Telemetry implements TelemetrySource {
   readonly #history: HandoffHistory;
   readonly #earlyRequests: ApiRequest[] = [];
-  #exporter: Promise<OtlpExporter> | undefined;
   #metrics: Metrics | undefined;
   #loading: Promise<Metrics> | undefined;
   #connectionCount:
@@ -52,25 +46,13 @@ export class Telemetry implements TelemetrySource {
     | undefined;
 
   constructor(private readonly options: TelemetryOptions) {
-    const {
-      pid,
-      getStateDir,
-      onHistoryError,
-      control,
-      otel,
-      onTraceError,
-    } = options;
-    const onWritten = (entry: HandoffRecord) => {
-      if (typeof otel === "object") void this.#exportTrace(otel, entry);
-    };
+    const { pid, getStateDir, onHistoryError, control } = options;
     this.#history = new HandoffHistory({
       pid,
       getDirectory: getStateDir,
       getDrainingEpochs: (service) => control.status().services[service]?.draining ?? [],
       onError: onHistoryError,
-      onWritten,
     });
-    if (typeof otel === "string") onTraceError?.(otel);
     control.subscribe((record) => {
       this.#history.observe(record);
       if (record.seq === LOAD_METRICS_AFTER) void this.#lazyLoadMetricsModule();
@@ -115,17 +97,9 @@ export class Telemetry implements TelemetrySource {
     return this.#connectionCount.counts;
   }
 
-  /** Resolves when the handoff history is written and pending traces are sent. */
+  /** Resolves when the handoff history is written. */
   async close(): Promise<void> {
     await this.#history.finishOpenEntriesAndFlush();
-    await (await this.#exporter)?.flushWithoutRetry();
-  }
-
-  async #exportTrace(otel: OtelSettings, entry: HandoffRecord): Promise<void> {
-    this.#exporter ??= import("./tracing/otlp.ts").then(({ OtlpExporter }) =>
-      new OtlpExporter({ ...otel, onError: (problem) => this.options.onTraceError?.(problem) })
-    );
-    (await this.#exporter).enqueueHandoffTrace(entry);
   }
 
   async #countConnections(): Promise<Readonly<Record<string, ConnectionCount>>> {

@@ -10,8 +10,6 @@ export interface HandoffHistoryOptions {
   readonly getDirectory: (service: string) => string | undefined;
   readonly getDrainingEpochs: (service: string) => readonly DrainingStatus[];
   readonly onError: (problem: string) => void;
-  /** Called with each completed entry as it is written. */
-  readonly onWritten?: (entry: HandoffRecord) => void;
   readonly pollMs?: number;
 }
 
@@ -104,9 +102,7 @@ export class HandoffHistory {
   }
 
   async #finalizeAndAppendEntry(entry: HandoffRecord): Promise<void> {
-    const { pid, onWritten } = this.options;
-    const completed = { ...this.#withRequester(entry), pid };
-    onWritten?.(completed);
+    const completed = { ...this.#withRequester(entry), pid: this.options.pid };
     await this.#getOrCreateHistoryFile(entry.service)?.append(completed);
   }
 

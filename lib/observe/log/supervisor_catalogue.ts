@@ -322,11 +322,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { problem: "text" },
     message: (fact) => `cannot write to the handoff history, so a handoff will be missing from it: ${fact.problem}`,
   },
-  traces_failed: {
-    level: "warn",
-    fields: { problem: "text" },
-    message: (fact) => `cannot export handoff traces: ${fact.problem}`,
-  },
   envoy_counters_failed: {
     level: "warn",
     fields: { baseId: "number", problem: "text" },

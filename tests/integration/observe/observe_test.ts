@@ -7,7 +7,6 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import type { HandoffRecord } from "../../../lib/observe/handoff_history/handoff_tracker.ts";
-import { startCollector } from "../../support/peers/collector.ts";
 import { envoyPath } from "../../support/envoy/envoys.ts";
 import { type Epochd, epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
@@ -210,40 +209,6 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
   assert.equal((await watching.waitForExit()).code, 0);
 });
 
-Deno.test("each handoff exports one trace, and a failing collector is logged once without affecting handoffs", async () => {
-  await using fixture = createFixture();
-  await using collector = startCollector();
-  const epochd = await fixture.start({
-    ...SHORT_DRAIN,
-    environment: { OTEL_EXPORTER_OTLP_ENDPOINT: collector.endpoint },
-  });
-  assert.equal((await epochd.command("restart", "--wait=drained")).code, 0);
-  fixture.editBootstrap({ change: (bootstrap) => bootstrap.no_such_field = 1 });
-  await epochd.waitForEvent("handoff_failed");
-  await until(
-    "the collector has both traces",
-    () => collector.spans().filter(({ name }) => name === "handoff").length === 2,
-  );
-  const spans = collector.spans();
-  assert.deepEqual(spans.map(({ name, status }) => [name, status.code]), [
-    ["handoff", 1],
-    ["preflight", 1],
-    ["start", 1],
-    ["drain", 1],
-    ["handoff", 2],
-    ["preflight", 2],
-  ]);
-  const drain = spans.find(({ name }) => name === "drain")!;
-  assert.ok(drain.tookMs >= 1_000 && drain.tookMs < 60_000, String(drain.tookMs));
-  assert.equal(spans[4]?.attributes["epochd.refusal"], "bootstrap_invalid");
-  collector.respond = () => new Response("", { status: 503 });
-  fixture.editBootstrap({ generation: "good again" });
-  await waitForHandoff(epochd, 3, "done");
-  await epochd.waitForEvent("traces_failed");
-  epochd.signal("SIGTERM");
-  assert.equal((await within("epochd's exit", epochd.exit)).code, 0);
-  assert.equal(epochd.log.events.filter(({ event }) => event === "traces_failed").length, 1);
-});
 
 Deno.test("status --watch on a terminal uses the alternate screen and restores it on Ctrl-C", {
   ignore: !existsSync("/usr/bin/script"),
