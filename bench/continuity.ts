@@ -49,7 +49,6 @@ export async function benchmarkMetricsContinuity(progress: (text: string) => voi
     statsdMiscountFigure(runs),
     statsdRateDeviationFigure(runs),
     scrapeLossFigure(runs),
-    rateDeviationWhenScrapedViaEpochdFigure(runs),
     wrongConnectionGaugeSamplesFigure(runs),
     epochdMetricErrorsFigure(runs),
   ];
@@ -124,35 +123,6 @@ function scrapeLossFigure(runs: readonly ContinuityRun[]): Figure {
     samples: medianAndRange(all),
     bound: `<= one scrape interval plus one flush interval (${limit} ms); a stats sink misses nothing`,
   }, limit);
-}
-
-function rateDeviationWhenScrapedViaEpochdFigure(runs: readonly ContinuityRun[]): Figure {
-  const [rangeMs, longMs] = RANGES_MS;
-  const deviationsOver = (rangeMs: number) =>
-    runs.map(({ continued: { series } }) =>
-      rateDeviation(series.get(REQUESTS) ?? [], series.get(SENT) ?? [], {
-        rangeMs,
-        scrapeEveryMs: OPTIONS.scrapeEveryMs,
-      })
-    );
-  const fallen = runs.flatMap(({ continued }) => decreasedSeries(continued));
-  const off = runs.map(({ continued: { series } }) =>
-    totalIncrease(series.get(REQUESTS) ?? []) - totalIncrease(series.get(SENT) ?? [])
-  );
-  return figureWithLimit({
-    name: "largest deviation of rate() of Envoy's counter, scraped through epochd, from the clients' rate",
-    how: `rate(requests[${
-      formatSeconds(rangeMs)
-    }]) of GET /v1/services/envoy/envoy/metrics, as above; worst Envoy version`,
-    unit: "%",
-    value: fallen.length > 0 ? Infinity : Math.max(...deviationsOver(rangeMs).map(maxAbsoluteDeviationPercent)),
-    bound: `<= ${SINK_PERCENT} % in every window, and no counter decreases`,
-    notes: [
-      `counted minus actual requests in ${OPTIONS.handoffs} handoffs: ${off.join(", ")}; ` +
-      `series that decreased: ${fallen.length}`,
-      `rate[${formatSeconds(longMs)}]: ${deviationsOver(longMs).map(formatDeviation).join(", ")}`,
-    ],
-  }, SINK_PERCENT);
 }
 
 function wrongConnectionGaugeSamplesFigure(runs: readonly ContinuityRun[]): Figure {

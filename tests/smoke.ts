@@ -108,7 +108,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
     "history records a handoff's caller",
     "events prints past events",
   ],
-  "integration/observe/counters_test.ts": ["counters continue when another supervisor takes over"],
+  "integration/observe/envoy_metrics_test.ts": ["scrapes return the serving epoch's metrics"],
   "integration/observe/doctor_test.ts": ["doctor lists its checks", "doctor reports a stale INITIALIZING flag"],
 
   // The compiled executables

@@ -42,8 +42,6 @@ export interface ContinuityRun {
    */
   readonly envoy: ScrapeResults;
   readonly epochd: ScrapeResults;
-  /** Envoy's metrics scraped through epochd's API, plus the clients' own count of sent requests. */
-  readonly continued: ScrapeResults;
   readonly handoffs: readonly { readonly liveAtMs: number; readonly endedAtMs: number }[];
   readonly failed: number;
   /** Total number of requests that the clients sent. `counted` is the total that the statsd sink reported. */
@@ -56,8 +54,6 @@ export const HELD = "clients: connections held";
 export const SINK_REQUESTS = "sink: requests";
 export const SINK_CONNECTIONS = "sink: connections held";
 export const REQUESTS = 'envoy_http_downstream_rq_total{envoy_http_conn_manager_prefix="main"}';
-/** Matches the series names of counters and histograms. */
-const CUMULATIVE_SERIES = /_(?:total|xx|count|sum|bucket)\{/;
 export const HANDOFFS = 'epochd_handoffs_total{service="envoy",source="signal",result="live"}';
 const ACTIVE = /^envoy_listener_downstream_cx_active\{envoy_listener_address="127\.0\.0\.1_(\d+)"\}$/;
 export const CONNECTIONS = "envoy_listener_downstream_cx_active of the held connections' listener";
@@ -117,14 +113,6 @@ export async function scrapeMetricsAcrossHandoffs(options: RunOptions): Promise<
     timeoutMs,
     filter: (series) => /^epochd_\w+_(?:total|count|sum)\b/.test(series),
   });
-  const continued = startScraper({
-    target: { path: epochd.apiSocket },
-    path: "/v1/services/envoy/envoy/metrics",
-    everyMs,
-    timeoutMs,
-    referenceValues: () => ({ [SENT]: traffic.snapshot().requests }),
-    filter: (series) => CUMULATIVE_SERIES.test(series),
-  });
   const beganMs = performance.now();
   for (let number = 1; number <= options.handoffs; number++) {
     await pause(beganMs + number * options.everyMs - performance.now());
@@ -134,7 +122,7 @@ export async function scrapeMetricsAcrossHandoffs(options: RunOptions): Promise<
   await pause(options.everyMs);
   const scraped = await envoy.stop();
   const series = new Map([...scraped.series].map(([name, points]) => [ACTIVE.test(name) ? CONNECTIONS : name, points]));
-  const [ownScraped, continuedScraped] = [await own.stop(), await continued.stop()];
+  const ownScraped = await own.stop();
   const { failed, requests } = await traffic.stop();
   // Wait for the final flush. If counts were lost they never arrive, so ignore the timeout.
   await until("the statsd sink has reported all requests", () => sinkRequests() >= requests, { timeoutMs: 10_000 })
@@ -145,7 +133,6 @@ export async function scrapeMetricsAcrossHandoffs(options: RunOptions): Promise<
     options,
     envoy: { ...scraped, series },
     epochd: ownScraped,
-    continued: continuedScraped,
     handoffs,
     failed,
     sent: requests,

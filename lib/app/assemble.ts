@@ -19,9 +19,7 @@ import { BinaryDigests, fingerprintExecutable } from "../adapters/files/binary_d
 import { BinaryFinder } from "../adapters/files/binary_finder.ts";
 import type { EpochFlags } from "../adapters/envoy/argv.ts";
 import type { EnvoyChecks } from "../adapters/envoy/checks.ts";
-import { EnvoyMetrics } from "../adapters/metrics/envoy_metrics.ts";
 import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
-import { CounterOffsetsFile } from "../adapters/metrics/counter_offsets_file.ts";
 import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
 import { Launcher, withDirectSpawnFallback } from "../adapters/processes/launched_process.ts";
 import { EnvoyPreflight } from "../adapters/envoy/preflight.ts";
@@ -75,7 +73,6 @@ export interface ServiceAdapters {
   /** Counts the connections of the serving Envoy and of the draining ones. */
   countConnections(epoch: Epoch, draining: readonly DrainingStatus[]): Promise<ConnectionCount | undefined>;
   readonly stats: EnvoyStats;
-  readonly envoyMetrics: EnvoyMetrics;
   /**
    * Finishes hashing the binaries that are held open and closes them, so that a deleted binary frees its disk space.
    */
@@ -136,7 +133,6 @@ export function createServiceAdapters(
   const relays = new Relays({
     directories,
     program: relayExecutablePath,
-    awaitsCarryOver: (epoch) => envoyMetrics.awaitsCarryOver(epoch),
     onFailure: (epoch, problem) => emit({ kind: "relay_failed", baseId: config.baseId, epoch, problem }),
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
@@ -219,11 +215,6 @@ export function createServiceAdapters(
   const launches = config.onSupervisorDeath === "serve"
     ? createLaunchRecords(config.stateDir, self.bootId, segment)
     : undefined;
-  const envoyMetrics = new EnvoyMetrics({
-    findAdmin: (epoch) => directories.listRunning().find(({ number }) => number === epoch)?.admin,
-    file: new CounterOffsetsFile(config.stateDir),
-    problem: (problem) => emit({ kind: "envoy_counters_failed", baseId: config.baseId, problem }),
-  });
   const starter = launches && withDirectSpawnFallback(
     new Launcher(launcherPath(), launches),
     (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
@@ -312,7 +303,6 @@ export function createServiceAdapters(
     findBinary: (sha256, path) => finder.findBySha256(sha256, path),
     countConnections: ({ admin, pid }, draining) => queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
     stats,
-    envoyMetrics,
     closeBinaries: () => binaries.hashPendingBinaries(),
     shownDigest: (digest) => binaries.getSha256IfHashed(digest),
     createWatcher: (subject) =>

@@ -1,4 +1,4 @@
-import { type QueryEnvoy, SharedScrapes } from "../adapters/metrics/shared_scrapes.ts";
+import { EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
 import { EnvoyChecks } from "../adapters/envoy/checks.ts";
 import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
@@ -30,7 +30,7 @@ interface ServiceEntry {
   readonly service: Service;
   readonly adapters: ServiceAdapters;
   readonly watches: Watches;
-  readonly scrapes: SharedScrapes;
+  readonly envoyMetrics: EnvoyMetrics;
 }
 
 const HASH_AFTER_MS = 1_000;
@@ -96,10 +96,8 @@ export class Services implements RunningServices {
       service.submit({ kind: "gate_found", record: await adapters.gate.loadAtStartup() });
     }
     const watches = new Watches(config, service, adapters, (fact) => this.log.supervisor(fact));
-    const queryEnvoy: QueryEnvoy = async (query) =>
-      service.newest === undefined ? NO_EPOCH : await adapters.envoyMetrics.scrape(service.newest, query);
-    const scrapes = new SharedScrapes(queryEnvoy, this.supervisor.options.clock);
-    const entry: ServiceEntry = { config, service, adapters, watches, scrapes };
+    const envoyMetrics = new EnvoyMetrics(() => service.newest?.admin);
+    const entry: ServiceEntry = { config, service, adapters, watches, envoyMetrics };
     this.#entries.set(name, entry);
     if (config.slotFile !== undefined) {
       const { first, close } = watchSlotFile(
@@ -145,11 +143,11 @@ export class Services implements RunningServices {
   }
 
   /**
-   * Updates the metrics adapters and checks for hidden statistics as the service's epochs change. Also hashes a new
-   * binary shortly after LIVE, so that hashing does not delay the start.
+   * Checks for hidden statistics as the service's epochs change. Also hashes a new binary shortly after LIVE, so that
+   * hashing does not delay the start.
    */
   #subscribeToEpochChanges(name: string, service: Service, adapters: ServiceAdapters): void {
-    const { closeBinaries, shownDigest, envoyMetrics } = adapters;
+    const { closeBinaries, shownDigest } = adapters;
     const { supervisor, log } = this;
     const hashedBinaries = new Set<string>();
     const logHiddenStats = createHiddenStatsLogger(name, (fact) => log.supervisor(fact));
@@ -163,18 +161,10 @@ export class Services implements RunningServices {
     };
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
       if (subject !== name) return;
-      if (fact.kind === "ended") {
-        envoyMetrics.close();
-        return unsubscribe();
-      }
-      if (fact.kind === "epoch_spawned" && service.newest === undefined) {
-        envoyMetrics.onStartWithoutOwnPredecessor(fact.epoch);
-      }
+      if (fact.kind === "ended") return unsubscribe();
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         void adapters.lastGood.onEpochLive(snapshotName(service.newest.plan));
-        envoyMetrics.onEpochLive(service.newest);
-        this.#entries.get(name)?.scrapes.onEpochLive();
         void checkHiddenStats(service.newest, HIDDEN_STATS_RETRIES);
         this.#warnIfDrainResetsStreams(name, service.newest);
       }
@@ -276,7 +266,7 @@ export class Services implements RunningServices {
   }
 
   async scrapeEnvoyMetrics(name: string, request: ScrapeRequest): Promise<EnvoyScrape> {
-    return await this.#entries.get(name)?.scrapes.scrape(request) ?? NO_EPOCH;
+    return await this.#entries.get(name)?.envoyMetrics.scrape(request) ?? NO_EPOCH;
   }
 
   countRelayFailures(name: string): number {

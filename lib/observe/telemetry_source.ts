@@ -24,21 +24,17 @@ export interface ConnectionCount {
   readonly draining?: number;
 }
 
-/** The parameters of Envoy's /stats/prometheus that epochd passes on. */
-export interface ScrapeQuery {
+/** A client's scrape, with the parameters of Envoy's /stats/prometheus that epochd passes on. */
+export interface ScrapeRequest {
   readonly usedOnly: boolean;
   /** An RE2 expression matched against Envoy's internal stat names. Empty matches all. */
   readonly filter: string;
-}
-
-export interface ScrapeRequest extends ScrapeQuery {
-  readonly isAuthenticated: boolean;
   /** Aborted when the client disconnects or has received its response. */
   readonly clientDisconnected: AbortSignal;
 }
 
 export type EnvoyScrape =
-  /** The complete text, gzipped because many clients share it. For 5,000 clusters, 63 MB compress to 2.5 MB. */
+  /** The complete text, gzipped to save memory. For 5,000 clusters, 63 MB compress to 2.5 MB. */
   | { readonly kind: "scraped"; readonly gzipChunks: readonly Uint8Array<ArrayBuffer>[] }
   | { readonly kind: "invalid_filter" | "unavailable"; readonly problem: string };
 
@@ -46,7 +42,7 @@ export interface TelemetrySource {
   /** Renders epochd's own metrics in the Prometheus text format and returns the text with its content type. */
   metrics(): Promise<{ readonly text: string; readonly type: string }>;
   readonly services: readonly string[];
-  /** Envoy's own metrics, with counters and histograms that continue across epochs. */
+  /** Returns the serving Envoy's own metrics. */
   envoyMetrics(service: string, request: ScrapeRequest): Promise<EnvoyScrape>;
   countRequest(request: ApiRequest): void;
   /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */

@@ -5,11 +5,10 @@
  */
 
 import assert from "node:assert/strict";
-import { createFixture, findEvents, type Fixture, waitForHandoff } from "../integration/fixture.ts";
+import { createFixture, findEvents, type Fixture } from "../integration/fixture.ts";
 import type { Json } from "../support/envoy/listeners.ts";
 import { freePort } from "../support/ports.ts";
 import { fetchOnce } from "../support/traffic/http_client.ts";
-import { until } from "../support/until.ts";
 
 const SCRAPE = "/v1/services/envoy/envoy/metrics";
 const timeoutMs = 120_000;
@@ -77,35 +76,4 @@ Deno.test("scrapes of an Envoy with 1,000 clusters", async (test) => {
     await Promise.all(Array.from({ length: 30 }, scrapeDirectly));
     assert.deepEqual(findEvents(epochd, "epoch_hung", "serving_epoch_died"), []);
   });
-});
-
-Deno.test("the counters of two clusters that Envoy prints under one name both continue across a handoff", async () => {
-  await using fixture = createFixture({
-    bootstrap: {
-      change({ static_resources: { listeners, clusters } }: Json) {
-        const { routes } = listeners[0].filter_chains[0].filters[0].typed_config.route_config.virtual_hosts[0];
-        for (const name of ["x.v-1", "x.v_1"]) {
-          clusters.push({ ...clusters[0], name });
-          routes.unshift({ match: { path: `/${name}` }, route: { cluster: name, prefix_rewrite: "/" } });
-        }
-      },
-    },
-  });
-  const { epochd, metrics } = await startWithMetrics(fixture);
-  const send = async (path: string, count: number) => {
-    for (; count > 0; count--) await fetchOnce(fixture.listener, { path });
-  };
-  const readCounters = async () => {
-    const { body } = await fetchOnce(metrics, { path: SCRAPE, timeoutMs });
-    return Array.from(body.matchAll(/^envoy_cluster_v_1_upstream_rq_total\S* (\d+)$/gm), ([, value]) => value).join();
-  };
-  await send("/x.v-1", 20);
-  await send("/x.v_1", 3);
-  assert.equal(await readCounters(), "20,3");
-  epochd.signal("SIGHUP");
-  await waitForHandoff(epochd, 1, "done");
-  await send("/x.v-1", 2);
-  await send("/x.v_1", 1);
-  await until("both counters include the requests of both epochs", async () => await readCounters() === "22,4");
-  assert.equal(await readCounters(), "22,4");
 });

@@ -27,8 +27,6 @@ export interface HttpRequest {
   readonly target: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Upload;
-  /** Keeps the connection open for another request. By default it is closed after the response. */
-  readonly keepAlive?: boolean;
 }
 
 /** An HTTP response whose body has not been read yet. */
@@ -53,11 +51,10 @@ const BUFFER_BYTES = 65_536;
 
 const [encoder, decoder] = [new TextEncoder(), new TextDecoder()];
 
-/** The client side of one HTTP/1.1 connection. A response must be read to its end before the next request is sent. */
+/** The client side of one HTTP/1.1 connection, which carries one request. */
 export class HttpConnection {
   readonly #buffer = new Uint8Array(BUFFER_BYTES);
   #isOpen = true;
-  #keepAlive = false;
   #hasReceivedData = false;
 
   /** @param host The value of the Host header. */
@@ -99,29 +96,28 @@ export class HttpConnection {
    */
   async send(request: HttpRequest, timeoutMs?: number): Promise<HttpResponse> {
     try {
-      const written = this.writeRequest(request);
+      const written = this.#writeRequest(request);
       if (typeof request.body !== "object") {
-        return await this.#withTimeout(written.then(() => this.readResponse()), timeoutMs);
+        return await this.withTimeout(written.then(() => this.#readResponse()), timeoutMs);
       }
       await written;
-      const response = this.readResponse();
+      const response = this.#readResponse();
       await this.#upload(request.body, response);
-      return await this.#withTimeout(response, timeoutMs);
+      return await this.withTimeout(response, timeoutMs);
     } catch (error) {
       this.close();
       throw error;
     }
   }
 
-  /** Sends a request without waiting for the response, which `readResponse` reads later. Uploads need `send`. */
-  async writeRequest({ method, target, headers, body = "", keepAlive = false }: HttpRequest): Promise<void> {
-    this.#keepAlive = keepAlive;
+  /** Writes the request head and, unless it is an upload, the body. */
+  async #writeRequest({ method, target, headers, body = "" }: HttpRequest): Promise<void> {
     const text = typeof body === "string" ? body : "";
     const sizeBytes = typeof body === "string" ? Buffer.byteLength(body) : body.sizeBytes;
     const lines = [
       `${method} ${target} HTTP/1.1`,
       `host: ${this.host}`,
-      `connection: ${keepAlive ? "keep-alive" : "close"}`,
+      "connection: close",
       sizeBytes === undefined ? "transfer-encoding: chunked" : `content-length: ${sizeBytes}`,
       ...Object.entries(headers ?? {}).map(([name, value]) => `${name}: ${value}`),
     ];
@@ -129,23 +125,19 @@ export class HttpConnection {
   }
 
   /**
-   * Reads the status line and the headers of the next response. The caller closes the connection if this fails.
+   * Reads the status line and the headers of the response. The caller closes the connection if this fails.
    *
-   * @param idleTimeoutMs How long each read from the socket may take, including the reads of the body.
-   * @throws {Error} If the server closes the connection, times out or sends something other than HTTP.
+   * @throws {Error} If the server closes the connection or sends something other than HTTP.
    */
-  async readResponse(idleTimeoutMs?: number): Promise<HttpResponse> {
+  async #readResponse(): Promise<HttpResponse> {
     for (let length = 0;;) {
-      const chunk = length < BUFFER_BYTES ? await this.#read(idleTimeoutMs, length) : undefined;
+      const chunk = length < BUFFER_BYTES ? await this.#read(length) : undefined;
       length += chunk?.length ?? 0;
       const received = Buffer.from(this.#buffer.buffer, 0, length);
       const end = received.indexOf("\r\n\r\n");
       if (end >= 0) {
         const { status, headers } = parseResponseHead(received.subarray(0, end));
-        return {
-          status,
-          body: this.#streamResponseBody(headers, this.#buffer.subarray(end + 4, length), idleTimeoutMs),
-        };
+        return { status, body: this.#streamResponseBody(headers, this.#buffer.subarray(end + 4, length)) };
       }
       if (length === 0) throw new Error("the connection was closed without a response");
       if (chunk === undefined) throw invalidResponseError(received);
@@ -178,12 +170,10 @@ export class HttpConnection {
   async *#streamResponseBody(
     headers: ReadonlyMap<string, string>,
     alreadyRead: Uint8Array,
-    idleTimeoutMs: number | undefined,
   ): AsyncGenerator<Uint8Array, void, void> {
-    const read = () => this.#read(idleTimeoutMs);
+    const read = () => this.#read();
     const isChunked = headers.get("transfer-encoding") === "chunked";
     const contentLength = headers.get("content-length");
-    let isReusable = false;
     try {
       if (!isChunked && contentLength === undefined) {
         // Without framing, the body ends when the server closes the connection.
@@ -192,17 +182,16 @@ export class HttpConnection {
       }
       if (!isChunked && !/^\d+$/.test(contentLength!)) throw new Error("the response has an invalid Content-Length");
       yield* readBody({ bodyBytes: Number(contentLength), isChunked }, alreadyRead, read);
-      isReusable = this.#keepAlive && headers.get("connection") !== "close";
       // Let the server close first. Otherwise every request would leave an ephemeral port in TIME_WAIT.
-      if (!this.#keepAlive) await read().catch(() => {});
+      await read().catch(() => {});
     } finally {
-      if (!isReusable) this.close();
+      this.close();
     }
   }
 
   /** Reads from the socket into the buffer at `offset`. Returns undefined if the server has closed the connection. */
-  async #read(timeoutMs: number | undefined, offset = 0): Promise<Uint8Array | undefined> {
-    const count = await this.#withTimeout(this.socket.read(this.#buffer.subarray(offset)), timeoutMs);
+  async #read(offset = 0): Promise<Uint8Array | undefined> {
+    const count = await this.socket.read(this.#buffer.subarray(offset));
     if (count === null) return undefined;
     this.#hasReceivedData = true;
     return this.#buffer.subarray(offset, offset + count);
@@ -212,7 +201,12 @@ export class HttpConnection {
     for (let sent = 0; sent < bytes.length;) sent += await this.socket.write(bytes.subarray(sent));
   }
 
-  #withTimeout<T>(operation: Promise<T>, timeoutMs: number | undefined): Promise<T> {
+  /**
+   * Waits for an operation on this connection, and closes the connection if that takes too long.
+   *
+   * @throws {ResponseTimeout} If the timeout expires.
+   */
+  withTimeout<T>(operation: Promise<T>, timeoutMs: number | undefined): Promise<T> {
     if (timeoutMs === undefined) return operation;
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {

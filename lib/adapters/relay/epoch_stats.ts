@@ -26,8 +26,6 @@ export interface StatsRecipient {
   readonly directory: EpochDirectory;
   /** Whether its parent still serves. That parent merges the older epochs itself, so its gauges include theirs. */
   readonly isParentServing: () => boolean;
-  /** While it returns true, the counter deltas of the epochs before its parent are held back. */
-  readonly takesOnlyParentDeltas: () => boolean;
   /** Called with the counter deltas of each reply that has any, before it is sent. */
   readonly onCounterDeltas: (deltas: StatsReply["counterDeltas"]) => void;
 }
@@ -56,9 +54,7 @@ export class EpochStats {
   }
 
   /** Returns the supplier for one Envoy. */
-  createSupplier(
-    { directory, isParentServing, takesOnlyParentDeltas, onCounterDeltas }: StatsRecipient,
-  ): StatsSupplier {
+  createSupplier({ directory, isParentServing, onCounterDeltas }: StatsRecipient): StatsSupplier {
     const sent: SentGauges = new Map();
     return {
       onStatsRequest: async () => {
@@ -71,8 +67,7 @@ export class EpochStats {
         await Promise.all((only === undefined ? older : [only]).map((epoch) => this.#query(epoch, FLUSH_WAIT_MS)));
         this.forgetAllExcept([...older, directory]);
         if (only === undefined) this.#takeLeftovers();
-        const onlyDeltasOf = only !== undefined || takesOnlyParentDeltas() ? parent?.path : undefined;
-        const scope = { recipient: directory.path, onlyDeltasOf, onlyGaugesOf: only?.path };
+        const scope = { recipient: directory.path, only: only?.path };
         const reply = this.#merger.takeReply(sent, scope);
         if (reply.counterDeltas.size > 0) onCounterDeltas(reply.counterDeltas);
         return encodeStatsReply(reply);

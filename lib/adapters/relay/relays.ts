@@ -50,8 +50,6 @@ export interface RelaysOptions {
   readonly program: () => string;
   /** Called when the relay of an epoch has died or cannot be started. */
   readonly onFailure: (epoch: number, problem: string) => void;
-  /** Whether the exported Prometheus counters still have to be carried over from this epoch's predecessor. */
-  readonly awaitsCarryOver?: (epoch: number) => boolean;
 }
 
 /** What to start an Envoy with. */
@@ -106,7 +104,6 @@ export class Relays implements DrainingEpochs, Handoffs {
    * @throws What `spawn` throws.
    */
   startEnvoy(request: EnvoyRequest, spawn: (directory: EpochDirectory) => ChildProcess): StartedEnvoy | Refusal {
-    const { epoch } = request;
     using cleanup = new DisposableStack();
     cleanup.defer(() => this.#releaseUnusedNames());
     const prepared = this.#prepareSockets(request, cleanup);
@@ -121,7 +118,6 @@ export class Relays implements DrainingEpochs, Handoffs {
     const supplier = this.#stats.createSupplier({
       directory,
       isParentServing: () => !envoy.isCommitted && parent !== undefined && !isDraining(parent),
-      takesOnlyParentDeltas: () => this.#awaitsCarryOver(epoch),
       onCounterDeltas: (deltas) => {
         merged.replies++;
         for (const [name, { value }] of deltas) merged.sums.set(name, (merged.sums.get(name) ?? 0) + Number(value));
@@ -229,11 +225,6 @@ export class Relays implements DrainingEpochs, Handoffs {
     return { ...epoch, isOwn: directory !== undefined && this.#own.has(directory.path) };
   }
 
-  #awaitsCarryOver(epoch: number): boolean {
-    const isOwn = this.#own.values().some(({ request }) => request.epoch === epoch);
-    return isOwn && this.options.awaitsCarryOver?.(epoch) === true;
-  }
-
   #findRunning(epoch: number): RunningEpoch | undefined {
     return this.#directories.listRunning(epoch).find(({ number }) => number === epoch);
   }
@@ -257,8 +248,6 @@ export class Relays implements DrainingEpochs, Handoffs {
 
   async #query(directory: EpochDirectory, drainingForMs: number): Promise<EpochUsage | undefined> {
     this.#ensureRelayOrReport(directory);
-    // An epoch that is reported as empty is terminated, so let its final scrape finish first.
-    if (this.#awaitsCarryOver(directory.number + 1)) return undefined;
     const sample = await this.#stats.sample(directory, QUERY_TIMEOUT_MS);
     if (sample === undefined) return undefined;
     const { stats, isAdminBusy, ...header } = sample;

@@ -15,8 +15,8 @@ export type SentGauges = Map<string, Omit<Stat, "value"> & { readonly value: big
 export interface ReplyScope {
   /** The epoch that gets the reply. It is never sent its own statistics, which a successor may have requested. */
   readonly recipient?: string;
-  readonly onlyDeltasOf?: string;
-  readonly onlyGaugesOf?: string;
+  /** Limits the counter deltas and the gauges to those of this epoch. */
+  readonly only?: string;
 }
 
 /**
@@ -53,10 +53,10 @@ export class StatsMerger {
   }
 
   /** Removes and returns the counter deltas as a reply without gauges. */
-  takeCounterDeltas({ recipient, onlyDeltasOf }: ReplyScope = {}): StatsReply {
+  takeCounterDeltas({ recipient, only }: ReplyScope = {}): StatsReply {
     const counterDeltas = new Map<string, Stat>();
     for (const [id, deltas] of this.#counterDeltas) {
-      if (id === recipient || id !== (onlyDeltasOf ?? id)) continue;
+      if (id === recipient || id !== (only ?? id)) continue;
       for (const [name, stat] of deltas) addStat(counterDeltas, name, stat);
       this.#counterDeltas.delete(id);
     }
@@ -72,7 +72,7 @@ export class StatsMerger {
       if (id === scope.recipient) continue;
       memoryAllocated += reply.memoryAllocated;
       numConnections += reply.numConnections;
-      if (id !== (scope.onlyGaugesOf ?? id)) continue;
+      if (id !== (scope.only ?? id)) continue;
       const reported = reply.gauges.get(GENERATION);
       if (reported !== undefined && reported.value > (generation?.value ?? 0n)) generation = reported;
       // Envoy computes its `server` gauges at a flush, from the two numbers above. A parent's are frozen, and repeat them.

@@ -41,7 +41,7 @@ export function listenForMetrics(
         return problemResponse({ status: 503, name: "too_many_requests", detail });
       }
       scraping.add(connection);
-      return await envoyMetricsResponse(telemetry, service, request, { isAuthenticated: false, clientDisconnected });
+      return await envoyMetricsResponse(telemetry, service, request, clientDisconnected);
     };
     // Count the scrape against the limit until the connection closes, not just until the request is aborted, because a
     // half-closed client still holds its connection.

@@ -305,8 +305,7 @@ export const operations: readonly Operation[] = [
     id: "envoyMetrics",
     method: "GET",
     path: "/v1/services/{name}/envoy/metrics",
-    summary:
-      "Get Envoy's metrics in the Prometheus text format, with counters and histograms that continue across hot restarts",
+    summary: "Get the serving Envoy's metrics in the Prometheus text format",
     role: "read",
     query: scrapeParameters,
     responses: {

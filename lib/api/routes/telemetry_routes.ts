@@ -5,7 +5,7 @@
  */
 
 import type { ApiContext, RouteHandler } from "./context.ts";
-import type { ScrapeRequest, TelemetrySource } from "../../observe/telemetry_source.ts";
+import type { TelemetrySource } from "../../observe/telemetry_source.ts";
 import { problemResponse } from "../../http/problem_json.ts";
 import { scrapeParameters } from "../operations/operation_parts.ts";
 import { addEtagOrRespondNotModified, badRequest, parseAndValidateQuery } from "../operations/parameters.ts";
@@ -25,7 +25,7 @@ export async function envoyMetricsResponse(
   telemetry: TelemetrySource,
   service: string,
   request: Request,
-  client: Pick<ScrapeRequest, "isAuthenticated" | "clientDisconnected">,
+  clientDisconnected: AbortSignal,
 ): Promise<Response> {
   const { services } = telemetry;
   if (!services.includes(service)) return unknownServiceResponse(service, services);
@@ -38,7 +38,7 @@ export async function envoyMetricsResponse(
     );
   }
   const usedOnly = new URL(request.url).searchParams.has("usedonly");
-  const scrape = await telemetry.envoyMetrics(service, { usedOnly, filter, ...client });
+  const scrape = await telemetry.envoyMetrics(service, { usedOnly, filter, clientDisconnected });
   switch (scrape.kind) {
     case "invalid_filter":
       return badRequest(`filter=${filter}: expected an RE2 expression, Envoy reports: ${scrape.problem}`);
@@ -93,7 +93,7 @@ export function telemetryHandlers({ telemetry }: ApiContext): Readonly<Record<st
   return {
     metrics: () => metricsResponse(telemetry),
     envoyMetrics: ({ name, request, clientDisconnected }) =>
-      envoyMetricsResponse(telemetry, name, request, { isAuthenticated: true, clientDisconnected }),
+      envoyMetricsResponse(telemetry, name, request, clientDisconnected),
     page: async ({ request }) => {
       const { statusPage } = await import("../page/page.ts");
       const { html, headers, etag } = await statusPage();

@@ -322,13 +322,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { problem: "text" },
     message: (fact) => `cannot write to the handoff history, so a handoff will be missing from it: ${fact.problem}`,
   },
-  envoy_counters_failed: {
-    level: "warn",
-    fields: { baseId: "number", problem: "text" },
-    message: (fact) =>
-      `cannot carry Envoy's counters across restarts (base id ${fact.baseId}), ` +
-      `so Prometheus may see a counter reset: ${fact.problem}`,
-  },
   notify_failed: {
     level: "warn",
     fields: { problem: "text" },

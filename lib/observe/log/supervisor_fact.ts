@@ -165,7 +165,6 @@ export type SupervisorFact =
   | { readonly kind: "stale_socket_removed"; readonly path: string }
   | { readonly kind: "log_lines_dropped"; readonly lines: number }
   | { readonly kind: "handoff_history_failed"; readonly problem: string }
-  | { readonly kind: "envoy_counters_failed"; readonly baseId: number; readonly problem: string }
   /** Sending to the service manager (NOTIFY_SOCKET) failed. */
   | { readonly kind: "notify_failed"; readonly problem: string }
   | {

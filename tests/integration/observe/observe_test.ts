@@ -209,7 +209,6 @@ Deno.test("status --watch on a pipe prints one line per change, with connection 
   assert.equal((await watching.waitForExit()).code, 0);
 });
 
-
 Deno.test("status --watch on a terminal uses the alternate screen and restores it on Ctrl-C", {
   ignore: !existsSync("/usr/bin/script"),
 }, async () => {

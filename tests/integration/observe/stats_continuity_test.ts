@@ -9,7 +9,6 @@ import {
   CONNECTIONS,
   HANDOFFS,
   HELD,
-  REQUESTS,
   scrapeMetricsAcrossHandoffs,
   SINK_CONNECTIONS,
 } from "../../../bench/continuity/run.ts";
@@ -38,10 +37,6 @@ for (const version of ENVOY_VERSIONS) {
     const getLastValue = (name: string) => run.envoy.series.get(name)?.at(-1)?.value;
     assert.deepEqual([getLastValue(CONNECTIONS), getLastValue(SINK_CONNECTIONS), getLastValue(HELD)], [25, 25, 25]);
     assert.equal(totalIncrease(run.epochd.series.get(HANDOFFS) ?? []), HANDOFF_COUNT);
-    assert.ok(
-      (run.continued.series.get(REQUESTS)?.length ?? 0) > 0,
-      "Envoy's metrics must have been scraped through epochd",
-    );
     for (const [name, points] of run.epochd.series) {
       points.forEach(({ value }, at) =>
         assert.ok(value >= (points[at - 1]?.value ?? 0), `${name} decreased to ${value}`)

@@ -5,18 +5,14 @@
  */
 
 import assert from "node:assert/strict";
-import { parseExposition } from "../../../bench/continuity/exposition.ts";
-import { REQUESTS } from "../../../bench/continuity/run.ts";
 import { freeLargeBaseId } from "../../support/envoy/base_ids.ts";
 import { runEpochd } from "../../support/epochd.ts";
-import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { readProcessInfo } from "../../support/system/procfs.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { unbindableListenerOptions } from "../../support/envoy/unbindable.ts";
 import { pause, until, within } from "../../support/until.ts";
 import { assertNoFailures, assertStreamCompletes } from "../fixture.ts";
 import { createHostFixture } from "./host_fixture.ts";
-import { ARE_STATS_OFF } from "../../support/envoy/bootstrap.ts";
 
 const KILLS = 20;
 
@@ -50,29 +46,6 @@ Deno.test(`killing and restarting epochd ${KILLS} times fails no request and bre
   assert.equal(await epochd.stop(), 0);
   assert.deepEqual([...host.findEnvoys()], []);
 });
-
-// Without statistics there are no counters to continue, so the test exists only in the run that has them.
-if (!ARE_STATS_OFF) {
-  Deno.test("Envoy's counters continue after epochd is killed and restarted", async () => {
-    await using host = await createHostFixture();
-    let epochd = await host.startServing();
-    const sendRequests = async (times: number) => {
-      for (; times > 0; times--) await fetchOnce({ port: host.node.listenPort }, { path: "/direct" });
-    };
-    const readRequestCounter = async () => {
-      const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/services/envoy/envoy/metrics" });
-      return parseExposition(body).get(REQUESTS);
-    };
-    await sendRequests(20);
-    assert.equal(await readRequestCounter(), 20);
-    for (const sent of [25, 30]) {
-      await epochd.kill();
-      await sendRequests(5);
-      epochd = await host.startServing();
-      assert.equal(await readRequestCounter(), sent);
-    }
-  });
-}
 
 Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers exceed 2^31", async () => {
   await using host = await createHostFixture({}, freeLargeBaseId());

@@ -48,7 +48,7 @@ Deno.test("a reply that is limited to one epoch's counter deltas leaves the othe
   merger.addReply("0", makeReply({ counters: { a: 1 } }));
   merger.addReply("1", makeReply({ counters: { a: 10 } }));
   merger.addCounterDeltas(makeReply({ counters: { a: 100 } }).counterDeltas);
-  assert.deepEqual(toValues(merger.takeReply(new Map(), { onlyDeltasOf: "1" }).counterDeltas), { a: 10 });
+  assert.deepEqual(toValues(merger.takeReply(new Map(), { only: "1" }).counterDeltas), { a: 10 });
   assert.deepEqual(toValues(merger.takeReply(new Map()).counterDeltas), { a: 101 });
 });
 
@@ -69,6 +69,6 @@ Deno.test("a reply that is limited to one epoch's gauges still counts the connec
   const merger = new StatsMerger();
   merger.addReply("0", makeReply({ connections: 1, gauges: { b: 1 } }));
   merger.addReply("1", makeReply({ connections: 2, gauges: { b: 3 } }));
-  const { gauges, numConnections } = merger.takeReply(new Map(), { onlyGaugesOf: "1" });
+  const { gauges, numConnections } = merger.takeReply(new Map(), { only: "1" });
   assert.deepEqual([toValues(gauges), numConnections], [{ b: 3 }, 3n]);
 });
