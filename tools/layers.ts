@@ -26,6 +26,15 @@ const LAYERS: Readonly<Record<string, Layers>> = {
     ["cli"],
     ["app", "operator"],
   ],
+  "lib/adapters": [
+    ["system"],
+    ["files", "http", "gate"],
+    ["sockets", "bootstrap", "binary_store"],
+    ["relay", "reasons", "rollback"],
+    ["processes", "xds"],
+    ["envoy", "peers"],
+    ["preflight", "successor", "stats"],
+  ],
   "lib/core": [
     ["model"],
     ["envoys"],

@@ -1,4 +1,4 @@
-import { runProgramWithTimeout } from "../adapters/processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../adapters/system/run_with_timeout.ts";
 import { checkBinaryHeader } from "../adapters/processes/child_process.ts";
 import { type Refusal, refusal } from "../core/model/refusal.ts";
 import { extractEnvoyReleaseNumber } from "../core/model/epoch.ts";

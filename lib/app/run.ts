@@ -15,8 +15,8 @@ import {
   waitForPredecessorsToExit,
 } from "../adapters/peers/predecessor_supervisors.ts";
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
-import { RevisionsFile } from "../adapters/files/revisions_file.ts";
-import { readBootId } from "../adapters/processes/proc_stat.ts";
+import { RevisionsFile } from "../adapters/rollback/revisions_file.ts";
+import { readBootId } from "../adapters/system/proc_stat.ts";
 import type { ChosenBaseId } from "../cli/run_options.ts";
 import type { LoadedConfig } from "../config/load.ts";
 import type { LogConfig, RunConfig } from "../config/run_config.ts";

@@ -1,5 +1,5 @@
 import { EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
-import { EnvoyChecks } from "../adapters/envoy/checks.ts";
+import { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { type SlotSelection, watchSlotFile } from "../adapters/peers/slot_file.ts";
@@ -21,7 +21,7 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
-import type { Startup } from "../adapters/files/last_good_file.ts";
+import type { Startup } from "../adapters/rollback/last_good_file.ts";
 import type { RevisionStore } from "../runtime/rollback/ports.ts";
 import { getBootstrapDigest } from "../runtime/rollback/revision.ts";
 

@@ -6,7 +6,7 @@
  */
 
 import type { Command } from "commander";
-import { runStandalonePreflight } from "../adapters/envoy/standalone_preflight.ts";
+import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";
 import { exitCode } from "../cli/exit_code.ts";
 import type { Terminal } from "../cli/output/terminal.ts";

@@ -1,4 +1,4 @@
-import { NamedFilesWatch } from "../adapters/files/named_files_watch.ts";
+import { NamedFilesWatch } from "../adapters/bootstrap/named_files_watch.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import type { WatchedFile } from "../core/model/event.ts";

@@ -6,7 +6,7 @@
 
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { readEnvoyVersion } from "../adapters/envoy/restricted_admin.ts";
-import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../adapters/bootstrap/bootstrap_yaml.ts";
 import { MAX_SAFE_DRAIN_TIME_MS, resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
 import { readTextSync } from "../base/content.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { parseBootstrapYaml } from "../adapters/envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../adapters/bootstrap/bootstrap_yaml.ts";
 import { findHiddenStats, readStatsConfig, summarizeHiddenStats } from "../adapters/stats/hidden_stats.ts";
 import { asJsonObject, asObjectList, type JsonObject } from "../base/proto_json.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";

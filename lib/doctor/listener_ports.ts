@@ -1,4 +1,4 @@
-import { inlineFileResources } from "../adapters/bootstrap/file_resources.ts";
+import { inlineFileResources } from "../adapters/preflight/file_resources.ts";
 import { parseConfigFile, readResourceFile } from "../adapters/bootstrap/resource_files.ts";
 import { bindsToPort } from "../adapters/bootstrap/static_addresses.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../base/proto_json.ts";

@@ -1,7 +1,7 @@
 import { createBinaryStore } from "../adapters/binary_store/binary_store.ts";
-import { checkAddressesBindable } from "../adapters/envoy/address_check.ts";
+import { checkAddressesBindable } from "../adapters/preflight/address_check.ts";
 import { readHotRestartSockets } from "../adapters/envoy/hot_restart_sockets.ts";
-import { runStandalonePreflight } from "../adapters/envoy/standalone_preflight.ts";
+import { runStandalonePreflight } from "../adapters/preflight/standalone_preflight.ts";
 import { AdminListeners } from "../adapters/relay/admin_listeners.ts";
 import { EpochDirectories } from "../adapters/relay/epoch_directories.ts";
 import { countUsableCpus } from "../adapters/system/cpus.ts";

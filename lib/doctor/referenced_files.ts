@@ -1,5 +1,5 @@
 import { findReferencedFiles, type ReferencedFile } from "../adapters/bootstrap/referenced_files.ts";
-import { parseBootstrap } from "../adapters/envoy/bootstrap.ts";
+import { parseBootstrap } from "../adapters/preflight/bootstrap.ts";
 import { readTextSync } from "../base/content.ts";
 import { findFlagValue } from "../config/rules/envoy_args.ts";
 import { formatCount, sanitiseLine } from "../observe/format.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { EnvoyChecks } from "../../lib/adapters/envoy/checks.ts";
-import { parseBootstrap } from "../../lib/adapters/envoy/bootstrap.ts";
+import { EnvoyChecks } from "../../lib/adapters/preflight/checks.ts";
+import { parseBootstrap } from "../../lib/adapters/preflight/bootstrap.ts";
 import { UNMASKED_FIELDS } from "../../lib/adapters/reasons/mask.ts";
 import { bootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";

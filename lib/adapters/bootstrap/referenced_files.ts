@@ -7,7 +7,7 @@
 import { readTextSync } from "../../base/content.ts";
 import { resolveFromStartDirectory } from "../../base/start_directory.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
-import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 import { getConfigSourcePath } from "./resource_files.ts";
 
 /**

@@ -7,7 +7,7 @@
 import { readTextSync } from "../../base/content.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
 import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
-import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 
 /** The result of reading an xDS file. */
 export type ResourceFile =

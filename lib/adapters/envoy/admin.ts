@@ -4,13 +4,13 @@
  * @module
  */
 
-import { createMainThreadBusyCheck } from "../processes/proc_stat.ts";
+import { createMainThreadBusyCheck } from "../system/proc_stat.ts";
 import type { AdminAddress, Identity } from "../../core/model/epoch.ts";
 import type { Connections, IdentityResult, Inventory } from "../../core/model/event.ts";
 import type { Admin, InventoryQuery } from "../../runtime/service/ports.ts";
 import { formatAddress } from "../../base/address.ts";
 import { findUntrustedAdminOwner } from "../sockets/admin_owner.ts";
-import { detectStalledOutput } from "../processes/stalled_output.ts";
+import { detectStalledOutput } from "../system/stalled_output.ts";
 import { type AdminRequest, type AdminResult, sendAdminRequest } from "../http/admin_request.ts";
 import { InventoryReader } from "../xds/inventory_reader.ts";
 import { BLOCKED_STATUS, ENVOY_STATES, type RestrictedAdminIdentity } from "./restricted_admin.ts";

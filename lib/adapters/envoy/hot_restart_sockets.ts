@@ -4,7 +4,7 @@
  * @module
  */
 
-import { readDescriptorLink } from "../processes/descriptor_link.ts";
+import { readDescriptorLink } from "../system/descriptor_link.ts";
 import { EpochDirectories, getSocketName, getSocketSuffix, SOCKET_INDEXES } from "../relay/epoch_directories.ts";
 
 /** A unix socket that shows that an Envoy is running on a base id. */

@@ -7,7 +7,7 @@
 import { dirname } from "node:path";
 import type { IdentityResult } from "../../core/model/event.ts";
 import type { AdminResult } from "../http/admin_request.ts";
-import { runProgramWithTimeout } from "../processes/run_with_timeout.ts";
+import { runProgramWithTimeout } from "../system/run_with_timeout.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import { isLive } from "../relay/epoch_directories.ts";
 import type { SharedMemory } from "./shared_memory.ts";

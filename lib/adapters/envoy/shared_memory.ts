@@ -12,9 +12,9 @@ import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { ProcessCheckResult, RepairOutcome } from "../../core/model/event.ts";
 import type { SharedMemorySegment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
-import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../processes/descriptor_link.ts";
+import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../system/descriptor_link.ts";
 import { findTrafficListener } from "../sockets/listening_sockets.ts";
-import { describeHaltedState, readProcStatSync } from "../processes/proc_stat.ts";
+import { describeHaltedState, readProcStatSync } from "../system/proc_stat.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 

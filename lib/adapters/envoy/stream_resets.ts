@@ -10,7 +10,7 @@ import { readTextSync } from "../../base/content.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
 import { isEnvoyAtLeast } from "../../core/model/epoch.ts";
-import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
 
 /** The longest drain time with which no Envoy resets streams. */
 export const MAX_SAFE_DRAIN_TIME_MS = 15_000;

@@ -6,7 +6,7 @@
 
 import { createHash } from "node:crypto";
 import { buildStatKey, sha256 } from "../../base/content.ts";
-import { ELF_HEADER_BYTES, minimumElfSize } from "../binary_store/elf.ts";
+import { ELF_HEADER_BYTES, minimumElfSize } from "./elf.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 

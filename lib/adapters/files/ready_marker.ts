@@ -6,7 +6,7 @@
 
 import { readText, readTextSync } from "../../base/content.ts";
 import type { ReadyMarker } from "../../runtime/service/ports.ts";
-import { type ProcState, readProcessAgeMs, readProcStat } from "../processes/proc_stat.ts";
+import { type ProcState, readProcessAgeMs, readProcStat } from "../system/proc_stat.ts";
 import { describeError } from "../../base/errors.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 import { TaskQueue } from "../../base/task_queue.ts";

@@ -1,6 +1,6 @@
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
-import { runProgramWithTimeout } from "../processes/run_with_timeout.ts";
-import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../binary_store/elf.ts";
+import { runProgramWithTimeout } from "../system/run_with_timeout.ts";
+import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../files/elf.ts";
 import { describeError } from "../../base/errors.ts";
 
 const VERSION_TIMEOUT_MS = 20_000;

@@ -6,7 +6,7 @@
  */
 
 import { isAlive, type ProcessIdentity } from "../processes/launch_records.ts";
-import { readProcStatSync } from "../processes/proc_stat.ts";
+import { readProcStatSync } from "../system/proc_stat.ts";
 
 /**
  * Environment variable that lists the old supervisors as `PID:START_TICKS`, newest first and separated by commas. The

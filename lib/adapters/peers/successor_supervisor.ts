@@ -13,7 +13,7 @@ import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
 import { getDetachedSpawnOptions } from "../../base/start_directory.ts";
 import { describeError } from "../../base/errors.ts";
-import { readProcStatSync } from "../processes/proc_stat.ts";
+import { readProcStatSync } from "../system/proc_stat.ts";
 import { signalName } from "../system/signals.ts";
 import { formatPredecessorsOfSuccessor, PREDECESSORS_VARIABLE } from "./predecessor_supervisors.ts";
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { readTextSync } from "../../base/content.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import type { Launches } from "../../core/model/peer_observation.ts";
-import { readProcStatSync } from "./proc_stat.ts";
+import { readProcStatSync } from "../system/proc_stat.ts";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 import { listNames } from "../relay/epoch_directories.ts";
 

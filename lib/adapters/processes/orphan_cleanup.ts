@@ -7,7 +7,7 @@
  */
 
 import { isAlive, type ProcessIdentity, signalProcess } from "./launch_records.ts";
-import { readProcStatSync } from "./proc_stat.ts";
+import { readProcStatSync } from "../system/proc_stat.ts";
 
 const SUPERVISOR_VARIABLE = "EPOCHD_SUPERVISOR";
 const KILL_AFTER_MS = 5_000;

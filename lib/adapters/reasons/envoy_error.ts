@@ -8,7 +8,7 @@
 import { readText } from "../../base/content.ts";
 import type { Plan } from "../../core/model/epoch.ts";
 import { findFlagValue } from "../../config/rules/envoy_args.ts";
-import type { EpochFlags } from "../envoy/argv.ts";
+import type { EpochFlags } from "../bootstrap/argv.ts";
 import { type Clue, type ConfigDocument, describeLocation, parseDocument } from "./error_location.ts";
 import { stripLogFormat } from "./log_format.ts";
 import { createSecretMasker } from "./mask.ts";

@@ -7,7 +7,7 @@
 
 import { EVENT_ID, getScalarValue, parseEvents } from "js-yaml";
 import { asJsonObject } from "../../base/proto_json.ts";
-import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
 import { isEnvoyWord } from "./envoy_words.ts";
 
 /** The keys and list indexes that lead to a value. */

@@ -7,7 +7,7 @@
  */
 
 import { decodeBase64 } from "../../base/base64.ts";
-import { parseBootstrapYaml } from "../envoy/bootstrap_yaml.ts";
+import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
 import { isEnvoyWord } from "./envoy_words.ts";
 
 /**

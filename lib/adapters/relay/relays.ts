@@ -14,7 +14,7 @@ import type { ChildSignal } from "../../core/model/effect.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ChildProcess, DrainingEpochs, Handoffs, SpawnRequest } from "../../runtime/service/ports.ts";
 import { readAcceptedSockets } from "../sockets/listening_sockets.ts";
-import type { MergedCounters } from "../stats/own_counters.ts";
+import type { MergedCounters } from "./own_counters.ts";
 import { hasMemoryForCopyOf } from "../system/memory.ts";
 import { pinSocketFile, withInheritableCopies } from "../system/unix_socket_names.ts";
 import { BaseIdReservation } from "./base_id_reservation.ts";

@@ -13,7 +13,7 @@ import {
   readTcpListeners,
   type UnixRow,
 } from "./socket_tables.ts";
-import { type Descriptor, readDescriptorLink } from "../processes/descriptor_link.ts";
+import { type Descriptor, readDescriptorLink } from "../system/descriptor_link.ts";
 
 interface Tables {
   readonly tcp: readonly InetRow[];

@@ -15,7 +15,7 @@ import {
   type StatsDescription,
   TRAFFIC_COUNTERS_FILTER,
   TRAFFIC_GAUGES_FILTER,
-} from "../envoy/traffic_stats.ts";
+} from "./traffic_stats.ts";
 import {
   buildGaugesUrl,
   buildStatsUrl,
@@ -33,7 +33,7 @@ import {
   getOwnStatsMatcher,
   listListenerPorts,
 } from "./listeners.ts";
-import { type MergedCounters, OwnCounters } from "./own_counters.ts";
+import { type MergedCounters, OwnCounters } from "../relay/own_counters.ts";
 import { CHECK_ERRORS, type ProtectionSettings } from "./protections.ts";
 
 /** `name_regex` matches no resource, so that Envoy does not build the dumps that the mask would discard. */

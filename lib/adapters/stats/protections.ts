@@ -5,7 +5,7 @@
  * @module
  */
 
-import { OWN_REQUESTS, TRAFFIC_STATS, type TrafficStat } from "../envoy/traffic_stats.ts";
+import { OWN_REQUESTS, TRAFFIC_STATS, type TrafficStat } from "./traffic_stats.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
 
 /**

@@ -5,7 +5,7 @@
  */
 
 import type { Command } from "commander";
-import { dropPrivilegesTo, findUserControllingSocketPath } from "../../adapters/system/socket_owner.ts";
+import { dropPrivilegesTo, findUserControllingSocketPath } from "../../adapters/files/socket_owner.ts";
 import { EnvoyAdmin, parseServerInfo } from "../../adapters/envoy/admin.ts";
 import { createApiClient } from "../../api/client/client.ts";
 import { parseListenAddress } from "../../settings/address.ts";

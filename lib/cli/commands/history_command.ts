@@ -12,7 +12,7 @@ import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { RevisionsFile } from "../../adapters/files/revisions_file.ts";
+import { RevisionsFile } from "../../adapters/rollback/revisions_file.ts";
 import {
   type PastHandoff,
   type PastRevision,

@@ -92,7 +92,7 @@ export interface Baseline {
 
 /** The state of a sequential test. */
 export interface SequentialTest {
-  /** The log-likelihood ratio for each alternative of sequential_test.ts. */
+  /** The log-likelihood ratio for each alternative of cusum.ts. */
   readonly evidence: readonly number[];
   /** The operations since the evidence was last zero. */
   readonly recent: FailureCount;

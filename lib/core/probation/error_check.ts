@@ -29,7 +29,7 @@ import {
   sumCounts,
   toCountKey,
 } from "./counts.ts";
-import { measureEvidence, NEW_TEST, type Observation, updateTest } from "./sequential_test.ts";
+import { measureEvidence, NEW_TEST, type Observation, updateTest } from "./cusum.ts";
 import { SIGNAL_RULES } from "./signals.ts";
 
 /** How many standard deviations the predecessor's true share of failures may be above the measured one. */

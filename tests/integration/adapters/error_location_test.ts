@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
+import { EnvoyChecks } from "../../../lib/adapters/preflight/checks.ts";
 import { ENVOY_VERSIONS, envoyPath, type EnvoyVersion } from "../../support/envoy/envoys.ts";
 import { TYPE } from "../../support/envoy/resource_files.ts";
 import { startEpochd } from "../../support/epochd.ts";

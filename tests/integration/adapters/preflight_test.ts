@@ -1,8 +1,8 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { BinaryDigests } from "../../../lib/adapters/files/binary_digests.ts";
-import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
-import { EnvoyPreflight } from "../../../lib/adapters/envoy/preflight.ts";
-import { Snapshots } from "../../../lib/adapters/envoy/snapshots.ts";
+import { EnvoyChecks } from "../../../lib/adapters/preflight/checks.ts";
+import { EnvoyPreflight } from "../../../lib/adapters/preflight/preflight.ts";
+import { Snapshots } from "../../../lib/adapters/bootstrap/snapshots.ts";
 import type { Plan } from "../../../lib/core/model/epoch.ts";
 import type { PreflightOutcome, PreflightRequest } from "../../../lib/runtime/service/ports.ts";
 import { freeBaseId, hasSharedMemory, listHotRestartSockets } from "../../support/envoy/base_ids.ts";

@@ -5,7 +5,7 @@
  */
 import { EnvoyStats } from "../../../lib/adapters/stats/envoy_stats.ts";
 import { EnvoyAdmin } from "../../../lib/adapters/envoy/admin.ts";
-import type { EpochFlags } from "../../../lib/adapters/envoy/argv.ts";
+import type { EpochFlags } from "../../../lib/adapters/bootstrap/argv.ts";
 import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts";
 import { SharedMemory } from "../../../lib/adapters/envoy/shared_memory.ts";
 import { EpochDirectories } from "../../../lib/adapters/relay/epoch_directories.ts";

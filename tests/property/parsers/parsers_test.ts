@@ -13,7 +13,7 @@ import { parseHeartbeat } from "../../../lib/adapters/peers/heartbeat.ts";
 import { parseOwnerFile } from "../../../lib/adapters/peers/owner_file.ts";
 import { parseWatcherOutput } from "../../../lib/adapters/processes/launched_process.ts";
 import { parseLaunchRecord } from "../../../lib/adapters/processes/launch_records.ts";
-import { parseProcStat } from "../../../lib/adapters/processes/proc_stat.ts";
+import { parseProcStat } from "../../../lib/adapters/system/proc_stat.ts";
 import {
   parseListeningTcpRows,
   parseListeningUnixRows,

@@ -4,8 +4,8 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { EnvoyChecks } from "../../../lib/adapters/envoy/checks.ts";
-import { checkResourceFiles } from "../../../lib/adapters/envoy/resource_check.ts";
+import { EnvoyChecks } from "../../../lib/adapters/preflight/checks.ts";
+import { checkResourceFiles } from "../../../lib/adapters/preflight/resource_check.ts";
 import { freePort } from "../ports.ts";
 import { tempDir } from "../tempdir.ts";
 import { until } from "../until.ts";

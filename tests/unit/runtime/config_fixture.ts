@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { RevisionsFile } from "../../../lib/adapters/files/revisions_file.ts";
+import { RevisionsFile } from "../../../lib/adapters/rollback/revisions_file.ts";
 import { resolveStartupConfig } from "../../../lib/app/rollback_wiring.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import type { Variables } from "../../../lib/config/fields/flags.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { RevisionsFile } from "../../../lib/adapters/files/revisions_file.ts";
+import { RevisionsFile } from "../../../lib/adapters/rollback/revisions_file.ts";
 import { getValueAtPath } from "../../../lib/config/file/edits.ts";
 import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../../lib/config/load.ts";

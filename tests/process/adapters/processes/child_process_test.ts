@@ -1,5 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import type { EpochFlags } from "../../../../lib/adapters/envoy/argv.ts";
+import type { EpochFlags } from "../../../../lib/adapters/bootstrap/argv.ts";
 import {
   checkBinaryHeader,
   EnvoyProcesses,

@@ -1,5 +1,5 @@
 import { deepStrictEqual, strictEqual } from "node:assert/strict";
-import { queryActiveAndDrainingConnections } from "../../../../lib/adapters/envoy/connection_count.ts";
+import { queryActiveAndDrainingConnections } from "../../../../lib/adapters/stats/connection_count.ts";
 import { EnvoyStats } from "../../../../lib/adapters/stats/envoy_stats.ts";
 import { EnvoyAdmin, parseServerInfo, parseStats, sumConnections } from "../../../../lib/adapters/envoy/admin.ts";
 

@@ -1,0 +1,117 @@
+/**
+ * Extracts what epochd needs from the text of a bootstrap: the admin address, the static addresses and referenced
+ * files. Validation is left to Envoy.
+ *
+ * @module
+ */
+
+import type { StaticListener } from "../../core/model/sockets.ts";
+import { INPUT_FILE_FIELDS } from "../bootstrap/referenced_files.ts";
+import {
+  findAdminListener,
+  findStaticAddresses,
+  findStaticListeners,
+  hasAdminSocketOptions,
+  type StaticAddress,
+} from "../bootstrap/static_addresses.ts";
+import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
+import { maskValues } from "../reasons/mask.ts";
+import { getErrorMessage } from "../../base/errors.ts";
+import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+
+/** What epochd needs to know about the sockets of a bootstrap. */
+export interface BootstrapSockets {
+  readonly admin: ReturnType<typeof findAdminListener>;
+  readonly hasAdminSocketOptions: boolean;
+  readonly listeners: readonly StaticListener[];
+  /** Whether listeners come from LDS. */
+  readonly hasDynamicListeners: boolean;
+  /** The addresses that Envoy binds at startup. */
+  readonly addresses: readonly StaticAddress[];
+}
+
+/** The result of parsing a bootstrap. */
+export type Bootstrap =
+  | ({ readonly kind: "parsed"; readonly namedFiles: readonly string[] } & BootstrapSockets)
+  /** epochd cannot read the bootstrap. That does not make it invalid, because Envoy's parsers accept more. */
+  | { readonly kind: "unparsed"; readonly problem: string };
+
+/**
+ * Parses a bootstrap. Like Envoy (1.38 to 1.40), it picks the format by the extension of `path`: .yaml and .yml are
+ * YAML, .pb and .pb_text are protobuf, and anything else is JSON.
+ *
+ * @param configYaml The value of `--config-yaml`, if given.
+ */
+export function parseBootstrap(text: string, path: string, configYaml?: string): Bootstrap {
+  const name = path.toLowerCase();
+  if (name.endsWith(".pb") || name.endsWith(".pb_text")) {
+    return { kind: "unparsed", problem: `epochd reads YAML and JSON, not ${name.slice(name.lastIndexOf("."))}` };
+  }
+  const yaml = name.endsWith(".yaml") || name.endsWith(".yml");
+  const file = parseYamlOrJsonObject(text, yaml);
+  if (typeof file === "string") return { kind: "unparsed", problem: file };
+  const extra = configYaml ? parseYamlOrJsonObject(configYaml, true) : {};
+  if (typeof extra === "string") return { kind: "unparsed", problem: `--config-yaml: ${extra}` };
+  const namedFiles = [...new Set([...collectInputFiles(file), ...collectInputFiles(extra)])];
+  return { kind: "parsed", namedFiles, ...findBootstrapSockets([file, extra]) };
+}
+
+/** Finds the sockets of a bootstrap file and of the `--config-yaml` that Envoy merges over it. */
+export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSockets {
+  return {
+    admin: findAdminListener(trees),
+    hasAdminSocketOptions: hasAdminSocketOptions(trees),
+    listeners: findStaticListeners(trees),
+    addresses: findStaticAddresses(trees),
+    hasDynamicListeners: trees.some((tree) => {
+      const dynamic = asJsonObject(getProtoField(tree, "dynamic_resources"));
+      return Boolean(getProtoField(dynamic, "lds_config") ?? getProtoField(dynamic, "lds_resources_locator"));
+    }),
+  };
+}
+
+/** Whether epochd can parse a value of `--config-yaml`, and so can replace the admin address in it. */
+export function canParseConfigYaml(configYaml: string | undefined): boolean {
+  return !configYaml || typeof parseYamlOrJsonObject(configYaml, true) !== "string";
+}
+
+function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string {
+  if (!yaml) {
+    try {
+      return asJsonObject(JSON.parse(text)) ?? "not a JSON object";
+    } catch (error) {
+      return `not JSON, which its file extension requires: ${maskValues(getErrorMessage(error), [text])}`;
+    }
+  }
+  const read = parseBootstrapYaml(text);
+  if (read.kind === "refused") return `not YAML: ${maskValues(read.problem, [text])}`;
+  return asJsonObject(read.value) ?? "not a YAML map";
+}
+
+/** Bootstrap fields whose value is the path of a file that Envoy reads. */
+const FILE_KEYS = new Set([...INPUT_FILE_FIELDS, "path"]);
+const NON_INPUT_FIELDS = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
+
+/**
+ * Yields the paths of all input files in a parsed bootstrap, skipping sockets and files that Envoy writes.
+ *
+ * @param seen The objects already visited. Without it, nested YAML aliases could take exponential time.
+ */
+export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Generator<string> {
+  if (checkAndMarkVisited(tree, seen)) return;
+  if (Array.isArray(tree)) {
+    for (const item of tree) yield* collectInputFiles(item, seen);
+    return;
+  }
+  for (const [key, value] of Object.entries(asJsonObject(tree) ?? {})) {
+    if (NON_INPUT_FIELDS.has(key)) continue;
+    if (typeof value !== "string") yield* collectInputFiles(value, seen);
+    else if (FILE_KEYS.has(key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`))) yield value;
+  }
+}
+
+function checkAndMarkVisited(tree: unknown, seen: Set<unknown>): boolean {
+  if (typeof tree !== "object" || tree === null) return false;
+  const before = seen.size;
+  return seen.add(tree).size === before;
+}

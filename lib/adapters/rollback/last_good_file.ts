@@ -1,0 +1,188 @@
+/**
+ * Persists `last_good.json` in the state directory: the last good bootstrap and binary, and the files whose content was
+ * rolled back. It decides what the next supervisor starts with.
+ *
+ * @module
+ */
+
+import { basename, join } from "node:path";
+import * as z from "zod/mini";
+import { readAndHashFile, readText } from "../../base/content.ts";
+import { replaceFile } from "../../base/sync_directory.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
+import type { RolledBackFile, RolledBackFiles } from "../../core/model/probation.ts";
+import { chooseFirstBootstrap, type FirstStart } from "../../core/probation/first_start.ts";
+import type { LastGood, LastGoodStore } from "../../runtime/service/ports.ts";
+import type { SnapshotResult } from "../bootstrap/snapshots.ts";
+import type { LastGoodBinary } from "./last_good_binary.ts";
+
+const rolledBackFileSchema = z.object({
+  path: z.string(),
+  digest: z.string(),
+  refusal: z.object({ name: z.enum(["probation_failed", "rolled_back"]), detail: z.string() }),
+  mark: z.optional(z.string()),
+});
+
+/** Exists only while the binary is rolled back. Its digests are SHA-256 hashes. */
+const binaryRecordSchema = z.object({
+  rolledBack: rolledBackFileSchema,
+  lastGood: z.object({ digest: z.string(), path: z.string() }),
+  /** How many supervisors have started since an epoch with the last good binary was LIVE. */
+  starts: z.int(),
+});
+
+const recordSchema = z.object({
+  /** The file name of the last good bootstrap's snapshot. */
+  snapshot: z.optional(z.string()),
+  rolledBack: z.object({ bootstrap: z.optional(rolledBackFileSchema) }),
+  /** How many supervisors have started since an epoch with that snapshot was LIVE. */
+  starts: z.int(),
+  /** By slot, because each container of a pod has its own binary. */
+  binaries: z.optional(z.record(z.string(), binaryRecordSchema)),
+});
+
+type BinaryRecord = Omit<z.infer<typeof binaryRecordSchema>, "rolledBack"> & { readonly rolledBack: RolledBackFile };
+
+interface LastGoodRecord extends Pick<z.infer<typeof recordSchema>, "snapshot" | "starts"> {
+  readonly rolledBack: Pick<RolledBackFiles, "bootstrap">;
+  readonly binaries?: Readonly<Record<string, BinaryRecord | undefined>>;
+}
+
+/** What decides which bootstrap and binary a supervisor starts with. */
+export interface StartupOptions {
+  readonly bootstrapPath: string;
+  readonly envoyPath: string;
+  /** Set if changes need a gate's approval. The first epoch then runs the last good bootstrap in any case. */
+  readonly gate?: {
+    /** Takes a snapshot of the last bootstrap that was rolled out to the whole fleet, if one is configured. */
+    readonly snapshotFleetBootstrap?: () => Promise<SnapshotResult>;
+    /** A container of a pod with two slots continues with the other container's bootstrap. */
+    readonly hasSlots: boolean;
+  };
+  /** Whether this start counts as an attempt to run the chosen bootstrap and binary. */
+  readonly isCounted: boolean;
+}
+
+/** What a supervisor starts with. */
+export interface Startup {
+  /** Only the files that still have their rolled-back content. */
+  readonly rolledBack: RolledBackFiles;
+  /** Absent if there is no reason not to start the configured bootstrap. */
+  readonly first?: FirstStart;
+  /** Why the fleet's bootstrap could not be copied to the state directory. */
+  readonly problem?: string;
+  /** Why the first epoch runs a binary that was rolled back. */
+  readonly binaryProblem?: string;
+}
+
+/** Reads and writes `last_good.json`. */
+export class LastGoodFile implements LastGoodStore {
+  readonly #path: string;
+  readonly #queue = new TaskQueue();
+  /** The snapshot that was chosen at startup, until the first epoch is LIVE. */
+  #chosen: string | undefined;
+
+  /** This container's rolled-back binary, with the digests of this process. */
+  #rolledBackBinary: RolledBackFiles["binary"];
+
+  /** @param slot The name of this container in a pod with two slots. */
+  constructor(stateDir: string, private readonly binary: LastGoodBinary, private readonly slot = "default") {
+    this.#path = join(stateDir, "last_good.json");
+  }
+
+  /** Chooses the bootstrap and binary for the first epoch. */
+  async loadAtStartup(options: StartupOptions): Promise<Startup> {
+    const record = await this.#read();
+    const startup = await this.#chooseBootstrap(record, options);
+    const binaryProblem = await this.#restoreRolledBackBinary(record.binaries?.[this.slot], options);
+    return { ...startup, rolledBack: this.#addRolledBackBinary(startup.rolledBack), binaryProblem };
+  }
+
+  /** Returns why the last good binary cannot replace a file that still has its rolled-back content. */
+  async #restoreRolledBackBinary(
+    record: BinaryRecord | undefined,
+    { envoyPath, isCounted }: StartupOptions,
+  ): Promise<string | undefined> {
+    const digest = record && await this.binary.getDigestIfUnchanged(record.rolledBack.digest, envoyPath);
+    if (record === undefined || digest === undefined) return undefined;
+    const { rolledBack, lastGood: { digest: sha256, path }, starts } = record;
+    if (isCounted) await this.#update({}, () => ({ ...record, starts: starts + 1 }));
+    if (chooseFirstBootstrap({ own: sha256, starts }).from !== "own") return `the binary ${sha256} has failed to start`;
+    const lastGood = await this.binary.find(sha256, path);
+    if (lastGood === undefined) return `there is no usable copy of the binary ${sha256}`;
+    this.#rolledBackBinary = { ...rolledBack, path: envoyPath, digest, lastGood };
+    return undefined;
+  }
+
+  async #chooseBootstrap(record: LastGoodRecord, { bootstrapPath, gate, isCounted }: StartupOptions): Promise<Startup> {
+    const { snapshot: own, starts, rolledBack: { bootstrap } } = record;
+    const isRolledBack = bootstrap !== undefined && await isUnchanged(bootstrap, bootstrapPath);
+    const rolledBack = isRolledBack ? { bootstrap } : {};
+    const needsApproved = gate !== undefined && !(gate.hasSlots && own !== undefined);
+    if (!isRolledBack && !needsApproved) return { rolledBack };
+    const taken = needsApproved ? await gate.snapshotFleetBootstrap?.() : undefined;
+    const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
+    const first = chooseFirstBootstrap({ own, fleet, starts });
+    this.#chosen = first.snapshot;
+    if (isCounted && (own ?? fleet) !== undefined) await this.#update({ starts: starts + 1 });
+    return { rolledBack, first, problem: taken?.kind === "failed" ? taken.problem : undefined };
+  }
+
+  /** Resets the counts of start attempts for the last good files that the first epoch runs. */
+  async onEpochLive(snapshot: string): Promise<void> {
+    const isChosen = this.#chosen === snapshot;
+    this.#chosen = undefined;
+    if (isChosen) await this.#update({ snapshot, starts: 0 });
+    if (this.#rolledBackBinary !== undefined) await this.#update({}, (record) => record && { ...record, starts: 0 });
+  }
+
+  async save({ snapshot, binary: lastGood, rolledBack: { bootstrap, binary } }: LastGood): Promise<void> {
+    this.#rolledBackBinary = binary && { ...binary, lastGood };
+    const toRecord = async () =>
+      binary && {
+        rolledBack: { path: binary.path, refusal: binary.refusal, digest: await this.binary.getSha256(binary.digest) },
+        lastGood: { path: lastGood.path, digest: await this.binary.getSha256(lastGood.digest) },
+        starts: 0,
+      };
+    await Promise.all([
+      this.#update({ snapshot, rolledBack: { bootstrap }, starts: 0 }, toRecord),
+      this.binary.saveCopy(binary && lastGood),
+    ]);
+  }
+
+  /** Waits for all writes. Resolves to the reason why the next supervisor would run a rolled-back binary, if any. */
+  async flush(): Promise<string | undefined> {
+    await this.#queue.flush();
+    return await this.binary.flush();
+  }
+
+  #addRolledBackBinary(files: RolledBackFiles): RolledBackFiles {
+    return this.#rolledBackBinary === undefined ? files : { ...files, binary: this.#rolledBackBinary };
+  }
+
+  /** Errors such as a full disk are ignored, because the running supervisor has the record in memory. */
+  #update(
+    patch: Partial<LastGoodRecord>,
+    updateBinary = (record?: BinaryRecord): BinaryRecord | undefined | Promise<BinaryRecord | undefined> => record,
+  ): Promise<void> {
+    return this.#queue.run(async () => {
+      const record = await this.#read();
+      const binaries = { ...record.binaries, [this.slot]: await updateBinary(record.binaries?.[this.slot]) };
+      await replaceFile(this.#path, `${JSON.stringify({ ...record, ...patch, binaries })}\n`).catch(() => {});
+    });
+  }
+
+  /** Returns an empty record if the file is missing or corrupt. */
+  async #read(): Promise<LastGoodRecord> {
+    try {
+      return recordSchema.parse(JSON.parse(await readText(this.#path)));
+    } catch {
+      return { rolledBack: {}, starts: 0 };
+    }
+  }
+}
+
+async function isUnchanged({ digest }: RolledBackFile, path: string): Promise<boolean> {
+  const content = await readAndHashFile(path);
+  return content.kind === "read" && content.digest === digest;
+}

@@ -1,0 +1,124 @@
+import assert from "node:assert/strict";
+import { NamedFilesWatch } from "../../../../lib/adapters/bootstrap/named_files_watch.ts";
+import { findReferencedFiles } from "../../../../lib/adapters/bootstrap/referenced_files.ts";
+import { type TempDir, tempDir } from "../../../support/tempdir.ts";
+import { until } from "../../../support/until.ts";
+
+function replaceByRename(path: string, text: string): void {
+  Deno.writeTextFileSync(`${path}.new`, text);
+  Deno.renameSync(`${path}.new`, path);
+}
+
+/**
+ * Updates `directory` as kubelet updates a ConfigMap volume: the files are symlinks into `..data`, which is swapped
+ * atomically.
+ */
+function publishConfigMap(directory: string, version: string, files: Readonly<Record<string, string>>): void {
+  Deno.mkdirSync(`${directory}/..${version}`, { recursive: true });
+  for (const [name, text] of Object.entries(files)) {
+    Deno.writeTextFileSync(`${directory}/..${version}/${name}`, text);
+    try {
+      Deno.symlinkSync(`..data/${name}`, `${directory}/${name}`);
+    } catch { /* The symlink already exists. */ }
+  }
+  Deno.symlinkSync(`..${version}`, `${directory}/..data_tmp`);
+  Deno.renameSync(`${directory}/..data_tmp`, `${directory}/..data`);
+}
+
+function makeSdsYaml(dir: TempDir): string {
+  return `resources:
+- "@type": type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret
+  name: edge
+  tls_certificate: {certificate_chain: {filename: ${dir.at("sds.crt")}}}
+`;
+}
+
+function makeBootstrapYaml(dir: TempDir): string {
+  return `
+admin: {access_log: [{typed_config: {path: ${dir.at("admin.log")}}}]}
+dynamic_resources:
+  lds_config: {path_config_source: {path: ${dir.at("map/lds.yaml")}}}
+  cds_config: {path_config_source: {path: ${dir.at("map/cds.yaml")}, watched_directory: {path: ${dir.at("map")}}}}
+static_resources:
+  listeners:
+  - route: {match: {path: /about}, direct_response: {body: {filename: ${dir.at("body")}}}}
+    tls_certificates: [{certificate_chain: {filename: ${dir.at("static.crt")}}, watched_directory: {path: ${dir.path}}}]
+    tls_certificate_sds_secret_configs: [{sds_config: {pathConfigSource: {path: ${dir.at("sds.yaml")}}}}]
+`;
+}
+
+Deno.test("files referenced by the bootstrap or its resource files are classified by when Envoy reloads them", async () => {
+  await using dir = tempDir();
+  dir.write("sds.yaml", makeSdsYaml(dir));
+  const found = findReferencedFiles(
+    dir.write("envoy.yaml", makeBootstrapYaml(dir)),
+    `{x: {filename: ${dir.at("more")}}}`,
+  );
+  assert.deepEqual(found.map(({ path, readAgain }) => [path.slice(dir.path.length + 1), readAgain]), [
+    ["map/lds.yaml", "moved_over"],
+    ["map/cds.yaml", "moved_near"],
+    ["body", "never"],
+    ["static.crt", "never"],
+    ["sds.yaml", "moved_over"],
+    ["more", "never"],
+    ["sds.crt", "moved_near"],
+  ]);
+  assert.deepEqual(findReferencedFiles(dir.at("absent.yaml")), []);
+  assert.deepEqual(findReferencedFiles(dir.write("broken.yaml", "{filename: [")), []);
+});
+
+Deno.test("only changes to referenced files that Envoy would not reload itself are reported", async () => {
+  await using dir = tempDir();
+  for (const name of ["body", "static.crt", "sds.crt"]) dir.write(name, "one");
+  dir.write("sds.yaml", makeSdsYaml(dir));
+  publishConfigMap(dir.at("map"), "one", { "lds.yaml": "{}", "cds.yaml": "{}" });
+  const changed: string[] = [];
+  let watching: readonly string[] = [];
+  const watch = new NamedFilesWatch({
+    bootstrapPath: dir.write("envoy.yaml", makeBootstrapYaml(dir)),
+    pollMs: 500,
+    onWatchListChange: (paths) => watching = paths,
+    onFileChange: (path) => changed.push(path.slice(dir.path.length + 1)),
+  });
+  try {
+    await until("the files are watched", () => watching.length === 6);
+    const expectChanges = async (...names: string[]) => {
+      await until(`changes to ${names.join(", ")} are reported`, () => names.every((name) => changed.includes(name)));
+      // Change a sentinel file. Once that is reported, any unexpected report for the earlier change has arrived too.
+      replaceByRename(dir.at("body"), crypto.randomUUID());
+      await until("the sentinel change is reported", () => changed.includes("body"));
+      assert.deepEqual([...new Set(changed.filter((name) => name !== "body"))].sort(), [...names].sort());
+      changed.length = 0;
+    };
+    replaceByRename(dir.at("static.crt"), "two");
+    await expectChanges("static.crt");
+    // Envoy itself reloads SDS files that are replaced by a rename, so the watch reports no change.
+    replaceByRename(dir.at("sds.crt"), "two");
+    replaceByRename(dir.at("sds.yaml"), `${makeSdsYaml(dir)}# two\n`);
+    await expectChanges();
+    // Envoy does not reload SDS files that are written in place, so the watch reports them.
+    dir.write("sds.crt", "three");
+    dir.write("sds.yaml", `${makeSdsYaml(dir)}# three\n`);
+    await expectChanges("sds.crt", "sds.yaml");
+    // An in-place write is reported even if the watcher sees it together with an earlier rename.
+    for (const [name, text] of [["sds.crt", ""], ["sds.yaml", makeSdsYaml(dir)]] as const) {
+      replaceByRename(dir.at(name), `${text}# four\n`);
+      dir.write(name, `${text}# five\n`);
+    }
+    await expectChanges("sds.crt", "sds.yaml");
+    // Envoy does not reload a file that is deleted and recreated, as install(1) does.
+    Deno.removeSync(dir.at("sds.crt"));
+    dir.write("sds.crt", "six");
+    await expectChanges("sds.crt");
+    // An in-place write followed by a rename is not reported, because the rename makes Envoy reload.
+    dir.write("sds.crt", "seven");
+    replaceByRename(dir.at("sds.crt"), "eight");
+    await expectChanges();
+    // kubelet's symlink swap does not rename anything onto the path itself, so Envoy notices it only with
+    // watched_directory.
+    publishConfigMap(dir.at("map"), "two", { "lds.yaml": "{a: 1}", "cds.yaml": "{a: 1}" });
+    await expectChanges("map/lds.yaml");
+  } finally {
+    watch.close();
+  }
+});
