@@ -1,20 +1,16 @@
 /**
  * Fuzzes the API of a running epochd against its OpenAPI document with schemathesis, using valid and invalid requests.
- * Skipped on Deno versions that cannot enforce client certificates, where epochd has no TCP listener.
  *
  * @module
  */
 import assert from "node:assert/strict";
-import { isOlderVersion, minDenoForClientCerts } from "../../lib/config/rules/api_rules.ts";
 import { createKey, formatKeysFileLine } from "../../lib/api/auth/keys.ts";
 import { createConfigFixture } from "../integration/config/config_fixture.ts";
 import { findEvents } from "../integration/fixture.ts";
 import { freePorts } from "../support/ports.ts";
 import { installSchemathesis } from "./schemathesis.ts";
 
-const tool = isOlderVersion(Deno.version.deno, minDenoForClientCerts)
-  ? { skipReason: `no TCP listener on Deno ${Deno.version.deno}` }
-  : await installSchemathesis();
+const tool = await installSchemathesis();
 const reason = "skipReason" in tool ? ` (skipped: ${tool.skipReason})` : "";
 
 Deno.test({

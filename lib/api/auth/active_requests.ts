@@ -22,27 +22,30 @@ export class ActiveRequests {
    * Tracks a request. Returns a signal that aborts when the client disconnects, or when its identity or role changes.
    */
   abortOnDisconnectOrRevocation(request: Request, identify: Identify, clientDisconnected: AbortSignal): AbortSignal {
-    const revoked = new AbortController();
+    // Avoid `AbortSignal.any`. Deno 2.6.10 garbage-collects its result even if that has listeners, and the request would
+    // then count against the client's quota forever.
+    const ended = new AbortController();
     // Copy only the headers. They identify the client, and the body is left for the route handler.
     const headersOnly = new Request(request.url, { headers: request.headers });
     const active = {
       identity: identify(headersOnly),
       reidentify: () => identify(headersOnly),
-      abort: () => revoked.abort(),
+      abort: () => {
+        this.#open.delete(active);
+        ended.abort();
+      },
     };
     this.#open.add(active);
-    clientDisconnected.addEventListener("abort", () => this.#open.delete(active), { once: true });
-    if (clientDisconnected.aborted) this.#open.delete(active);
-    return AbortSignal.any([clientDisconnected, revoked.signal]);
+    clientDisconnected.addEventListener("abort", active.abort, { once: true });
+    if (clientDisconnected.aborted) active.abort();
+    return ended.signal;
   }
 
   /** Rechecks the identity of every open request. Call it when keys, roles or the client CA change. */
   abortRequestsWithChangedIdentity(): void {
     for (const active of this.#open) {
       const { who, role } = active.reidentify();
-      if (who === active.identity.who && role === active.identity.role) continue;
-      this.#open.delete(active);
-      active.abort();
+      if (who !== active.identity.who || role !== active.identity.role) active.abort();
     }
   }
 
