@@ -21,7 +21,10 @@ for chain in PREROUTING OUTPUT; do
   in_net iptables -w -t nat -A $chain -d 10.96.0.1 -p tcp --dport 443 -j DNAT --to-destination $API_IP:6443
 done
 start_containerd
-part etcd "$BIN/etcd" --name e --data-dir "$CLUSTER_DIR/etcd" --unsafe-no-fsync \
+# A new watch fails unless the API server's cache learns etcd's latest revision within 3 s. It can request that only
+# from etcd 3.4.31 on, so have etcd send it periodically.
+part etcd "$BIN/etcd" --experimental-watch-progress-notify-interval=250ms \
+  --name e --data-dir "$CLUSTER_DIR/etcd" --unsafe-no-fsync \
   --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
   --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
   --initial-cluster e=http://127.0.0.1:2380 --log-level warn

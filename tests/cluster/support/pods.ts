@@ -89,6 +89,7 @@ export class PodHistory implements AsyncDisposable {
     const pods = new Map<string, PodView>();
     for await (const line of readLines(this.#child.stdout)) {
       const { type, object } = JSON.parse(line);
+      if (type === "ERROR") throw new Error(`the watch of the pods failed: ${object.message}`);
       const view = toPodView(object);
       if (type === "DELETED") pods.delete(view.uid);
       else pods.set(view.uid, view);
