@@ -115,7 +115,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/compiled_test.ts": ["SIGUSR1 reopens Envoy's logs"],
   "compiled/chroot_test.ts": ALL,
   "compiled/default_paths_test.ts": ["need no path flags for an ordinary user"],
-  "compiled/garbage_collection_test.ts": ALL,
+  "compiled/deno_differences_test.ts": ALL,
   "compiled/install_test.ts": ["an installed copy runs", "install reports the path of a directory"],
   "compiled/probe_test.ts": ["epochd-probe passes every case"],
   "compiled/runtime_test.ts": ALL,

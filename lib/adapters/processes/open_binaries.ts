@@ -6,12 +6,14 @@
  * refuses that while an Envoy runs it. @module
  */
 
-import { closeSync, fstatSync, openSync } from "node:fs";
 import { describeError } from "../../base/errors.ts";
+import { createOsError, errno, libc, toCString } from "../system/libc.ts";
+
+const O_CLOEXEC = 0o2000000;
 
 interface OpenBinary {
   readonly fd: number;
-  /** The /proc/PID/fd path. The kernel's descriptor number may differ from the one that the runtime returns. */
+  /** The /proc/PID/fd path. It uses epochd's pid, because /proc/self would refer to the child at exec time. */
   readonly path: string;
   readonly stat: string;
 }
@@ -32,19 +34,15 @@ export class OpenBinaries {
    */
   keepOpen(digest: string, path: string, pid: number): string | undefined {
     if (this.findExecutablePath(digest) !== undefined) return undefined;
-    const problem = (detail: string) => `cannot keep the executable ${path} open for a rollback: ${detail}`;
+    let fd: number | undefined;
     try {
-      const fd = this.#openIfUnchanged(path, digest) ?? openSync(`${this.procDir}/${pid}/exe`, "r");
-      const stat = buildFileIdentityKey(fstatSync(fd));
-      const fdPath = this.#findDescriptorPath(fd, stat);
-      if (fdPath === undefined) {
-        closeSync(fd);
-        return problem(`its descriptor is not in ${this.procDir}/self/fd`);
-      }
-      this.#kept.set(digest, { fd, path: fdPath, stat });
+      fd = this.#openIfUnchanged(path, digest) ?? openForReading(`${this.procDir}/${pid}/exe`);
+      const fdPath = `${this.procDir}/${Deno.pid}/fd/${fd}`;
+      this.#kept.set(digest, { fd, path: fdPath, stat: buildFileIdentityKey(Deno.statSync(fdPath)) });
       return undefined;
     } catch (error) {
-      return problem(describeError(error));
+      if (fd !== undefined) libc().close(fd);
+      return `cannot keep the executable ${path} open for a rollback: ${describeError(error)}`;
     }
   }
 
@@ -63,39 +61,29 @@ export class OpenBinaries {
     for (const [digest, { fd }] of this.#kept) {
       if (keepDigests.includes(digest)) continue;
       this.#kept.delete(digest);
-      closeSync(fd);
+      libc().close(fd);
     }
   }
 
   /** Opens the file if it is still the binary with this digest, and returns its descriptor. */
   #openIfUnchanged(path: string, digest: string): number | undefined {
     if (!this.hasDigest(path, digest)) return undefined;
-    const fd = openSync(path, "r");
+    const fd = openForReading(path);
     // Check again, or a file that was replaced in between would be kept under the old digest.
     if (this.hasDigest(path, digest)) return fd;
-    closeSync(fd);
-    return undefined;
-  }
-
-  /**
-   * Finds the /proc path of an open descriptor. The path uses epochd's pid, because /proc/self would refer to the child
-   * at exec time.
-   */
-  #findDescriptorPath(fd: number, stat: string): string | undefined {
-    const directory = `${this.procDir}/${Deno.pid}/fd`;
-    const others = [...Deno.readDirSync(directory)].map(({ name }) => name).reverse();
-    for (const name of [String(fd), ...others]) {
-      try {
-        if (buildFileIdentityKey(Deno.statSync(`${directory}/${name}`)) === stat) return `${directory}/${name}`;
-      } catch {
-        // The descriptor has been closed or does not support stat.
-      }
-    }
+    libc().close(fd);
     return undefined;
   }
 }
 
+/** Returns the kernel's descriptor. `openSync` of node:fs returns a number of its own on Deno 2.6.10. */
+function openForReading(path: string): number {
+  const fd = libc().open(toCString(path), O_CLOEXEC);
+  if (fd < 0) throw createOsError(errno());
+  return fd;
+}
+
 /** Returns a key that changes when the file's content does. It omits ctime, which a rename or unlink also changes. */
-function buildFileIdentityKey(info: { dev: number; ino: number | null; size: number; mtime: Date | null }): string {
+function buildFileIdentityKey(info: Deno.FileInfo): string {
   return [info.dev, info.ino, info.size, info.mtime?.getTime()].join("-");
 }
