@@ -35,20 +35,15 @@ Deno.test("a tool that fails to build skips its tests, but fails them with CI=tr
   assert.equal(ci.code, 1);
 });
 
-Deno.test("Debian packages are installed only with CI=true or --install-packages, and a failure fails the run", async () => {
+Deno.test("Debian packages are installed only with --install-packages or by root with CI=true, and a failure fails the run", async () => {
   // The filter selects no test: only the preparation matters here.
   const args = ["tests/peers/promtool_test.ts", "--filter", "no such test"];
   const plain = await runTestRunnerWithBrokenTools("", ...args);
   assert.match(plain.stdout, /MISSING .*chromium .*\n.*--install-packages/);
   assert.equal(plain.calledAptGet, false);
-  for (
-    const run of [
-      await runTestRunnerWithBrokenTools("true", ...args),
-      await runTestRunnerWithBrokenTools("", ...args, "--install-packages"),
-    ]
-  ) {
-    assert.match(run.stdout, /FAILED install Debian packages: apt-get .*\nno network[^]*\n0 passed, 1 failed\n$/);
-  }
+  assert.equal((await runTestRunnerWithBrokenTools("true", ...args)).calledAptGet, Deno.uid() === 0);
+  const { stdout } = await runTestRunnerWithBrokenTools("", ...args, "--install-packages");
+  assert.match(stdout, /FAILED install Debian packages: apt-get .*\nno network[^]*\n0 passed, 1 failed\n$/);
 });
 
 Deno.test("an unknown target or flag exits with 2 and is named", async () => {
