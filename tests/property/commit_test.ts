@@ -101,12 +101,17 @@ property(
     const world = runScenario({ ...scenario, settings, actions: [...actions, ...stop] }, maxStopMs(settings));
     assert.ok(world.hasEnded);
     assert.deepEqual([world.violations, world.envoys.living], [[], []]);
+    const live = new Set(
+      world.trace.flatMap(({ effects }) => effects).flatMap((one) => one.kind === "abort" ? [one.attempt] : []),
+    );
     for (const { before, event, effects, facts } of world.trace) {
-      const isLive = isBeingChecked(before) || ("step" in before.phase && before.phase.step.kind === "aborting");
-      if (!isLive || (event.kind !== "stop" && event.kind !== "connections")) continue;
-      if (!effects.some(({ kind }) => kind === "signal")) continue;
-      const isEmpty = event.kind === "connections" && event.connections?.active === 0;
-      assert.ok(isEmpty || facts.some(({ kind }) => kind === "drain_cut"), `at ${event.atMs} ms`);
+      const signals = effects.filter((one) => one.kind === "signal");
+      if (event.kind === "stop" && isBeingChecked(before)) assert.deepEqual(signals, [], `at ${event.atMs} ms`);
+      if (!signals.some(({ attempt, signal }) => live.has(attempt) && signal === "SIGTERM")) continue;
+      assert.ok(
+        facts.some((fact) => "drainedMs" in fact && "isAborted" in fact && fact.isAborted),
+        `at ${event.atMs} ms`,
+      );
     }
   },
 );

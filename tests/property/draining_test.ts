@@ -14,6 +14,7 @@ import type { Envoy } from "./world/envoys.ts";
 import { changesInARow, runScenario, type Scenario } from "./world/scenario.ts";
 import { MAX_TERMINATION_MS, maxDrainMs, maxStopMs, RELAY_TIMEOUT_MS } from "./world/time_limits.ts";
 import type { SupervisorSimulation, TraceStep } from "./world/world.ts";
+import { listPredecessors } from "../../lib/core/envoys/running.ts";
 
 const SETTLE_MS = 45_000;
 /** The longest delay between an Envoy's exit and the core learning of it. */
@@ -83,13 +84,18 @@ property("draining epochs never pile up, nor outlive their deadline", changesInA
 function isTrueReason(world: SupervisorSimulation, step: TraceStep, envoy: Envoy, why: CutReason): boolean {
   const { settings } = world;
   const { atMs } = step.event;
-  const { succeededAtMs = Infinity, epoch } = envoy;
+  const { epoch, isAborted } = envoy;
+  const abort = world.trace.find(({ effects }) =>
+    effects.some((one) => one.kind === "abort" && one.attempt === envoy.attempt)
+  );
+  const succeededAtMs = envoy.succeededAtMs ?? abort?.event.atMs ?? Infinity;
   const earlier = world.trace.filter(({ event }) => event.atMs >= succeededAtMs && event.atMs <= atMs);
   const sharesUdp = envoy.sharesUdp || step.before.draining.some((one) => one.number === epoch && one.sharesUdp);
   switch (why) {
     case "deadline":
       return atMs - succeededAtMs >= (sharesUdp ? settings.udpParentShutdownTimeMs : settings.parentShutdownTimeMs);
     case "limit":
+      if (isAborted) return step.before.draining.filter((one) => one.isAborted).length > settings.maxDrainingEpochs;
       return drainingAt(world, atMs).indexOf(envoy) >= (sharesUdp ? 1 : settings.maxDrainingEpochs);
     case "memory":
       return earlier.some(({ after }) => after.phase.kind === "replacing") &&
@@ -99,8 +105,7 @@ function isTrueReason(world: SupervisorSimulation, step: TraceStep, envoy: Envoy
     case "stop":
       return step.before.phase.kind === "stopping" || step.before.phase.kind === "pausing";
     case "abort":
-      // An aborted successor is never one of the draining epochs.
-      return false;
+      return isAborted === true && atMs - succeededAtMs >= settings.drainTimeMs;
     case "udp":
       // The successor terminates it, and epochd sends no signal.
       return false;
@@ -127,7 +132,7 @@ property(
         }
         terminatedAtMs.set(effect.attempt, atMs);
         const fact = facts.filter((one) => one.kind === "drain_cut" || one.kind === "predecessor_empty")
-          .find(({ epoch }) => epoch === envoy.epoch);
+          .find(({ epoch, isAborted }) => epoch === envoy.epoch && isAborted === envoy.isAborted);
         assert.ok(fact !== undefined, `${what} is not reported`);
         const { connections, busyConnections } = measureUsage(envoy.connections, atMs);
         if (fact.kind === "drain_cut") {
@@ -136,7 +141,7 @@ property(
           continue;
         }
         assert.ok(envoy.draining && !envoy.sharesUdp, `${what}, which is needed`);
-        const hasHadDrainTime = atMs - envoy.succeededAtMs! >= scenario.settings.drainTimeMs;
+        const hasHadDrainTime = envoy.isAborted || atMs - envoy.succeededAtMs! >= scenario.settings.drainTimeMs;
         assert.equal(hasHadDrainTime ? busyConnections : connections, 0, what);
       }
     }
@@ -151,7 +156,7 @@ property("an epoch without connections is terminated at once", changesInARow, { 
   );
   for (const { after, event: { atMs } } of world.trace) {
     // Envoy needs up to 0.9 s to exit, which makes 2 s.
-    for (const { number, sinceMs, signalledAtMs = atMs } of after.draining) {
+    for (const { number, sinceMs, signalledAtMs = atMs } of listPredecessors(after)) {
       assert.ok(signalledAtMs - sinceMs <= 1_100, `epoch ${number} still runs at ${atMs} ms`);
     }
   }

@@ -76,7 +76,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     hup | request NAME [force] [drained] [takeover] [gated] [settings] | push NAME [drained] | config NAME
  *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
- * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
+ * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:aborted=PID][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
  * `polled` line every epoch without `:accepting` is draining, and one without `cx` has not responded.
  */
 export function parseEvent(line: string, nowMs: number, state: State): EventData {
@@ -324,6 +324,7 @@ function parseObservedEpoch(word: string, nowMs: number, state: State): Observed
     sharesUdp: flags.includes("udp"),
     isOwn: runningEnvoys(state).some(([envoy]) => envoy.number === number),
     isForeign: flags.includes("foreign"),
+    abortedPid: Number(value("aborted")) || undefined,
     usage: connections === undefined || busyConnections === undefined ? undefined : {
       connections,
       busyConnections,

@@ -1,5 +1,4 @@
 import { join } from "node:path";
-import type { ChildSignal } from "../../core/model/effect.ts";
 import type { AdminAddress } from "../../core/model/epoch.ts";
 import type { Owner, PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { Admin, PodState } from "../../runtime/service/ports.ts";
@@ -202,11 +201,8 @@ export class SharedPodState implements PodState {
     if (isHeld) await Deno.writeTextFile(this.#takeover.path, "asked\n").catch(() => {});
   }
 
-  async signalOrphan(
-    { pid, signal, unlessLive }: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
-  ): Promise<void> {
-    const { listEpochs, launches } = this.options;
-    await launches?.signalOrphan(pid, signal, unlessLive, listEpochs());
+  async killStartingOrphan(pid: number): Promise<void> {
+    await this.options.launches?.killStartingOrphan(pid);
   }
 
   /**

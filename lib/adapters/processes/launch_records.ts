@@ -148,20 +148,13 @@ export class LaunchRecords {
     return { unfinished: { epoch, pid, ageMs: this.#ageMs(newest), isOrphan: isOrphan(newest) }, orphans };
   }
 
-  /**
-   * Signals a launched Envoy, but only if its supervisor is dead. With `unlessLive`, the Envoy must also still be
-   * initializing.
-   */
-  async signalOrphan(
-    pid: number,
-    signal: ChildSignal,
-    unlessLive: boolean,
-    epochs: readonly ObservedEpoch[],
-  ): Promise<void> {
+  /** Kills a launched Envoy, but only if its supervisor is dead and it is still initializing. */
+  async killStartingOrphan(pid: number): Promise<void> {
     const record = this.readAll().find((one) => one.pid === pid);
-    if (record === undefined || isAlive(record.supervisor, this.#procDir)) return;
-    if (unlessLive && (await this.findOrphanedAndStartingEnvoys(epochs)).unfinished?.pid !== pid) return;
-    signalProcess(record, signal, this.#procDir);
+    const { unfinished } = await this.findOrphanedAndStartingEnvoys([]);
+    if (record !== undefined && unfinished?.pid === pid && unfinished.isOrphan) {
+      signalProcess(record, "SIGKILL", this.#procDir);
+    }
   }
 
   #ageMs({ atNs }: LaunchRecord): number {

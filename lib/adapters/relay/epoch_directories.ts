@@ -124,13 +124,13 @@ export class EpochDirectories {
   }
 
   /**
-   * Lists the running Envoys, newest first.
+   * Lists the running Envoys, newest first. An aborted successor is left out, because it is no part of the chain.
    *
    * @param reportedEpoch The epoch that an admin endpoint or a heartbeat names. The socket names of an Envoy that
    *   epochd did not start show only its epoch modulo 3.
    */
   listRunning(reportedEpoch?: number): readonly RunningEpoch[] {
-    const known = this.listAll().filter((one) => this.#isRunning(one)).map(describeRunningEpoch);
+    const known = this.listAll().filter((one) => this.#isRunning(one) && !isAborted(one)).map(describeRunningEpoch);
     // Any user can bind an abstract name, and no foreign Envoy can succeed one with private sockets.
     const isChainPrivate = known.some(({ isForeign }) => !isForeign);
     const indexes = SOCKET_INDEXES.filter((index) =>
@@ -174,6 +174,11 @@ export function isLive({ path }: Pick<EpochDirectory, "path">): boolean {
 /** Whether the handoff from this epoch to a successor has been committed. */
 export function isDraining({ path }: EpochDirectory): boolean {
   return tryStat(join(path, "draining")) !== undefined;
+}
+
+/** Whether this epoch was LIVE, but is draining instead of being committed. */
+export function isAborted({ path }: EpochDirectory): boolean {
+  return tryStat(join(path, "aborted")) !== undefined;
 }
 
 /** Returns the target of a symlink, or undefined if there is none. Small records are symlinks, which need no space. */

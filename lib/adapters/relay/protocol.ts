@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 
 const MESSAGE = { request: 1, reply: 2 };
-const TYPE = { passListenSocket: 1, stats: 3, drainListeners: 4 };
+const TYPE = { passListenSocket: 1, stats: 3 };
 const STATS = { memoryAllocated: 1, numConnections: 2, counterDeltas: 3, gauges: 4 };
 const MAP_ENTRY = { key: 1, value: 2 };
 /** Each message starts with its big-endian length. */
@@ -41,10 +41,6 @@ interface Field {
 
 export function encodeStatsRequest(): Uint8Array {
   return encodeMessage(MESSAGE.request, TYPE.stats, []);
-}
-
-export function encodeDrainListenersRequest(): Uint8Array {
-  return encodeMessage(MESSAGE.request, TYPE.drainListeners, []);
 }
 
 /** @param url For example `udp://[::]:443`. Envoy crashes if it cannot parse it. */

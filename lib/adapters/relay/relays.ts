@@ -24,6 +24,7 @@ import {
   type EpochDirectory,
   getPrivateAdmin,
   hasRelay,
+  isAborted,
   isDraining,
   isLive,
   listNames,
@@ -31,8 +32,7 @@ import {
   type RunningEpoch,
 } from "./epoch_directories.ts";
 import { EpochStats } from "./epoch_stats.ts";
-import { encodeDrainListenersRequest } from "./protocol.ts";
-import { sendRelayCommand, sendRelayRequest, signalThroughRelay, supplyStats } from "./relay_client.ts";
+import { sendRelayCommand, signalThroughRelay, supplyStats } from "./relay_client.ts";
 import { RelayProcess } from "./relay_process.ts";
 import { probeUdpListeners } from "./udp_listeners.ts";
 import { AdminListeners } from "./admin_listeners.ts";
@@ -151,17 +151,21 @@ export class Relays implements DrainingEpochs, Handoffs {
     void process.exit.then(() => pinned[Symbol.dispose]());
     // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.
     this.keptSockets.commit(directory, toListenerList(request));
-    if (parent !== undefined) this.#drain(parent);
+    if (parent !== undefined) this.#drain(parent, "draining");
     sendRelayCommand(directory, "commit");
     const onProblem = (problem: string) => this.options.onFailure(directory.number, problem);
     void this.adminListeners.commit(directory, () => relay.replace(), onProblem);
     request.onCommit?.(this.adminListeners.getPort(directory));
   }
 
-  async closeListeners(pid: number): Promise<void> {
+  abort(pid: number): void {
     const directory = this.#findOwn(pid)?.directory;
-    // Without ShutdownAdmin it still flushes its statistics when it exits, with those that it has merged.
-    if (directory !== undefined) await sendRelayRequest(directory, encodeDrainListenersRequest()).catch(() => {});
+    if (directory !== undefined) this.#drain(directory, "aborted");
+  }
+
+  drainOrphan(epoch: number): void {
+    const directory = this.#findRunning(epoch)?.directory;
+    if (directory !== undefined && !isDraining(directory)) this.#drain(directory, "draining");
   }
 
   keepSockets(isWanted: boolean, report: (epoch: number | undefined) => void): void {
@@ -194,6 +198,9 @@ export class Relays implements DrainingEpochs, Handoffs {
         }
       }),
     );
+    const aborted = await Promise.all(
+      this.#own.values().filter(({ directory }) => isAborted(directory)).map(queryAborted),
+    );
     // List them again, because epochs may have exited in the meantime.
     const running = this.#directories.listRunning();
     this.#directories.removeDrained();
@@ -202,7 +209,8 @@ export class Relays implements DrainingEpochs, Handoffs {
     const accepting = epochs.filter(({ drainingForMs }) => drainingForMs === undefined);
     if (accepting.length > 0 && !accepting.some(({ isOwn }) => isOwn)) this.#stats.leaveDeltasForPeer();
     const newest = [...this.#own.values()].at(-1);
-    return { epochs, isMemoryShort: newest !== undefined && hasMemoryForCopyOf(newest.process.pid) === false };
+    const isMemoryShort = newest !== undefined && hasMemoryForCopyOf(newest.process.pid) === false;
+    return { epochs: [...epochs, ...aborted], isMemoryShort };
   }
 
   signal(epoch: number, signal: ChildSignal): void {
@@ -233,14 +241,14 @@ export class Relays implements DrainingEpochs, Handoffs {
     return this.#own.values().find(({ process }) => process.pid === pid);
   }
 
-  /** Creates the file `draining`. That is the commit point: every relay and supervisor acts on it, even after a crash. */
-  #drain(directory: EpochDirectory): void {
+  /** Creates the marker file. That is the point of no return: every relay and supervisor acts on it, even after a crash. */
+  #drain(directory: EpochDirectory, marker: "draining" | "aborted"): void {
     try {
-      Deno.openSync(join(directory.path, "draining"), { write: true, create: true, mode: 0o600 }).close();
+      Deno.openSync(join(directory.path, marker), { write: true, create: true, mode: 0o600 }).close();
     } catch (error) {
       // A predecessor that has exited has no directory.
       if (error instanceof Deno.errors.NotFound) return;
-      this.options.onFailure(directory.number, `mark it as draining: ${describeError(error)}`);
+      this.options.onFailure(directory.number, `mark it as ${marker}: ${describeError(error)}`);
     }
     this.adminListeners.close(directory);
     sendRelayCommand(directory, "drain");
@@ -357,6 +365,15 @@ export class Relays implements DrainingEpochs, Handoffs {
       if (directory !== undefined && isForeign && drainingForMs === undefined) this.#adopted.get(directory.path)?.();
     }
   }
+}
+
+/** Counts connections in the kernel. A Stats request would take counter deltas that this Envoy still flushes itself. */
+async function queryAborted({ directory, process: { pid } }: OwnEnvoy): Promise<ObservedEpoch> {
+  const { count } = await readAcceptedSockets(pid, getPrivateAdmin(directory)) ?? {};
+  const usage = count === undefined
+    ? undefined
+    : { connections: count, busyConnections: count, droppedUdpPackets: 0, hasSupervisor: true };
+  return { number: directory.number, abortedPid: pid, isOwn: true, usage };
 }
 
 function toListenerList({ workers, plan }: EnvoyRequest): ListenerList {

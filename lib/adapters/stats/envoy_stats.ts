@@ -109,16 +109,8 @@ export class EnvoyStats implements Stats {
     if (uncounted?.length === 0 && stats.size > 0) {
       return { count: sumConnections(stats).active, includesPredecessor: true };
     }
-    const count = await this.countSockets(endpoint);
+    const count = (await this.#readSockets(endpoint, this.#listeners.get(endpoint.pid)?.configs))?.count;
     return count === undefined ? undefined : { count, includesPredecessor: false };
-  }
-
-  /**
-   * Counts an Envoy's connections in /proc alone, so it also works for a predecessor, which has no admin interface.
-   * Returns undefined if /proc cannot be read or may not show them all.
-   */
-  async countSockets(endpoint: EnvoyEndpoint): Promise<number | undefined> {
-    return (await this.#readSockets(endpoint, this.#listeners.get(endpoint.pid)?.configs))?.count;
   }
 
   /** Whether Envoy's statistics count the open and the accepted connections of every listener. */

@@ -91,6 +91,7 @@ const service = z.looseObject(
         sharesUdp: z.boolean().optional().describe(
           "whether the epoch runs until its deadline even when empty, because its successor shares its UDP sockets",
         ),
+        isAborted: z.boolean().optional().describe("whether it is a successor that failed its check"),
         isTerminating: z.boolean().optional().describe("whether the epoch is being terminated"),
       } satisfies Shape<DrainingStatus>,
     )).describe("the draining epochs, newest first, whichever supervisor started them"),

@@ -73,7 +73,7 @@ function updateEpochFromStatus(service, status, drain) {
   const now = state.fetchedAt;
   if (epoch.spawned === undefined) epoch.spawned = now - status.ageMs;
   if (epoch.live === undefined && status.liveForMs !== undefined) epoch.live = now - status.liveForMs;
-  if (status.role === "predecessor" && epoch.drains === undefined) epoch.drains = now - (drain?.drainingForMs ?? 0);
+  if ((status.role === "predecessor" || status.role === "aborted") && epoch.drains === undefined) epoch.drains = now - (drain?.drainingForMs ?? 0);
 }
 
 const findLatestAttempt = (service, number) => [...state.epochs.values()].filter((one) => one.service === service && one.epoch === number).pop();
@@ -88,7 +88,7 @@ function onEvent(record) {
   else if (fact.kind === "epoch_exited") {
     const epoch = getOrCreateEpoch(service, fact.attempt, fact.epoch);
     epoch.ended = wallMs;
-    epoch.died = fact.role === "child" || fact.exit.code !== 0;
+    epoch.died = fact.role === "child" || fact.role === "aborted" || fact.exit.code !== 0;
     if (epoch.spawned === undefined) epoch.spawned = wallMs - fact.livedMs;
   }
   if (level !== "debug") state.events.unshift(record);

@@ -39,9 +39,11 @@ export function createEventToProgressStepMapper(
       if (fact.kind !== "probation_ended") stage = getStageAfter(fact.kind);
       if (fact.kind === "handoff_live") predecessor = fact.from;
     }
-    // The predecessors of other handoffs may be draining too, and exit at any time.
-    if (fact.kind === "epoch_exited" && fact.role === "predecessor") return undefined;
-    if ((fact.kind === "predecessor_empty" || fact.kind === "drain_cut") && fact.epoch !== predecessor) {
+    // The epochs of other handoffs may be draining too, and exit at any time.
+    if (fact.kind === "epoch_exited" && (fact.role === "predecessor" || fact.role === "aborted")) return undefined;
+    if (
+      (fact.kind === "predecessor_empty" || fact.kind === "drain_cut") && (fact.epoch !== predecessor || fact.isAborted)
+    ) {
       return undefined;
     }
     const isAborting = stage === "running" && fact.kind === "successor_incomplete" && fact.isAborted;

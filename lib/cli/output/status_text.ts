@@ -199,12 +199,12 @@ function formatDrainingTable(draining: readonly DrainingStatus[]): readonly stri
 
 /** Formats one epoch's connection count. The serving epoch's is the total less those of the draining epochs. */
 export function formatEpochConnections(
-  { epoch, role }: EpochStatus,
+  { pid, role }: EpochStatus,
   service: ServiceStatus,
   { active, draining }: ConnectionCount,
 ): string {
   if (role === "newest") return String(Math.max(0, active - (draining ?? 0)));
-  return String(service.draining.find((one) => one.epoch === epoch)?.connections ?? "-");
+  return String(service.draining.find((one) => one.pid === pid)?.connections ?? "-");
 }
 
 function formatWatchMode(mode: WatchMode): string {

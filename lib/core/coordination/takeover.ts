@@ -16,11 +16,12 @@ import { dropQueuedTriggers } from "../triggers/triggers.ts";
 import { type Change, failProbationAfterCrash, probationMsAfter } from "../probation/probation.ts";
 import { adoptRolledBackBootstrap, handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { trackDrainingEpoch } from "../drain/draining.ts";
+import { listPredecessors } from "../envoys/running.ts";
 
 /** Records the peer's epoch as draining now that `epoch` is LIVE, and reports a takeover if that started `epoch`. */
 export function onPeerSucceeded(b: StepBuilder, goal: StartGoal, epoch: Epoch): Change | undefined {
   const { takeover, peerEpoch, isOnlyRemainingPod } = goal;
-  const isTracked = b.state.draining.some(({ number }) => number === peerEpoch);
+  const isTracked = listPredecessors(b.state).some(({ number }) => number === peerEpoch);
   const hasDrain = peerEpoch !== undefined && !isTracked;
   const entry = { handoff: takeover?.handoff, takeover, ...(isOnlyRemainingPod && { isOfOlderPod: false }) };
   if (hasDrain) trackDrainingEpoch(b, { number: peerEpoch, ...entry }, epoch);

@@ -1,5 +1,6 @@
 /**
- * Keeps the list of draining epochs, and terminates each when it is empty or has reached a limit.
+ * Keeps the list of draining epochs, and terminates each when it is empty or has reached a limit. A predecessor, an
+ * aborted successor and an orphan differ only in their deadline and in the reason that is reported for it.
  *
  * Any supervisor can query and signal any epoch of its base id through that epoch's relay. An empty epoch is terminated
  * by the supervisor that started it. The serving supervisor also enforces the limits, and adopts orphans.
@@ -17,8 +18,8 @@ import { isReplaceablePod } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { DRAIN_POLL_FIRST_MS, DRAIN_POLL_MAX_MS, EMPTY_FOR_MS, KILL_AFTER_MS } from "../model/timing.ts";
-import { currentServingEpoch } from "../envoys/running.ts";
-import { buildEpochExitedFact } from "../envoys/termination.ts";
+import { currentServingEpoch, getRole, listPredecessors } from "../envoys/running.ts";
+import { buildEpochExitedFact, drainTimeoutMs } from "../envoys/termination.ts";
 
 /**
  * Adds an epoch to the list, and polls it immediately.
@@ -31,13 +32,21 @@ export function trackDrainingEpoch(
   successor?: Pick<Epoch, "plan">,
 ): void {
   const { settings, state } = b;
-  if (state.draining.some(({ number }) => number === entry.number)) return;
+  if (!entry.isAborted && listPredecessors(state).some(({ number }) => number === entry.number)) return;
   const sinceMs = entry.sinceMs ?? b.nowMs;
   const isOfOlderPod = entry.process === undefined && isReplaceablePod(settings);
   const deadlineMs = sinceMs + (successor?.plan.parentShutdownTimeMs ?? settings.parentShutdownTimeMs);
   const added = { sharesUdp: state.hasUdpListeners === true, isOfOlderPod, deadlineMs, ...entry, sinceMs };
-  b.set({ draining: [...state.draining, added].sort((one, other) => other.number - one.number) });
+  b.set({ draining: [added, ...state.draining].sort((one, other) => other.number - one.number) });
   b.setTimer("drain_poll", 0);
+}
+
+/** Makes a LIVE successor that will not be committed close its listeners, and gives it `drain_time` to finish. */
+export function abortSuccessor(b: StepBuilder, process: Epoch): void {
+  const { number, attempt, admin } = process;
+  b.addEffects({ kind: "abort", attempt, admin });
+  const deadlineMs = b.nowMs + drainTimeoutMs(b, process);
+  trackDrainingEpoch(b, { number, process, isAborted: true, sharesUdp: false, deadlineMs });
 }
 
 /** Requests the state of all draining epochs. */
@@ -60,7 +69,8 @@ export function onDrainingEpochsObserved(
   }
   for (const entry of b.state.draining) {
     if (sentAtMs < entry.sinceMs) continue;
-    const seen = epochs.find(({ number }) => number === entry.number);
+    const pid = entry.isAborted && entry.process?.pid;
+    const seen = epochs.find(({ number, abortedPid }) => number === entry.number && abortedPid === pid);
     // An epoch that accepts connections again is a new one with the same number.
     const isGone = seen === undefined || (entry.wasSeenDraining && seen.drainingForMs === undefined);
     if (isGone && entry.process === undefined) {
@@ -83,56 +93,65 @@ function updateFromPoll(b: StepBuilder, entry: DrainingEpoch, seen: ObservedEpoc
   }
   // Until `drain_time` has passed, Envoy closes keep-alive connections itself, after a response, which no client notices.
   const holding = b.nowMs >= drainTimeEndMs(b, entry) ? usage?.busyConnections : usage?.connections;
-  updateEntry(b, entry, {
+  updateDrainingEpoch(b, entry, {
     usage,
     droppedUdpPackets,
     isUnresponsive: usage === undefined,
+    isOrphan: usage === undefined ? entry.isOrphan : !usage.hasSupervisor,
     wasSeenDraining: entry.wasSeenDraining || seen?.drainingForMs !== undefined,
     sharesUdp: seen?.drainingForMs === undefined ? entry.sharesUdp : seen.sharesUdp === true,
     quietSinceMs: holding === 0 ? entry.quietSinceMs ?? b.nowMs : undefined,
   });
 }
 
-function updateEntry(b: StepBuilder, { number }: DrainingEpoch, patch: Partial<DrainingEpoch>): void {
-  b.set({ draining: b.state.draining.map((one) => one.number === number ? { ...one, ...patch } : one) });
+/** Changes fields of a draining epoch. */
+export function updateDrainingEpoch(b: StepBuilder, entry: DrainingEpoch, patch: Partial<DrainingEpoch>): void {
+  b.set({ draining: b.state.draining.map((one) => isSameEnvoy(one, entry) ? { ...one, ...patch } : one) });
+}
+
+function isSameEnvoy(one: DrainingEpoch, other: DrainingEpoch): boolean {
+  return one.number === other.number && one.process?.attempt === other.process?.attempt;
 }
 
 function terminateIfDue(b: StepBuilder, entry: DrainingEpoch): void {
-  const { number: epoch, process, signalledAtMs, sinceMs, usage } = entry;
+  const { number: epoch, process, signalledAtMs, sinceMs, usage, isAborted } = entry;
   if (signalledAtMs !== undefined) {
     if (b.nowMs - signalledAtMs < KILL_AFTER_MS) return;
-    b.report({ kind: "epoch_ending", epoch, pid: process?.pid, signal: "SIGKILL", role: "predecessor" });
+    b.report({ kind: "epoch_ending", epoch, pid: process?.pid, signal: "SIGKILL", role: getRole(entry) });
     signalDrainingEpoch(b, entry, "SIGKILL");
-    return updateEntry(b, entry, { signalledAtMs: b.nowMs, kills: (entry.kills ?? 0) + 1 });
+    return updateDrainingEpoch(b, entry, { signalledAtMs: b.nowMs, kills: (entry.kills ?? 0) + 1 });
   }
-  const drainedMs = b.nowMs - sinceMs;
+  const of = { epoch, drainedMs: b.nowMs - sinceMs, isAborted };
   const why = entry.cutReason ?? findExceededLimit(b, entry);
-  if (isEmpty(b, entry)) {
-    b.report({ kind: "predecessor_empty", epoch, drainedMs, idleConnections: usage?.connections ?? 0 });
-  } else if (why !== undefined) b.report({ kind: "drain_cut", epoch, why, connections: usage?.connections, drainedMs });
+  if (isEmpty(b, entry)) b.report({ kind: "predecessor_empty", ...of, idleConnections: usage?.connections ?? 0 });
+  else if (why !== undefined) b.report({ kind: "drain_cut", ...of, why, connections: usage?.connections });
   else return;
   // An epoch that was paused with SIGSTOP handles SIGTERM only once it continues.
   for (const signal of ["SIGTERM", "SIGCONT"] as const) signalDrainingEpoch(b, entry, signal);
-  updateEntry(b, entry, { signalledAtMs: b.nowMs });
+  updateDrainingEpoch(b, entry, { signalledAtMs: b.nowMs });
 }
 
 function isEmpty(b: StepBuilder, entry: DrainingEpoch): boolean {
   const { quietSinceMs, sharesUdp, process } = entry;
-  const isResponsible = process !== undefined || (isOrphan(entry) && enforcesLimits(b.state));
+  const isResponsible = process !== undefined || (entry.isOrphan === true && enforcesLimits(b.state));
   return isResponsible && !sharesUdp && quietSinceMs !== undefined && b.nowMs - quietSinceMs >= EMPTY_FOR_MS;
 }
 
 function findExceededLimit(b: StepBuilder, entry: DrainingEpoch): CutReason | undefined {
   const { state, settings, nowMs } = b;
-  const isEnforcing = enforcesLimits(state);
   // Only the supervisor of the successor knows when that starts to read the shared UDP sockets.
-  if (!isEnforcing && (entry.process === undefined || (entry.sharesUdp && !entry.isUnresponsive))) return undefined;
+  if (!enforcesLimits(state) && (entry.process === undefined || (entry.sharesUdp && !entry.isUnresponsive))) {
+    return undefined;
+  }
   if (mustExitBeforeStop(state, entry) && nowMs >= (state.stopDrainsAtMs ?? Infinity)) return "stop";
   // Let the epoch's own successor or supervisor act first, and step in only if that hangs.
-  const marginMs = entry.sharesUdp || (entry.process === undefined && !isOrphan(entry)) ? KILL_AFTER_MS : 0;
-  if (nowMs >= drainDeadlineMs(state, entry) + marginMs) return "deadline";
-  const newer = remainingDrainingEpochs(state).filter(({ number }) => number > entry.number);
-  return isEnforcing && newer.length >= (entry.sharesUdp ? 1 : settings.maxDrainingEpochs) ? "limit" : undefined;
+  const marginMs = entry.sharesUdp || (entry.process === undefined && !entry.isOrphan) ? KILL_AFTER_MS : 0;
+  if (nowMs >= drainDeadlineMs(state, entry) + marginMs) return entry.isAborted ? "abort" : "deadline";
+  // Aborted successors have a limit of their own, because a failed change must not cut the streams of a predecessor.
+  const newer = state.draining.slice(0, state.draining.findIndex((one) => isSameEnvoy(one, entry)))
+    .filter((one) => one.isAborted === entry.isAborted && !isBeingTerminated(one));
+  const limit = entry.sharesUdp ? 1 : settings.maxDrainingEpochs;
+  return currentServingEpoch(state) !== undefined && newer.length >= limit ? "limit" : undefined;
 }
 
 function listPollTimesMs(b: StepBuilder, entry: DrainingEpoch): readonly number[] {
@@ -149,10 +168,6 @@ function enforcesLimits({ phase }: State): boolean {
   return phase.kind === "serving" || phase.kind === "replacing" || phase.kind === "stopping";
 }
 
-function isOrphan({ usage }: DrainingEpoch): boolean {
-  return usage?.hasSupervisor === false;
-}
-
 /** Returns when the epoch is terminated at the latest. */
 export function drainDeadlineMs(state: State, { deadlineMs, sharesUdp }: DrainingEpoch): number {
   const successor = sharesUdp ? currentServingEpoch(state) : undefined;
@@ -165,9 +180,14 @@ export function drainTimeEndMs({ settings }: StepBuilder, { sinceMs, process }: 
   return sinceMs + (process?.plan.drainTimeMs ?? settings.drainTimeMs);
 }
 
-/** Returns the draining epochs that are not being terminated, newest first. */
-export function remainingDrainingEpochs({ draining }: State): readonly DrainingEpoch[] {
-  return draining.filter(({ cutReason, signalledAtMs }) => cutReason === undefined && signalledAtMs === undefined);
+/** Returns the predecessors that are not being terminated, newest first. */
+export function remainingPredecessors(state: State): readonly DrainingEpoch[] {
+  return listPredecessors(state).filter((entry) => !isBeingTerminated(entry));
+}
+
+/** Whether a draining epoch has been signalled, or will be after the next poll. */
+export function isBeingTerminated({ cutReason, signalledAtMs }: DrainingEpoch): boolean {
+  return cutReason !== undefined || signalledAtMs !== undefined;
 }
 
 /** Whether a shutdown waits for this epoch. A cold restart also waits for those of a peer. */
@@ -175,8 +195,8 @@ export function mustExitBeforeStop({ phase }: State, entry: DrainingEpoch): bool
   if (entry.process !== undefined) return true;
   // A relay that does not know its Envoy's pid can only ask it to exit, which a hung one ignores.
   if ((entry.kills ?? 0) > 1) return false;
-  return phase.kind === "stopping" && (phase.after !== undefined || isOrphan(entry) || entry.cutReason !== undefined ||
-    entry.signalledAtMs !== undefined);
+  return phase.kind === "stopping" &&
+    (phase.after !== undefined || entry.isOrphan === true || isBeingTerminated(entry));
 }
 
 /** Returns how long the draining epochs may still drain after the first SIGTERM. */
@@ -192,13 +212,14 @@ export function limitDrainsForStop(b: StepBuilder, withinMs: number): void {
 
 /** Terminates a draining epoch after one more poll, which collects its last statistics and counts its connections. */
 export function cutDrainingEpoch(b: StepBuilder, entry: DrainingEpoch, cutReason: CutReason): void {
-  updateEntry(b, entry, { cutReason: entry.cutReason ?? cutReason });
+  updateDrainingEpoch(b, entry, { cutReason: entry.cutReason ?? cutReason });
   b.setTimer("drain_poll", 0);
 }
 
 /** Returns the draining epoch that an operator asks to terminate, or why it cannot be terminated. */
 export function findEpochToTerminate(state: State, epoch: number): DrainingEpoch | Refusal {
-  const entry = state.draining.find(({ number }) => number === epoch);
+  const matches = state.draining.filter(({ number }) => number === epoch);
+  const entry = matches.find((one) => !isBeingTerminated(one)) ?? matches[0];
   if (entry === undefined) {
     const others = state.draining.map(({ number }) => number).join(", ");
     const expected = others === "" ? "no epoch is" : `expected one of ${others}`;
@@ -223,7 +244,7 @@ export function reapDrainingEpoch(b: StepBuilder, attempt: number, exit: Exit): 
   if (sharesUdp && signalledAtMs === undefined && mayBeCleanExit(exit)) {
     b.report({ kind: "drain_cut", epoch, why: "udp", connections: usage?.connections, drainedMs: b.nowMs - sinceMs });
   }
-  b.report(buildEpochExitedFact(b, process, exit, "predecessor"));
+  b.report(buildEpochExitedFact(b, process, exit, getRole(entry)));
   if (!mayBeCleanExit(exit)) markUnreadUdpSockets(b, entry);
   removeDrainingEpoch(b, entry);
   return true;
@@ -245,15 +266,16 @@ export function forgetPeerEpochsFrom(b: StepBuilder, number: number): void {
  */
 function markUnreadUdpSockets(b: StepBuilder, entry: DrainingEpoch): void {
   const serving = currentServingEpoch(b.state);
-  if (serving === undefined || !entry.sharesUdp || b.state.draining[0]?.number !== entry.number) return;
+  if (serving === undefined || !entry.sharesUdp || listPredecessors(b.state)[0]?.number !== entry.number) return;
   // An Envoy that crashes whenever it drains must not cause endless handoffs.
   if (entry.handoff?.source === "recovery" || drainDeadlineMs(b.state, entry) - b.nowMs <= KILL_AFTER_MS) return;
   b.set({ unreadUdpAttempt: serving.attempt });
 }
 
-function removeDrainingEpoch(b: StepBuilder, { number, process, handoff, sinceMs }: DrainingEpoch): void {
+function removeDrainingEpoch(b: StepBuilder, entry: DrainingEpoch): void {
+  const { number, process, handoff, sinceMs } = entry;
   const drainedMs = b.nowMs - sinceMs;
-  b.set({ draining: b.state.draining.filter((one) => one.number !== number) });
+  b.set({ draining: b.state.draining.filter((one) => !isSameEnvoy(one, entry)) });
   if (process === undefined) b.report({ kind: "peer_ended", epoch: number, drainedMs });
   if (handoff === undefined) return;
   const { id, requests } = handoff;

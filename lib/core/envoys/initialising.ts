@@ -10,18 +10,20 @@
 import { type Child, type Epoch, type Exit, formatExit, type Identity, type Plan } from "../model/epoch.ts";
 import type { Event, IdentityResult, SuccessorCheckResult } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { AbortingChild, InitialisingChild } from "../model/state.ts";
+import type { InitialisingChild, Phase } from "../model/state.ts";
 import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
-import { abortIncompleteSuccessor } from "./abort.ts";
+
+/** How many of the missing resources a refusal names. */
+const MAX_NAMED = 5;
 
 /** The result of applying an event to a starting Envoy: no change, still starting, committed or failed. */
 export type StartupProgress =
   | { readonly kind: "nothing" }
   | { readonly kind: "going"; readonly seen: InitialisingChild }
   | { readonly kind: "live"; readonly epoch: Epoch }
-  | { readonly kind: "aborted"; readonly step: AbortingChild }
+  | { readonly kind: "aborted"; readonly epoch: Epoch; readonly refusal: Refusal }
   | { readonly kind: "not_spawned"; readonly refusal: Refusal }
   | { readonly kind: "too_late"; readonly refusal: Refusal };
 
@@ -66,7 +68,7 @@ function onAdminResponse(
     if (predecessor === undefined) return commit(b, child, identity);
     const { attempt, admin } = child;
     b.addEffects({ kind: "check_successor", attempt, admin, predecessor: predecessor.admin });
-    return { kind: "going", seen: { ...seen, lastResponse: identity, wasLive: true } };
+    return { kind: "going", seen: { ...seen, lastResponse: identity, liveAs: toEpoch(b, child, identity) } };
   }
   if (deadlineAtMs !== undefined) {
     if (sentAtMs < deadlineAtMs) return { kind: "nothing" };
@@ -98,9 +100,12 @@ function onChecked(
       const { missing } = result;
       const isAborted = predecessor?.isForced === false;
       b.report({ kind: "successor_incomplete", epoch, missing, isAborted });
-      return isAborted
-        ? { kind: "aborted", step: abortIncompleteSuccessor(b, child, missing) }
-        : commit(b, child, identity);
+      if (!isAborted) return commit(b, child, identity);
+      return {
+        kind: "aborted",
+        epoch: toEpoch(b, child, identity),
+        refusal: buildIncompleteRefusal(b, child, missing),
+      };
     }
     case "unresponsive":
       if (deadlineAtMs !== undefined) {
@@ -113,16 +118,34 @@ function onChecked(
   }
 }
 
-function commit(b: StepBuilder, child: Child, { version, hotRestartVersion }: Identity): StartupProgress {
+function commit(b: StepBuilder, child: Child, identity: Identity): StartupProgress {
   const { attempt, number: epoch, pid = 0, spawnedAtMs } = child;
   b.addEffects({ kind: "commit", attempt });
-  b.report({ kind: "epoch_live", epoch, pid, version, tookMs: b.nowMs - spawnedAtMs });
-  return { kind: "live", epoch: { ...child, liveAtMs: b.nowMs, version, hotRestartVersion } };
+  b.report({ kind: "epoch_live", epoch, pid, version: identity.version, tookMs: b.nowMs - spawnedAtMs });
+  return { kind: "live", epoch: toEpoch(b, child, identity) };
+}
+
+function toEpoch({ nowMs }: StepBuilder, child: Child, { version, hotRestartVersion }: Identity): Epoch {
+  return { ...child, liveAtMs: nowMs, version, hotRestartVersion };
+}
+
+function buildIncompleteRefusal(b: StepBuilder, child: Child, missing: readonly string[]): Refusal {
+  const more = missing.length > MAX_NAMED ? ` and ${missing.length - MAX_NAMED} more` : "";
+  const names = `${missing.slice(0, MAX_NAMED).join(", ")}${more}`;
+  const detail = `epoch ${child.number} lacked ${names}, which the change does not explain; the previous epoch keeps ` +
+    `serving. If that is intended, use ${describeHowToForce(b.state.phase)}`;
+  return refusal("successor_incomplete", detail);
+}
+
+function describeHowToForce(phase: Phase): string {
+  if (phase.kind !== "starting") return "`epochd restart --force`";
+  if (phase.goal.takeover !== undefined) return "`epochd takeover --force`";
+  return "`epochd restart --force` on the supervisor of the serving epoch";
 }
 
 /** Returns the refusal for a child that has exited before the commit. */
-export function buildChildDiedRefusal({ child, wasLive }: InitialisingChild, exit: Exit): Refusal {
-  const when = wasLive ? "during its check" : "before LIVE";
+export function buildChildDiedRefusal({ child, liveAs }: InitialisingChild, exit: Exit): Refusal {
+  const when = liveAs ? "during its check" : "before LIVE";
   return refusal("child_died", `epoch ${child.number} exited ${when}: ${formatExit(exit)}`);
 }
 

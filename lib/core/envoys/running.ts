@@ -9,13 +9,29 @@ import type { Role } from "../model/fact.ts";
 import type { Phase, State, Stopping } from "../model/state.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { ObservedEpoch } from "../model/draining.ts";
+import type { DrainingEpoch } from "../model/envoys.ts";
 
 /** A running Envoy and its role. */
 export type RunningEnvoy = readonly [Child | Epoch, Role];
 
 /** Returns all running Envoys of this supervisor, newest first. */
 export function runningEnvoys({ phase, draining }: State): readonly RunningEnvoy[] {
-  return [...envoysInPhase(phase), ...draining.flatMap(({ process }) => listWithRoleIfPresent(process, "predecessor"))];
+  return [...envoysInPhase(phase), ...draining.flatMap((one) => listWithRoleIfPresent(one.process, getRole(one)))];
+}
+
+/** Returns the role of a draining epoch. */
+export function getRole({ isAborted }: DrainingEpoch): Role {
+  return isAborted ? "aborted" : "predecessor";
+}
+
+/** Returns the draining epochs that have served, newest first. Their numbers are unique. */
+export function listPredecessors({ draining }: State): readonly DrainingEpoch[] {
+  return draining.filter(({ isAborted }) => !isAborted);
+}
+
+/** Whether an epoch that has served under this supervisor is draining. */
+export function hasOwnPredecessor(state: State): boolean {
+  return listPredecessors(state).some(({ process }) => process !== undefined);
 }
 
 /** Whether an Envoy that this supervisor started is draining. */

@@ -24,22 +24,17 @@ function pendingRequestAttemptIds(phase: Phase): readonly number[] {
     case "starting":
     case "replacing":
       return "attempt" in phase.step ? [phase.step.attempt] : [];
-    case "stopping":
-      return phase.step.kind === "ending_orphans" ? toList(phase.step.attempt) : [];
     case "standing_by":
-      return toList(standbyPreflightAttempt(phase.check));
+      return [standbyPreflightAttempt(phase.check)].filter((attempt) => attempt !== undefined);
     case "idle":
     case "serving":
     case "pausing":
+    case "stopping":
     case "handing_over":
     case "superseded":
     case "ended":
       return [];
   }
-}
-
-function toList(attempt: number | undefined): readonly number[] {
-  return attempt === undefined ? [] : [attempt];
 }
 
 /**

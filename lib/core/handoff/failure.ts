@@ -5,12 +5,11 @@
  * @module
  */
 
-import type { Child, Exit } from "../model/epoch.ts";
+import type { Child } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
 import { MAX_REFUSED, type Replacing } from "../model/state.ts";
 import { DISK_RETRY_MS } from "../model/timing.ts";
-import { buildChildDiedRefusal } from "../envoys/initialising.ts";
 import { killChild } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
 import type { Refusal } from "../model/refusal.ts";
@@ -39,24 +38,18 @@ export function killSuccessor(b: StepBuilder, phase: Replacing, child: Child, re
 }
 
 /**
- * Requests a repair of the shared memory after a failed successor has been reaped.
+ * Requests a repair of the shared memory after a failed successor has been reaped or aborted.
  *
  * A child that dies while initialising leaves the INITIALIZING flag set, and every later epoch would exit with
  * "previous envoy process is still initializing" (Envoy 1.38.3 to 1.40.0).
  */
-export function onSuccessorReaped(
-  b: StepBuilder,
-  phase: Replacing,
-  step: Extract<Replacing["step"], { child: Child }>,
-  exit: Exit,
-): void {
-  const { attempt, plan } = step.child;
-  const reason = step.kind === "initialising" ? buildChildDiedRefusal(step, exit) : step.refusal;
+export function repairAfterFailedSuccessor(b: StepBuilder, phase: Replacing, child: Child, reason: Refusal): void {
+  const { attempt, plan } = child;
   b.setPhase({ ...phase, step: { kind: "repairing", attempt, plan, refusal: reason } });
   b.addEffects({ kind: "repair_segment", attempt });
 }
 
-/** Reports a failed handoff and resumes serving. Any successor must have been reaped. */
+/** Reports a failed handoff and resumes serving. Any successor must have been reaped or aborted. */
 export function finishFailedHandoff(
   b: StepBuilder,
   phase: Replacing,

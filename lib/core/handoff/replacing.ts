@@ -9,19 +9,19 @@ import type { Event, Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
-import { trackDrainingEpoch } from "../drain/draining.ts";
+import { abortSuccessor, trackDrainingEpoch } from "../drain/draining.ts";
 import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
 import { lastKnownResources, queryResourcesBeforeHandoff, subscriptionsAboutToTimeOut } from "../envoys/inventory.ts";
 import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
-import { failBeforeSpawn, finishFailedHandoff, killSuccessor, onSuccessorReaped } from "./failure.ts";
+import { failBeforeSpawn, finishFailedHandoff, killSuccessor, repairAfterFailedSuccessor } from "./failure.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
 import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { beginColdRestartDrain, queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
-import { trackChildProgress } from "../envoys/initialising.ts";
+import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
@@ -32,7 +32,6 @@ import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 import { rejectionRefusal } from "../envoys/rejections.ts";
-import { continueAbort } from "../envoys/abort.ts";
 
 type StepOf<K extends Replacing["step"]["kind"]> = Extract<Replacing["step"], { kind: K }>;
 
@@ -70,8 +69,6 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
       return handleHandoffLockStep(b, phase, step, event);
     case "initialising":
       return handleEventWhileSuccessorStarts(b, phase, step, event);
-    case "aborting":
-      return b.setPhase({ ...phase, step: continueAbort(b, step, event) });
     case "ending":
       if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
       return;
@@ -252,7 +249,8 @@ function handleEventWhileSuccessorStarts(
     case "live":
       return onSuccessorLive(b, phase, outcome.epoch, step.before);
     case "aborted":
-      return b.setPhase({ ...phase, step: outcome.step });
+      abortSuccessor(b, outcome.epoch);
+      return repairAfterFailedSuccessor(b, phase, child, outcome.refusal);
     case "not_spawned":
       return failBeforeSpawn(b, phase, outcome.refusal, child.plan);
     case "too_late":
@@ -326,7 +324,7 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
       return continueWithoutParent(b, phase, step, exit);
     }
     if (step.kind === "preflight") b.addEffects({ kind: "cancel_preflight", attempt: step.attempt });
-    if (step.kind === "aborting" || step.kind === "initialising") killChild(b, step.child);
+    if (step.kind === "initialising") killChild(b, step.child);
     const stage = step.kind === "initialising" ? "LIVE" : "started";
     const when = "refusal" in step ? "after its successor had failed" : `before its successor was ${stage}`;
     const reason = refusal("superseded_by_crash", `epoch ${phase.from.number} died ${when}`);
@@ -335,7 +333,8 @@ function onChildExited(b: StepBuilder, phase: Replacing, attempt: number, exit: 
   }
   if ("child" in step && attempt === step.child.attempt) {
     b.report(buildEpochExitedFact(b, step.child, exit, "child"));
-    onSuccessorReaped(b, phase, step, exit);
+    const reason = step.kind === "initialising" ? buildChildDiedRefusal(step, exit) : step.refusal;
+    repairAfterFailedSuccessor(b, phase, step.child, reason);
   }
 }
 

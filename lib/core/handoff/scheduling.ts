@@ -9,7 +9,7 @@ import type { QueuedTriggers, WaitReason } from "../model/state.ts";
 import { handBackAfterFailedProbation, handBackOnRequest } from "../probation/hand_back.ts";
 import { rollbackPlan, takeRollbackAttempt } from "../probation/rollback.ts";
 import { beginHandoff, beginRecoveryHandoff } from "./begin.ts";
-import { drainTimeEndMs, remainingDrainingEpochs } from "../drain/draining.ts";
+import { drainTimeEndMs, remainingPredecessors } from "../drain/draining.ts";
 import { consumeOrRequestGateApproval } from "../gate/gate.ts";
 import { dequeueTriggers, dropQueuedChangeIfKnownInvalid } from "../triggers/triggers.ts";
 
@@ -52,7 +52,7 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */
 function timeUntilRoomToDrainMs(b: StepBuilder): number {
-  const draining = remainingDrainingEpochs(b.state);
+  const draining = remainingPredecessors(b.state);
   const oldestOwn = b.state.isMemoryShort ? draining.findLast(({ process }) => process !== undefined) : undefined;
   const displaced = draining.filter((entry, index) =>
     entry.sharesUdp || entry === oldestOwn || index >= b.settings.maxDrainingEpochs - 1

@@ -9,7 +9,7 @@ import type { Plan } from "../model/epoch.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import { rollbackPlan } from "../probation/rollback.ts";
-import { remainingDrainingEpochs } from "../drain/draining.ts";
+import { remainingPredecessors } from "../drain/draining.ts";
 
 /** The action after the serving epoch has died. `lastGood` is the plan to roll back to, if any. */
 export type RecoveryDecision =
@@ -25,12 +25,14 @@ export type CrashDecision =
   | { readonly kind: "exit" | "budget_used_up" };
 
 /** Chooses between restarting the dead epoch next to the draining ones, rolling back, and applying `on_crash`. */
-export function decideRecovery(state: State): RecoveryDecision {
+export function decideRecovery(state: State, { onCrash }: Settings, nowMs: number): RecoveryDecision {
   const lastGood = rollbackPlan(state);
   const isCold = lastGood !== undefined && state.probation?.needsColdRestart === true;
-  const tries = lastGood === undefined ? state.revivals : 0;
-  // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted for as long as the drain lasts.
-  const mayRevive = remainingDrainingEpochs(state).length > 0 && tries < REVIVAL_TRIES && !isCold;
+  const predecessors = remainingPredecessors(state);
+  // With `on_crash: restart`, giving up would only cut the draining epochs' streams. Their deadline ends a crash loop.
+  const isUnlimited = onCrash === "restart" && predecessors.some(({ deadlineMs }) => nowMs < deadlineMs);
+  const tries = lastGood === undefined && !isUnlimited ? state.revivals : 0;
+  const mayRevive = predecessors.length > 0 && tries < REVIVAL_TRIES && !isCold;
   if (mayRevive) return { kind: "revive", lastGood, tries };
   return lastGood === undefined ? { kind: "crash" } : { kind: "roll_back", lastGood };
 }

@@ -17,7 +17,7 @@ import { markBinarySwitchCommitted } from "../probation/binary_symlinks.ts";
 import { liftRollback, restartablePlans } from "../probation/last_good.ts";
 import { type Change, probationMsAfter, updateProbationAtCommit } from "../probation/probation.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
-import { hasOwnDrainingEpoch } from "../envoys/running.ts";
+import { hasOwnPredecessor } from "../envoys/running.ts";
 
 /** The epoch that enters the `serving` phase, and what is already known about it. */
 export interface ServingEntry {
@@ -60,7 +60,7 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   }
   updateProbationAtCommit(b, epoch, change);
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
-  if (!hasOwnDrainingEpoch(b.state)) delayReadinessUntilListeners(b, epoch);
+  if (!hasOwnPredecessor(b.state)) delayReadinessUntilListeners(b, epoch);
   enterServing(b, entry);
   b.addEffects({ kind: "query_udp_listeners" });
   keepFilesOfRestartablePlans(b, epoch);

@@ -23,7 +23,7 @@ import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
 import {
   cutDrainingEpoch,
   forgetPeerEpochsFrom,
-  remainingDrainingEpochs,
+  remainingPredecessors,
   signalDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
@@ -34,7 +34,7 @@ import { failTakeoverAndReturnToStandby, standByAfterCrash } from "../coordinati
 import { handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { failProbationAfterCrash } from "../probation/probation.ts";
 import { rollbackPlan } from "../probation/rollback.ts";
-import { hasOwnDrainingEpoch } from "../envoys/running.ts";
+import { hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
 import { inheritKeptSockets } from "./kept_sockets.ts";
 
 /**
@@ -71,7 +71,7 @@ function replaceDeadEpoch(
   exit: Exit,
   cleanup?: PendingCleanup,
 ): void {
-  const decision = decideRecovery(b.state);
+  const decision = decideRecovery(b.state, b.settings, b.nowMs);
   const lastGood = decision.kind === "crash" ? undefined : decision.lastGood;
   const tries = decision.kind === "revive" ? decision.tries : 0;
   const goal = { plan: lastGood ?? epoch.plan, peerEpoch: undefined, gapSinceMs: b.nowMs, tries };
@@ -155,7 +155,7 @@ export function spawnEpoch(b: StepBuilder, requested: StartGoal, attempt: number
   if (number === 0) b.set({ needsSegmentRepair: false });
   forgetPeerEpochsFrom(b, number);
   // A draining epoch has closed its TCP listeners, but still has its UDP sockets and the chain's start time.
-  const draining = remainingDrainingEpochs(b.state).find((one) => peerEpoch === undefined || one.number === peerEpoch);
+  const draining = remainingPredecessors(b.state).find((one) => peerEpoch === undefined || one.number === peerEpoch);
   const parent = draining ?? (peerEpoch === undefined ? undefined : { number: peerEpoch });
   // The child waits for its parent's replies, and nothing serves meanwhile.
   if (draining !== undefined && peerEpoch === undefined) signalDrainingEpoch(b, draining, "SIGCONT");
@@ -180,7 +180,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     return replaceDeadEpoch(b, { number: goal.number, plan: goal.plan }, exit);
   }
   const tries = goal.tries + 1;
-  const mayRetry = goal.cause === "join" || (goal.cause === "revival" && b.state.draining.length > 0);
+  const mayRetry = goal.cause === "join" || (goal.cause === "revival" && listPredecessors(b.state).length > 0);
   if (mayRetry && tries < REVIVAL_TRIES) {
     const waitMs = backoffMs(goal.tries);
     b.report({ kind: "restart_paused", waitMs, used: tries, budget: REVIVAL_TRIES });
@@ -231,8 +231,8 @@ function restartFailOverOrExitAfterCrash(
  */
 function restartWithoutParent(b: StepBuilder, goal: StartGoal): void {
   const used = b.state.crashesAtMs.length;
-  for (const entry of b.state.draining) if (entry.process !== undefined) cutDrainingEpoch(b, entry, "stop");
-  if (goal.tries === 0 && !hasOwnDrainingEpoch(b.state)) return beginEpochZero(b, goal);
+  for (const entry of listPredecessors(b.state)) if (entry.process !== undefined) cutDrainingEpoch(b, entry, "stop");
+  if (goal.tries === 0 && !hasOwnPredecessor(b.state)) return beginEpochZero(b, goal);
   const waitMs = backoffMs(goal.tries);
   b.report({ kind: "restart_paused", waitMs, used, budget: b.settings.crashBudget });
   waitForBackoff(b, goal, waitMs);

@@ -1,6 +1,8 @@
 /**
- * The `stopping` phase: kills a starting child, drains the serving epoch, then terminates every Envoy. Older epochs
- * drain during the same time.
+ * The `stopping` phase: kills a starting child, lets the serving epoch finish, and waits for the draining epochs.
+ *
+ * The serving epoch is not one of those. It accepts connections until it is terminated, because load balancers learn of
+ * a stop late, and until then a peer can still take over from it.
  *
  * @module
  */
@@ -21,9 +23,15 @@ import {
   STANDBY_POLL_MS,
   VERIFY_LOCK_MS,
 } from "../model/timing.ts";
-import { drainTimeAtStopMs, limitDrainsForStop, mustExitBeforeStop } from "../drain/draining.ts";
+import { abortSuccessor, drainTimeAtStopMs, limitDrainsForStop, mustExitBeforeStop } from "../drain/draining.ts";
 import { buildEpochExitedFact, drainTimeoutMs, killChild, terminateEnvoy } from "../envoys/termination.ts";
-import { envoysToStop, hasOwnDrainingEpoch, hasPeerSuccessor, NO_ENVOYS } from "../envoys/running.ts";
+import {
+  envoysToStop,
+  hasOwnDrainingEpoch,
+  hasOwnPredecessor,
+  hasPeerSuccessor,
+  NO_ENVOYS,
+} from "../envoys/running.ts";
 import {
   isAwaitingTakeover,
   pollPeersAndScheduleNextPoll,
@@ -31,23 +39,19 @@ import {
 } from "../coordination/coordination.ts";
 import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
 import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
-import {
-  advanceOrphanShutdownAndCheckIfDone,
-  beginTerminatingOrphans,
-  escalateOrphanStop,
-  mustCheckForOrphansAtShutdown,
-} from "../drain/orphans.ts";
-import { abortSuccessorForStop, continueAbort } from "../envoys/abort.ts";
+import { drainOrphans, mustFindOrphans, pollForOrphans } from "../drain/orphans.ts";
 import { refusal } from "../model/refusal.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
 /** Ends the service with an exit code. Call it only when no Envoy is starting or serving. */
 export function markServiceEnded(b: StepBuilder, exitCode: ExitCode, reason: string): void {
-  if (hasOwnDrainingEpoch(b.state)) {
-    const step = { kind: "ending_child" } as const;
-    return enterStopping(b, { kind: "stopping", exitCode, reason, times: 0, ...NO_ENVOYS, step });
-  }
   dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
+  if (hasOwnDrainingEpoch(b.state)) {
+    // An aborted successor gets its time, because a peer's epoch serves meanwhile.
+    if (hasOwnPredecessor(b.state)) limitDrainsForStop(b, 0);
+    const step = { kind: "awaiting_draining_epochs" } as const;
+    return b.setPhase({ kind: "stopping", exitCode, reason, times: 0, ...NO_ENVOYS, step });
+  }
   b.report({ kind: "ended", exitCode, reason });
   b.setPhase({ kind: "ended", exitCode, reason });
 }
@@ -79,13 +83,18 @@ export function onStopRequested(b: StepBuilder, source: string): void {
     (phase.kind === "standing_by" && standbyPreflightAttempt(phase.check) !== undefined) ||
     (phase.kind === "starting" && (phase.step.kind === "preflight" || phase.step.kind === "diagnosing"));
   if (isPreparing) b.addEffects({ kind: "cancel_preflight", attempt: b.state.attempts });
+  const { child, newest } = envoysToStop(phase);
+  // A successor that has been LIVE may have accepted connections.
+  const live = b.settings.onStop !== "end" && "step" in phase && "liveAs" in phase.step ? phase.step.liveAs : undefined;
+  if (live !== undefined) abortSuccessor(b, live);
   enterStopping(b, {
     kind: "stopping",
     exitCode: 0,
     reason: `stopped by ${source}`,
     times: 1,
-    ...envoysToStop(phase),
-    step: abortSuccessorForStop(b, phase) ?? { kind: "ending_child" },
+    child: live === undefined ? child : undefined,
+    newest,
+    step: { kind: "ending_child" },
   });
 }
 
@@ -114,14 +123,13 @@ export function stopAfterEnvoyQuit(b: StepBuilder, remaining: Pick<Stopping, "ch
   enterStopping(b, { kind: "stopping", exitCode: 0, reason, times: 0, ...remaining, step: { kind: "ending_child" } });
 }
 
-/** Enters the `stopping` phase. A starting child is killed first, unless it is LIVE and being aborted. */
+/** Enters the `stopping` phase. A starting child is killed first. */
 export function enterStopping(b: StepBuilder, stopping: Stopping): void {
   if (stopping.after === undefined) {
     dropQueuedTriggers(b, refusal("stopping", "supervisor is stopping, no new epoch is started"));
   }
   b.set({ debouncing: undefined, retry: undefined });
   b.setPhase(stopping);
-  if (stopping.step.kind === "aborting") return;
   if (stopping.child !== undefined) killChild(b, stopping.child);
   else continueShutdownWithoutStartingChild(b, stopping);
 }
@@ -150,20 +158,18 @@ function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
       return terminateAllEnvoys(b, again);
     }
     case "awaiting_draining_epochs":
+      return times > 1 ? limitDrainsForStop(b, 0) : undefined;
     case "awaiting_successor":
       return terminateAllEnvoys(b, again);
     case "verifying":
+    case "finding_orphans":
       return;
-    case "aborting":
     case "ending_child":
-      b.setPhase({ ...again, step: { kind: "ending_child" } });
       if (phase.child !== undefined) killChild(b, phase.child);
       return;
     case "terminating":
       limitDrainsForStop(b, 0);
       return killServingEpoch(b, phase);
-    case "ending_orphans":
-      return escalateOrphanStop(b, again, phase.step);
   }
 }
 
@@ -217,8 +223,9 @@ function exitOrRestartOnceEnvoysAreGone(b: StepBuilder, phase: Stopping): void {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
   }
   if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
-  if (mustCheckForOrphansAtShutdown(b.settings, phase)) return beginTerminatingOrphans(b, phase);
-  markServiceEnded(b, phase.exitCode, phase.reason);
+  if (!mustFindOrphans(b.settings, phase)) return markServiceEnded(b, phase.exitCode, phase.reason);
+  b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "finding_orphans", sinceMs: b.nowMs } });
+  pollForOrphans(b);
 }
 
 /** Completes a shutdown that was only waiting for draining epochs, if they have exited. */
@@ -243,14 +250,6 @@ function finishShutdownDrain(
 
 /** Handles an event during a shutdown. */
 export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event: Event): void {
-  if (phase.step.kind === "ending_orphans") {
-    if (advanceOrphanShutdownAndCheckIfDone(b, phase, phase.step, event)) exitOrRestartOnceEnvoysAreGone(b, phase);
-    return;
-  }
-  if (phase.step.kind === "aborting" && event.kind !== "child_exited") {
-    const step = continueAbort(b, phase.step, event);
-    return b.setPhase({ ...phase, step: step.kind === "aborting" ? step : { kind: "ending_child" } });
-  }
   switch (event.kind) {
     case "child_exited":
       return onChildExited(b, phase, event.attempt, event.exit);
@@ -279,7 +278,7 @@ export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event
 
 function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
   const { step } = phase;
-  if (name === "observe_peers") return pollPeers(b, phase);
+  if (name === "observe_peers") return step.kind === "finding_orphans" ? pollForOrphans(b) : pollPeers(b, phase);
   if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
   if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
@@ -296,6 +295,10 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
  */
 function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
+  if (step.kind === "finding_orphans" && sentAtMs >= step.sinceMs && drainOrphans(b, step.sinceMs, seen)) {
+    limitDrainsForStop(b, times > 1 ? 0 : drainTimeAtStopMs(b));
+    return exitOrRestartOnceEnvoysAreGone(b, { ...phase, hasFoundOrphans: true });
+  }
   if (newest === undefined || child !== undefined || step.kind === "terminating") return;
   if (hasPeerSuccessor(newest, seen)) {
     abandonColdRestart(b, phase, "superseded");

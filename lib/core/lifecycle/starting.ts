@@ -25,10 +25,10 @@ import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialisin
 import type { Refusal } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
-import { acceptingEpochs, hasOwnDrainingEpoch } from "../envoys/running.ts";
-import { continueAbort } from "../envoys/abort.ts";
+import { acceptingEpochs, hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
 import { restartablePlans, withLastGoodBinary } from "../probation/last_good.ts";
 import { fallBackToEpochZero } from "./kept_sockets.ts";
+import { abortSuccessor } from "../drain/draining.ts";
 
 /** The phase in which an epoch starts while no other is serving. */
 export type Starting = Extract<Phase, { kind: "starting" }>;
@@ -87,16 +87,14 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
           restartablePlans(b.state).some(({ binaryDigest }) => binaryDigest === step.child.plan.binaryDigest);
         if (isEnvoy && step.predecessor === undefined && isQuit(b, event.exit)) return stopAfterEnvoyQuit(b);
         const why = buildChildDiedRefusal(step, event.exit);
-        return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, why, event.exit);
+        return onEnvoyFailed(b, phase, step.child.attempt, why, event.exit);
       }
       return handleEventWhileEnvoyInitialises(b, phase, step, event);
-    case "aborting":
     case "ending":
       if (event.kind === "child_exited" && event.attempt === step.child.attempt) {
         b.report(buildEpochExitedFact(b, step.child, event.exit, "child"));
-        return onEnvoyExitedBeforeLive(b, phase, step.child.attempt, step.refusal, event.exit);
+        return onEnvoyFailed(b, phase, step.child.attempt, step.refusal, event.exit);
       }
-      if (step.kind === "aborting") return b.setPhase({ ...phase, step: continueAbort(b, step, event) });
       if (event.kind === "timer" && event.name === "kill") killChild(b, step.child);
       return;
     case "repairing":
@@ -125,7 +123,7 @@ function handleHandoffLockStep(
   if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.sentAtMs < step.lockedAtMs) return;
   const { observation } = event;
   if (acceptingEpochs(observation).length > 0 || observation.launches?.unfinished !== undefined) {
-    const epoch = b.state.draining.find(({ process }) => process !== undefined)?.process;
+    const epoch = listPredecessors(b.state).find(({ process }) => process !== undefined)?.process;
     return b.requestPhase(epoch === undefined ? { kind: "join", tries: goal.tries } : { kind: "supersede", epoch });
   }
   const mayWait = b.nowMs - step.sinceMs < b.settings.liveTimeoutMs;
@@ -152,7 +150,8 @@ function handleEventWhileEnvoyInitialises(
     case "live":
       return onEpochLive(b, goal, outcome.epoch);
     case "aborted":
-      return b.setPhase({ ...phase, step: outcome.step });
+      abortSuccessor(b, outcome.epoch);
+      return onEnvoyFailed(b, phase, step.child.attempt, outcome.refusal, { code: "unknown" });
     case "not_spawned":
       if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
       return onStartFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });
@@ -175,7 +174,7 @@ function onEpochLive(b: StepBuilder, goal: StartGoal, epoch: Epoch): void {
   });
 }
 
-function onEnvoyExitedBeforeLive(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
+function onEnvoyFailed(b: StepBuilder, phase: Starting, attempt: number, reason: Refusal, exit: Exit): void {
   const { goal } = phase;
   const fallback = reason.name === "child_died" ? fallBackToEpochZero(goal) : undefined;
   if (fallback !== undefined) return beginEpochStart(b, fallback);
@@ -233,6 +232,6 @@ export function handleRestartBackoff(b: StepBuilder, phase: Pausing, event: Even
   if (event.kind !== "timer" || event.name !== "backoff") return;
   if (goal.cause === "join") return b.requestPhase({ kind: "join", tries: goal.tries });
   if (goal.cause === "revival") return beginEpochStart(b, goal);
-  if (hasOwnDrainingEpoch(b.state)) b.setTimer("backoff", backoffMs(0));
+  if (hasOwnPredecessor(b.state)) b.setTimer("backoff", backoffMs(0));
   else beginEpochZero(b, goal);
 }

@@ -11,8 +11,8 @@ export interface EpochUsage {
   readonly connections: number;
   /** The connections that are not known to be idle HTTP connections. An upper limit. */
   readonly busyConnections: number;
-  /** The heap memory that Envoy has allocated. */
-  readonly memoryBytes: number;
+  /** The heap memory that Envoy has allocated. Absent for an aborted successor. */
+  readonly memoryBytes?: number;
   /** The forwarded UDP packets that its relay has dropped so far, because the successor did not take them. */
   readonly droppedUdpPackets: number;
   /** False if its supervisor has died, or if epochd did not start it. */
@@ -45,6 +45,8 @@ export interface ObservedEpoch {
   readonly isOwn?: boolean;
   /** Set if epochd did not start it. Only its admin endpoint or a heartbeat then makes `number` certain. */
   readonly isForeign?: boolean;
+  /** The pid of an aborted successor. Only its own supervisor sees it, and only in a poll of the draining epochs. */
+  readonly abortedPid?: number;
   /** Present only in a poll of the draining epochs. */
   readonly usage?: EpochUsage;
 }

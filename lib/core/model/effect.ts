@@ -65,8 +65,6 @@ export type Effect =
   | { readonly kind: "commit"; readonly attempt: number }
   /** Make a LIVE successor close its listeners and its keep-alive connections. Its predecessor is not affected. */
   | { readonly kind: "abort"; readonly attempt: number; readonly admin: AdminAddress }
-  /** Count an Envoy's connections in the kernel. Its own statistics include those of its predecessor. */
-  | { readonly kind: "count_sockets"; readonly attempt: number; readonly admin: AdminAddress }
   /** Start or stop holding copies of the serving epoch's static listen sockets, whichever supervisor runs it. */
   | { readonly kind: "keep_sockets"; readonly isWanted: boolean }
   | { readonly kind: "query_identity"; readonly attempt: number; readonly admin: AdminAddress }
@@ -119,8 +117,10 @@ export type Effect =
   | ({ readonly kind: "observe_peers" } & PeerQuery)
   /** Write the heartbeat file and owner.json for peers. */
   | ({ readonly kind: "publish" } & Published)
-  /** Signal an Envoy whose supervisor has died. With `unlessLive`, only if it is still initialising. */
-  | { readonly kind: "signal_orphan"; readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean }
+  /** Kill an Envoy whose supervisor has died, unless it has become LIVE by now. */
+  | { readonly kind: "kill_starting_orphan"; readonly pid: number }
+  /** Make an orphan close its listeners, as the commit of a successor would. */
+  | { readonly kind: "drain_orphan"; readonly epoch: number }
   /** Use the concurrency of the peer being joined. Without a value, use the configured one again. */
   | { readonly kind: "adopt"; readonly concurrency?: number }
   | { readonly kind: "write_marker"; readonly epoch: number }

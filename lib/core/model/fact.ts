@@ -12,8 +12,11 @@ import type { ProbationResult } from "./probation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { CutReason } from "./draining.ts";
 
-/** An Envoy's role. A `child` is not LIVE yet, the `newest` epoch is serving, and a `predecessor` is draining. */
-export type Role = "child" | "newest" | "predecessor";
+/**
+ * An Envoy's role. A `child` is not committed yet, and the `newest` epoch is serving. A `predecessor` is draining, and
+ * so is an `aborted` successor.
+ */
+export type Role = "child" | "newest" | "predecessor" | "aborted";
 
 /** Something that the core reports. Its `kind` is the event name in logs, metrics and the event stream. */
 export type Fact =
@@ -204,6 +207,7 @@ export type Fact =
     readonly epoch: number;
     readonly drainedMs: number;
     readonly idleConnections: number;
+    readonly isAborted?: true;
   }
   /** A draining epoch is terminated before it is empty. `connections` is undefined if it did not report them. */
   | {
@@ -212,6 +216,7 @@ export type Fact =
     readonly why: CutReason;
     readonly connections: number | undefined;
     readonly drainedMs: number;
+    readonly isAborted?: true;
   }
   /** The successor did not take this many more of the UDP packets that the draining `epoch` forwarded. */
   | { readonly kind: "udp_packets_dropped"; readonly epoch: number; readonly packets: number }
@@ -262,13 +267,7 @@ export type Fact =
   }
   /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
   | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
-  | {
-    readonly kind: "orphan_ending";
-    readonly epoch: number;
-    readonly pid: number;
-    readonly signal: "SIGTERM" | "SIGKILL";
-    readonly why: "not_live" | "stop";
-  }
+  | { readonly kind: "orphan_killed"; readonly epoch: number; readonly pid: number; readonly why: "not_live" | "stop" }
   | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
   | { readonly kind: "successor_awaited"; readonly epoch: number; readonly timeoutMs: number }

@@ -25,7 +25,6 @@ import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
-import type { Orphan } from "./peer_observation.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Probation, RollbackTarget, RolledBackFiles, Substitutes } from "./probation.ts";
 import type { TrafficHistory } from "./traffic.ts";
@@ -60,25 +59,13 @@ export interface InitialisingChild {
   readonly predecessor?: CheckedPredecessor;
   /** The child's last /server_info response. It is LIVE while the child is being checked. */
   readonly lastResponse: Identity | undefined;
-  /** True from its first check on, even if it has stopped responding since. It may have accepted connections. */
-  readonly wasLive?: true;
+  /** Set from its first check on, even if it has stopped responding since. It may have accepted connections. */
+  readonly liveAs?: Epoch;
   /**
    * When the LIVE timeout expired. The child fails only if a request sent after that time shows that it is still not
    * LIVE.
    */
   readonly deadlineAtMs: number | undefined;
-}
-
-/** A LIVE successor that will not be committed, and finishes the connections that it has accepted. */
-export interface AbortingChild {
-  readonly kind: "aborting";
-  readonly child: Child;
-  readonly refusal: Refusal;
-  readonly sinceMs: number;
-  /** True if the last poll found no connection. */
-  readonly wasEmpty: boolean;
-  /** When a stop terminates it at the latest. */
-  readonly stopAtMs?: number;
 }
 
 /** A child that has been sent SIGTERM or SIGKILL. */
@@ -99,7 +86,6 @@ export type StartStep =
   }
   | { readonly kind: "preflight"; readonly attempt: number; readonly beganAtMs: number }
   | InitialisingChild
-  | AbortingChild
   | EndingChild
   | { readonly kind: "repairing"; readonly attempt: number; readonly refusal: Refusal; readonly exit: Exit }
   /** The serving epoch died while a successor was being killed. Reap the successor, then repair the shared memory. */
@@ -142,13 +128,11 @@ export type ReplaceStep =
     readonly isRepairing: boolean;
   }
   | InitialisingChild & { readonly before: Inventory | undefined }
-  | AbortingChild
   | EndingChild
   | { readonly kind: "repairing"; readonly attempt: number; readonly plan: Plan; readonly refusal: Refusal };
 
 /** The steps of the `stopping` phase. */
 export type StopStep =
-  | AbortingChild
   | { readonly kind: "ending_child" }
   /** Cross-pod only: keep serving while a peer may take over. `reportedWaitMs` is the longest timeout logged so far. */
   | { readonly kind: "awaiting_successor"; readonly sinceMs: number; readonly reportedWaitMs: number }
@@ -159,14 +143,8 @@ export type StopStep =
   | { readonly kind: "terminating" }
   /** The serving epoch has exited, and older ones are still draining. */
   | { readonly kind: "awaiting_draining_epochs" }
-  /** This supervisor's own Envoys have exited. Terminate those that dead supervisors left on this base id. */
-  | {
-    readonly kind: "ending_orphans";
-    readonly sinceMs: number;
-    readonly attempt: number | undefined;
-    readonly orphans: readonly Orphan[];
-    readonly stage: "looking" | "draining" | "ending";
-  };
+  /** This supervisor's own Envoys have exited. Look for those that dead supervisors left on this base id. */
+  | { readonly kind: "finding_orphans"; readonly sinceMs: number };
 
 /**
  * What the service is doing. A phase holds the starting and serving Envoys; the draining ones are in `State.draining`.
@@ -217,6 +195,8 @@ export interface Stopping {
    * container serves.
    */
   readonly after?: ColdRestart | "stand_by";
+  /** True once the orphans, if there were any, have been added to the draining epochs. */
+  readonly hasFoundOrphans?: true;
   /** True while a dead child's INITIALIZING flag is being cleared, during which handoff.lock is held. */
   readonly isRepairing?: boolean;
   readonly step: StopStep;

@@ -57,8 +57,6 @@ function timersAllowedInStartStep(step: StartStep): readonly TimerName[] {
   switch (step.kind) {
     case "initialising":
       return timersAllowedForStartingChild(step);
-    case "aborting":
-      return ["connections"];
     case "ending":
       return ["kill"];
     case "clearing":
@@ -77,8 +75,6 @@ function timersAllowedInHandoffStep(step: ReplaceStep): readonly TimerName[] {
       return ["control_plane_poll", "control_plane_deadline"];
     case "initialising":
       return timersAllowedForStartingChild(step);
-    case "aborting":
-      return ["connections"];
     case "ending":
       return ["kill"];
     case "preflight":
@@ -99,8 +95,6 @@ function timersAllowedForStartingChild(
 
 function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
   switch (step.kind) {
-    case "aborting":
-      return ["connections"];
     case "pre_drain":
       return ["pre_drain"];
     case "draining":
@@ -108,8 +102,7 @@ function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
     case "ending_child":
     case "terminating":
       return ["kill"];
-    case "ending_orphans":
-      return step.stage === "draining" ? ["drain"] : timersIf(step.orphans.length > 0, "kill");
+    case "finding_orphans":
     case "awaiting_successor":
     case "awaiting_draining_epochs":
     case "verifying":

@@ -17,11 +17,6 @@ export const POLL_FAST_FOR_MS = 2_000;
 /** Delay between SIGTERM and SIGKILL. Envoy normally exits within a second of SIGTERM. */
 export const KILL_AFTER_MS = 5_000;
 
-/** Poll interval of an aborted successor's connections. */
-export const ABORT_POLL_MS = 100;
-/** How long an aborted successor may delay the drain of the serving epoch at a stop. */
-export const ABORT_AT_STOP_MS = 1_000;
-
 /** Poll interval while a handoff waits for the control plane. */
 export const CONTROL_PLANE_POLL_MS = 500;
 
@@ -51,7 +46,7 @@ export const EMPTY_FOR_MS = 1_000;
 /** LIVE timeout of a child whose parent has died. It is short, because nothing serves meanwhile. */
 export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
-/** Attempts to restart a dead successor while older epochs are draining. */
+/** Attempts to restart a dead successor while older epochs are draining. See `decideRecovery`. */
 export const REVIVAL_TRIES = 3;
 /** Attempts to roll back a failed probation by a handoff. */
 export const ROLLBACK_TRIES = 5;

@@ -21,6 +21,7 @@ import { buildEpochExitedFact, reportSegmentRepair } from "../envoys/termination
 import {
   acceptingEpochs,
   hasOwnDrainingEpoch,
+  hasOwnPredecessor,
   hasPeerSuccessor,
   isServingPeerStopping,
   isToldToDrain,
@@ -187,7 +188,7 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
     dropQueuedTriggers(b, refusal("superseded", `epoch ${epoch.number + 1} of another supervisor is serving`));
   }
   // The new pod becomes Ready only after our last epoch has exited.
-  const drainedAtMs = hasOwnDrainingEpoch(b.state) ? undefined : phase.drainedAtMs ?? b.nowMs;
+  const drainedAtMs = hasOwnPredecessor(b.state) ? undefined : phase.drainedAtMs ?? b.nowMs;
   const isOverdue = b.nowMs - (drainedAtMs ?? b.nowMs) >= READY_HANDOVER_MS;
   const isUp = phase.markerHeld ? !isPeerRestarting(seen, b.nowMs - event.sentAtMs) : seen.identity?.state === "LIVE";
   // A peer that is shutting down stops its heartbeat, and later closes its listeners.
@@ -208,7 +209,7 @@ function shouldTakeOverAgain(b: StepBuilder, { stop }: Superseded, seen: PeerObs
 
 /** A new pod is not Ready while this one drains, so this one becomes Ready again after the new pod's Envoy restarts. */
 function mayBeReady(b: StepBuilder, { markerHeld }: Superseded): boolean {
-  return markerHeld || (supersededPolicy(b) === "wait" && hasOwnDrainingEpoch(b.state));
+  return markerHeld || (supersededPolicy(b) === "wait" && hasOwnPredecessor(b.state));
 }
 
 /** Whether the only Envoy that is not draining is still starting, according to a poll that took `tookMs`. */
@@ -234,7 +235,7 @@ function onSuccessorMissing(b: StepBuilder, phase: Superseded): void {
   if (phase.stop !== undefined) return resumeShutdown(b, { ...phase.stop, newest: undefined });
   b.report({ kind: "successor_vanished", epoch: phase.epoch.number + 1, wasLive: true });
   markSlotFileHandled(b);
-  if (hasOwnDrainingEpoch(b.state)) return reviveOwnDrainingEpoch(b, phase.epoch, vanishedSinceMs);
+  if (hasOwnPredecessor(b.state)) return reviveOwnDrainingEpoch(b, phase.epoch, vanishedSinceMs);
   // If this container's own Envoy was the last to serve, restart it here, even if failover between the pod's containers
   // is off.
   if (b.settings.slot !== undefined && phase.verified) b.requestPhase(buildStandbyPhaseChange(b));

@@ -37,7 +37,7 @@ import {
   recordStandbyPreflightResult,
 } from "./standby_check.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
-import { acceptingEpochs } from "../envoys/running.ts";
+import { acceptingEpochs, listPredecessors } from "../envoys/running.ts";
 import { finishHandBack, learnRolledBackBootstrap } from "../probation/hand_back.ts";
 import { reviveOwnDrainingEpoch } from "../lifecycle/recovery.ts";
 
@@ -201,7 +201,7 @@ function startEnvoyFromStandbyWhenDue(
   settleSlotRequestAfterOtherEnvoyDied(b, owner);
   cancelStandbyPreflight(b, phase);
   // If the other container's epoch has died while ours still drains, return to our own binary and bootstrap.
-  const own = b.state.draining.find(({ number }) => number === epochs[0]?.number)?.process;
+  const own = listPredecessors(b.state).find(({ number }) => number === epochs[0]?.number)?.process;
   if (own === undefined) beginJoining(b, 0, { gapSinceMs });
   else reviveOwnDrainingEpoch(b, own, gapSinceMs ?? b.nowMs);
 }

@@ -15,6 +15,8 @@ import type { QueuedTriggers, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { HAND_BACK_WAIT_MS } from "../model/timing.ts";
 import { finishRollback, isRollbackPossible } from "./rollback.ts";
+import { listPredecessors } from "../envoys/running.ts";
+import { updateDrainingEpoch } from "../drain/draining.ts";
 
 /** Returns the bootstrap that the other container serves if the unfinished probation is rolled back by a hand-back. */
 export function handBackSnapshot({ probation }: State, { rollbackOn }: Settings): string | undefined {
@@ -63,19 +65,16 @@ function beginHandBack(b: StepBuilder, { number }: Epoch, requests: readonly str
 
 /** Completes the hand-back, because the other container has published `owner`. */
 export function finishHandBack(b: StepBuilder, owner: Owner): void {
-  const { handBack, draining } = b.state;
+  const { handBack } = b.state;
   if (handBack === undefined) return;
   const { handoff, from } = handBack;
   const of = { handoff: handoff.id, from, to: owner.epoch, requests: handoff.requests };
-  const isDraining = draining.some(({ number }) => number === from);
-  b.report({
-    kind: "handoff_live",
-    ...of,
-    tookMs: b.nowMs - handoff.beganAtMs,
-    drainedFirst: !isDraining || undefined,
-  });
-  if (!isDraining) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
-  b.set({ handBack: undefined, draining: draining.map((one) => one.number === from ? { ...one, handoff } : one) });
+  const entry = listPredecessors(b.state).find(({ number }) => number === from);
+  const drainedFirst = entry === undefined || undefined;
+  b.report({ kind: "handoff_live", ...of, tookMs: b.nowMs - handoff.beganAtMs, drainedFirst });
+  if (entry === undefined) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
+  else updateDrainingEpoch(b, entry, { handoff });
+  b.set({ handBack: undefined });
   finishRollback(b, owner.epoch);
 }
 

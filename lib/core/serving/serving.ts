@@ -16,7 +16,7 @@ import {
 import { queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inventory.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
-import { remainingDrainingEpochs, signalDrainingEpoch } from "../drain/draining.ts";
+import { remainingPredecessors, signalDrainingEpoch } from "../drain/draining.ts";
 import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, REVIVAL_TRIES } from "../model/timing.ts";
@@ -65,7 +65,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
 
 function onServingEpochExited(b: StepBuilder, { epoch }: Serving, exit: Exit): void {
   const { revivals } = b.state;
-  const [predecessor] = remainingDrainingEpochs(b.state);
+  const [predecessor] = remainingPredecessors(b.state);
   // A peer may have taken over and terminated this epoch between two polls. The next poll shows whether one serves.
   const hasPeerPredecessor = predecessor !== undefined && predecessor.process === undefined;
   if (b.settings.crossPod && mayBeCleanExit(exit) && !hasPeerPredecessor) {

@@ -40,6 +40,8 @@ export interface DrainingStatus {
   readonly memoryBytes?: number;
   /** Set if the epoch runs until its deadline even when it is empty, because its successor shares its UDP sockets. */
   readonly sharesUdp?: true;
+  /** Set for a successor that failed its check. A later epoch may have the same number. */
+  readonly isAborted?: true;
   /** Set once this supervisor has decided to terminate it. */
   readonly isTerminating?: true;
 }

@@ -5,11 +5,11 @@ import { lastKnownResources } from "../envoys/inventory.ts";
 import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
-import { drainDeadlineMs } from "../drain/draining.ts";
+import { drainDeadlineMs, isBeingTerminated } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
-import { runningEnvoys } from "../envoys/running.ts";
+import { listPredecessors, runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
 import type { Probation } from "../model/probation.ts";
 
@@ -125,11 +125,11 @@ function queuedTriggersStatus(
     };
   }
   if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
-  return reason === "predecessor_drains" ? { ...common, epoch: state.draining.at(-1)?.number } : common;
+  return reason === "predecessor_drains" ? { ...common, epoch: listPredecessors(state).at(-1)?.number } : common;
 }
 
 function drainingStatus(state: State, entry: DrainingEpoch, nowMs: number): DrainingStatus {
-  const { number, process, sinceMs, usage, sharesUdp, cutReason, signalledAtMs } = entry;
+  const { number, process, sinceMs, usage, sharesUdp, isAborted } = entry;
   return {
     epoch: number,
     pid: process?.pid,
@@ -139,7 +139,8 @@ function drainingStatus(state: State, entry: DrainingEpoch, nowMs: number): Drai
     busyConnections: usage?.busyConnections,
     memoryBytes: usage?.memoryBytes,
     sharesUdp: sharesUdp || undefined,
-    ...((cutReason ?? signalledAtMs) !== undefined && { isTerminating: true }),
+    isAborted,
+    isTerminating: isBeingTerminated(entry) || undefined,
   };
 }
 

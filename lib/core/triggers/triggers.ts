@@ -34,7 +34,6 @@ export function runningOrStartingPlan(state: State): Plan | undefined {
       switch (phase.step.kind) {
         case "preflight":
         case "counting":
-        case "aborting":
         case "repairing":
           return phase.from.plan;
         case "awaiting_control_plane":

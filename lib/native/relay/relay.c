@@ -14,7 +14,7 @@
  * KEPT_FD...   Listen sockets for Envoy to inherit.
  *
  * The working directory is the epoch's socket directory. Its symlink `parent` leads to the predecessor's. epochd commits
- * a handoff by creating the file `draining` there.
+ * a handoff by creating the file `draining` there, and aborts one by creating the file `aborted` here.
  */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -304,6 +304,8 @@ static bool is_draining(void) {
   return journal->is_draining;
 }
 
+static bool is_aborted(void) { return journal->is_draining && access("aborted", F_OK) == 0; }
+
 #include "admin_forwarder.h"
 #include "kept_sockets.h"
 
@@ -338,7 +340,8 @@ static void queue_reply(const uint8_t *bytes, size_t size) {
 
 /* Whether this Envoy has taken over, so that no predecessor accepts connections any more. */
 static bool is_committed(void) {
-  if (!journal->is_committed) journal->is_committed = access("parent/rpc", F_OK) != 0 || access("parent/draining", F_OK) == 0;
+  if (journal->is_committed || is_aborted()) return journal->is_committed;
+  journal->is_committed = access("parent/rpc", F_OK) != 0 || access("parent/draining", F_OK) == 0;
   return journal->is_committed;
 }
 
@@ -461,7 +464,8 @@ static void answer_stats_request(bool is_supplied) {
 
 static void connect_udp_link(void) {
   if (udp_link >= 0 || !journal->is_live || journal->is_detached || now_ms() < udp_link_retry_at_ms) return;
-  udp_link = connect_to_parent("udp", SOCK_SEQPACKET);
+  /* The predecessor's packets go to its newest connection, which must be that of the next successor. */
+  if (!is_aborted()) udp_link = connect_to_parent("udp", SOCK_SEQPACKET);
   if (udp_link < 0) udp_link_retry_at_ms = now_ms() + IDLE_TICK_MS;
 }
 
@@ -562,6 +566,8 @@ static bool has_unsent_drain_requests(void) {
 /* Releases the admin address, and sends Envoy those of the drain requests that it has not got yet. */
 static void drain_envoy(void) {
   close_fd(&admin_listener);
+  /* No other Envoy takes over the statistics of an aborted one, so it must flush them itself: skip ShutdownAdmin. */
+  if (journal->drain_requests_sent == 0 && is_aborted()) journal->drain_requests_sent++;
   for (; has_unsent_drain_requests() && !has_unaccepted_admin_link(); journal->drain_requests_sent++) {
     uint8_t tag = (uint8_t)(DRAIN_REQUEST_TYPES[journal->drain_requests_sent] << 3 | 2);
     uint8_t request[] = {0, 0, 0, 0, 0, 0, 0, 4, 0x0A, 2, tag, 0};

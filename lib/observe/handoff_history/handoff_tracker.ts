@@ -104,7 +104,7 @@ export class HandoffTracker {
         return this.#closeDrainedEntry(this.#findOpenEntry(service, fact.handoff), fact.drainedMs);
       case "predecessor_empty":
       case "drain_cut":
-        return this.#onPredecessorTerminated(service, fact);
+        return fact.isAborted ? [] : this.#onPredecessorTerminated(service, fact);
       case "handoff_failed":
         return this.#closeEntry(this.#findOpenEntry(service, fact.handoff), {
           outcome: "failed",

@@ -77,7 +77,7 @@ const sourceText = {
   probation: "rollback after a failed probation",
 } as const;
 
-const roleText = { child: "starting", newest: "serving", predecessor: "draining" } as const;
+const roleText = { child: "starting", newest: "serving", predecessor: "draining", aborted: "aborted" } as const;
 
 const startCauseText = {
   first: "",
@@ -419,14 +419,14 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   predecessor_empty: {
     level: "info",
-    fields: { epoch: "number", drainedMs: "ms", idleConnections: "number" },
+    fields: { epoch: "number", drainedMs: "ms", idleConnections: "number", isAborted: "boolean" },
     message: ({ epoch, drainedMs, idleConnections }) =>
       `draining epoch ${epoch} has ${idleConnections === 0 ? "no" : "only idle HTTP"} connections left after ` +
       `${formatDuration(drainedMs)}; terminating it`,
   },
   drain_cut: {
     level: ({ connections }) => connections === 0 ? "info" : "warn",
-    fields: { epoch: "number", why: "text", connections: "number", drainedMs: "ms" },
+    fields: { epoch: "number", why: "text", connections: "number", drainedMs: "ms", isAborted: "boolean" },
     message: ({ epoch, why, connections, drainedMs }) =>
       `terminating draining epoch ${epoch} after ${formatDuration(drainedMs)} because ${cutText[why]}; ` +
       `connections cut: ${connections ?? "unknown"}`,
@@ -647,13 +647,11 @@ export const catalogue: LogDefinitions<Fact> = {
       `epoch ${fact.epoch} (pid ${fact.pid}) is still initialising and its supervisor has exited; ` +
       `waiting up to ${formatDuration(fact.timeoutMs)} for it to become LIVE`,
   },
-  orphan_ending: {
+  orphan_killed: {
     level: "warn",
-    fields: { epoch: "number", pid: "number", signal: "text", why: "text" },
-    message: (fact) =>
-      `sent ${fact.signal} to epoch ${fact.epoch} (pid ${fact.pid}), whose supervisor has exited, because ${
-        orphanSignalText[fact.why]
-      }`,
+    fields: { epoch: "number", pid: "number", why: "text" },
+    message: ({ epoch, pid, why }) =>
+      `killed the starting epoch ${epoch} (pid ${pid}), whose supervisor has exited, because ${orphanSignalText[why]}`,
   },
   logs_reopened: {
     level: "info",

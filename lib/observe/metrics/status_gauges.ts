@@ -2,7 +2,7 @@ import client from "prom-client";
 import type { Role } from "../../core/model/fact.ts";
 import { currentRefusals, type DrainingStatus, type ServiceStatus } from "../../core/status/status.ts";
 
-const ROLES: readonly Role[] = ["child", "newest", "predecessor"];
+const ROLES: readonly Role[] = ["child", "newest", "predecessor", "aborted"];
 const PHASES: readonly ServiceStatus["phase"][] = [
   "idle",
   "starting",

@@ -89,18 +89,6 @@ export class EffectRunner {
       case "commit":
       case "abort":
         return this.#commitOrAbort(effect);
-      case "count_sockets": {
-        const { attempt, admin } = effect;
-        return this.#submitResultAsEvent(
-          effect.kind,
-          this.ports.stats.countSockets({ admin, pid: this.#getEnvoyPid(attempt) }),
-          (active) => ({
-            kind: "connections",
-            attempt,
-            connections: active === undefined ? active : { active, total: 0 },
-          }),
-        );
-      }
       case "keep_sockets":
         return this.ports.handoffs.keepSockets(
           effect.isWanted,
@@ -129,6 +117,8 @@ export class EffectRunner {
       }
       case "signal_peer_epoch":
         return this.ports.draining.signal(effect.epoch, effect.signal);
+      case "drain_orphan":
+        return this.ports.draining.drainOrphan(effect.epoch);
       case "query_draining":
         return this.#runQueryOrReplaceQueuedOne(effect.kind, async () => {
           const sentAtMs = this.clock.nowMs();
@@ -183,7 +173,7 @@ export class EffectRunner {
       case "request_slot_stop":
       case "observe_peers":
       case "publish":
-      case "signal_orphan":
+      case "kill_starting_orphan":
         return this.#startCrossSupervisorEffect(effect);
       case "write_marker": {
         const written = this.ports.marker?.write(effect.epoch);
@@ -228,7 +218,7 @@ export class EffectRunner {
           | "request_slot_stop"
           | "observe_peers"
           | "publish"
-          | "signal_orphan";
+          | "kill_starting_orphan";
       }
     >,
   ): void {
@@ -240,8 +230,8 @@ export class EffectRunner {
       case "request_slot_stop":
         pods.requestColdTakeover(effect.isRequested).catch((error) => this.onBug(effect.kind, error));
         return;
-      case "signal_orphan":
-        pods.signalOrphan(effect).catch((error) => this.onBug(effect.kind, error));
+      case "kill_starting_orphan":
+        pods.killStartingOrphan(effect.pid).catch((error) => this.onBug(effect.kind, error));
         return;
       case "take_handoff_lock": {
         const { attempt, waitMs } = effect;
@@ -327,9 +317,9 @@ export class EffectRunner {
     const pid = this.#getEnvoyPid(effect.attempt);
     if (pid === undefined) return;
     if (effect.kind === "commit") return this.ports.handoffs.commit(pid);
+    this.ports.handoffs.abort(pid);
     // With a failed health check, Envoy closes every HTTP connection after its next response.
-    Promise.all([this.ports.handoffs.closeListeners(pid), this.ports.admin.drain(effect.admin, "fail_health", pid)])
-      .catch((error) => this.onBug(effect.kind, error));
+    this.ports.admin.drain(effect.admin, "fail_health", pid).catch((error) => this.onBug(effect.kind, error));
   }
 
   #retainBinaryForRollback({ attempt, digest, path, keepDigests }: Extract<Effect, { kind: "keep_binary" }>): void {

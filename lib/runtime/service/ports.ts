@@ -106,8 +106,6 @@ export interface InventoryQuery {
 /** Reads counts that depend on Envoy's statistics, which a stats matcher can hide. Undefined means unknown. */
 export interface Stats {
   queryConnections(admin: AdminAddress, pid?: number): Promise<Connections | undefined>;
-  /** Counts an Envoy's own connections in the kernel. */
-  countSockets(envoy: EnvoyEndpoint): Promise<number | undefined>;
   /** Counts the successes and failures of an Envoy's own clients since its start. */
   queryTraffic(admin: AdminAddress, pid?: number): Promise<Traffic | undefined>;
 }
@@ -197,7 +195,7 @@ export interface Handoffs {
   /** Gives an Envoy the admin address, and makes its predecessor drain. */
   commit(pid: number): void;
   /** Makes a successor that will not be committed close its listeners. */
-  closeListeners(pid: number): Promise<void>;
+  abort(pid: number): void;
   /** Starts or stops keeping the serving epoch's static listen sockets. `report` gets the epoch that they are from. */
   keepSockets(isWanted: boolean, report: (epoch: number | undefined) => void): void;
 }
@@ -207,6 +205,8 @@ export interface DrainingEpochs {
   /** Lists the running epochs, with the usage of the draining ones, and keeps their counters for the serving epoch. */
   observe(): Promise<{ readonly epochs: readonly ObservedEpoch[]; readonly isMemoryShort: boolean }>;
   signal(epoch: number, signal: ChildSignal): void;
+  /** Makes an Envoy whose supervisor has died close its listeners. */
+  drainOrphan(epoch: number): void;
   /** Resolves to whether the newest Envoy has UDP listeners, or to undefined if that is unknown. */
   hasUdpListeners(): Promise<boolean | undefined>;
 }
@@ -268,8 +268,6 @@ export interface PodState {
    * container's Envoy to exit.
    */
   requestColdTakeover(isRequested: boolean): Promise<void>;
-  /** Signals an Envoy whose supervisor has exited. The next `observePeers` call shows whether that Envoy has exited. */
-  signalOrphan(
-    orphan: { readonly pid: number; readonly signal: ChildSignal; readonly unlessLive: boolean },
-  ): Promise<void>;
+  /** Kills a starting Envoy whose supervisor has died. The next `observePeers` call shows whether it has exited. */
+  killStartingOrphan(pid: number): Promise<void>;
 }

@@ -189,7 +189,7 @@ Deno.test("the latest launch counts as unfinished until it has worker threads an
   assert.equal(await findUnfinishedEpoch(true), undefined);
   // The launched processes are not orphans, because their supervisor (this test process) is still running.
   assert.deepEqual((await openLaunchedProcessRecords(dir).findOrphanedAndStartingEnvoys([{ number: 0 }])).orphans, []);
-  await openLaunchedProcessRecords(dir).signalOrphan(old.pid, "SIGKILL", false, [{ number: 0 }]);
+  await openLaunchedProcessRecords(dir).killStartingOrphan(old.pid);
   assert.ok(readProcessInfo(old.pid) !== undefined);
   assert.equal(
     (await openLaunchedProcessRecords(dir, { place: "boot/2" }).findOrphanedAndStartingEnvoys([{ number: 0 }]))

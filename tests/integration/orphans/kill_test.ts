@@ -53,7 +53,7 @@ Deno.test("a restarted epochd takes over an orphaned Envoy whose socket numbers 
   const traffic = host.node.startTraffic();
   await epochd.kill();
   const next = await host.startServing();
-  assert.deepEqual(next.eventsNamed("orphan_awaited", "orphan_ending"), []);
+  assert.deepEqual(next.eventsNamed("orphan_awaited", "orphan_killed"), []);
   await next.waitForEvent("predecessor_empty");
   await until("the orphaned Envoy has exited", () => !host.findEnvoys().has(0));
   assertNoFailures(await traffic.stop());

@@ -68,8 +68,8 @@ Deno.test("the next epochd kills an orphaned first Envoy that is not LIVE within
   const pid = host.findEnvoys().get(0)!;
   assert.ok(isAlive(pid), "the stuck Envoy must outlive its supervisor");
   const second = await host.start({ flags: ["--live-timeout", "4s"] });
-  const { epoch, signal, why } = await second.waitForEvent("orphan_ending");
-  assert.deepEqual([epoch, signal, why], [0, "SIGKILL", "not_live"]);
+  const { epoch, why } = await second.waitForEvent("orphan_killed");
+  assert.deepEqual([epoch, why], [0, "not_live"]);
   await second.waitForEvent("epoch_spawned");
   assert.ok(!isAlive(pid));
 });
@@ -129,12 +129,10 @@ Deno.test("stopping epochd before it has taken over terminates the orphaned Envo
   const second = await host.start({ flags: ["--max-draining-epochs", "1", "--drain-time", "600s"] });
   await second.waitForEvent("predecessor_search_began");
   second.signal("SIGTERM");
-  await second.waitForEvent("drain_began");
+  await second.waitForEvent("predecessor_empty", ({ epoch }) => epoch === 1);
+  assert.deepEqual(second.eventsNamed("drain_cut"), []);
   assert.equal(await second.stop(), 0);
-  assert.deepEqual(second.eventsNamed("orphan_ending").map(({ epoch, signal, why }) => [epoch, signal, why]), [
-    [1, "SIGTERM", "stop"],
-    [0, "SIGTERM", "stop"],
-  ]);
+  assert.deepEqual(second.eventsNamed("drain_cut").map(({ epoch, why }) => [epoch, why]), [[0, "stop"]]);
   assert.deepEqual([...host.findEnvoys()], []);
 });
 
@@ -150,7 +148,7 @@ Deno.test("launch records from an earlier boot are ignored", async () => {
   const words = [...rest.slice(0, 3), "another-boot/1"];
   Deno.writeTextFileSync(path, `${Deno.pid} ${start} ${at} ${words.join(" ")}\n`);
   const second = await host.startServing();
-  assert.deepEqual(second.eventsNamed("orphan_awaited", "orphan_ending"), []);
+  assert.deepEqual(second.eventsNamed("orphan_awaited", "orphan_killed"), []);
   assert.equal(await second.stop(), 0);
 });
 

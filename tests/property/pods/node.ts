@@ -98,7 +98,9 @@ export class Node {
   /** Lists the Envoys that have bound their sockets, newest first, as the supervisor of `pod` sees them. */
   listEpochs(pod: number, { withUsage = false } = {}): readonly ObservedEpoch[] {
     const { nowMs } = this.scheduler;
-    return this.living.filter(({ isUnbound }) => !isUnbound).map((envoy) => {
+    const aborted = this.living.filter((one) => withUsage && one.outcome === "aborted" && one.pod === pod)
+      .map((one) => ({ number: one.number, abortedPid: pidOf(one), usage: measureUsage(one.connections, nowMs) }));
+    const chain = this.chain.filter(({ isUnbound }) => !isUnbound).map((envoy) => {
       const { number, admin, drainsSinceMs, sharesUdp, isHung, connections } = envoy;
       const drainingForMs = drainsSinceMs && nowMs - drainsSinceMs;
       // A poll has no result if the relay is being restarted.
@@ -106,6 +108,20 @@ export class Node {
       const usage = responds ? measureUsage(connections, nowMs, this.isAlive(envoy.pod)) : undefined;
       return { number, admin, drainingForMs, sharesUdp, isOwn: envoy.pod === pod, usage };
     }).sort((one, other) => other.number - one.number);
+    return [...chain, ...aborted];
+  }
+
+  /** The running Envoys without the aborted successors, which no other Envoy or supervisor sees. */
+  get chain(): readonly Envoy[] {
+    return this.living.filter(({ outcome }) => outcome !== "aborted");
+  }
+
+  drainOrphan(epoch: number): void {
+    const envoy = this.chain.find(({ number }) => number === epoch);
+    if (envoy === undefined || envoy.drainsSinceMs !== undefined) return;
+    if (this.isAlive(envoy.pod)) this.#recordViolation(`epoch ${epoch} was drained as an orphan, but has a supervisor`);
+    this.#closeListeners(envoy);
+    envoy.drainsSinceMs = this.scheduler.nowMs;
   }
 
   spawnEnvoy(
@@ -114,7 +130,7 @@ export class Node {
     flaw: Flaw | undefined,
     exited: (exit: Exit) => void,
   ): Envoy {
-    const others = this.living;
+    const others = this.chain;
     if (epoch === 0 && others.length > 0) {
       this.#recordViolation(`epoch 0 was started while epoch ${others.map((e) => e.number)} is running`);
     }
@@ -313,4 +329,8 @@ export class Node {
   #recordViolation(what: string): void {
     this.violations.push(`at ${this.scheduler.nowMs}: ${what}`);
   }
+}
+
+export function pidOf({ pod, attempt }: Envoy): number {
+  return 1_000 * (pod + 1) + attempt;
 }

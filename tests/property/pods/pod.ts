@@ -21,7 +21,7 @@ import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "../world/s
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
 import { trafficOf } from "../../transcripts/traffic.ts";
-import { type Envoy, type Flaw, hasAcceptingParent, type Node } from "./node.ts";
+import { type Envoy, type Flaw, hasAcceptingParent, type Node, pidOf } from "./node.ts";
 
 const PLAN: Plan = {
   key: "b0+x0",
@@ -31,10 +31,6 @@ const PLAN: Plan = {
   binaryPath: "/envoy",
   admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
 };
-
-function pidOf({ pod, attempt }: Envoy): number {
-  return 1_000 * (pod + 1) + attempt;
-}
 
 export class Pod {
   state: State = initialState;
@@ -181,7 +177,7 @@ export class Pod {
         const isIdle = measureUsage(connections, node.scheduler.nowMs).connections === 0;
         return isIdle || cut !== undefined ? undefined : "which was aborted and has connections";
       }
-      const hasChild = node.living.some((one) => one.parent === envoy && one.state !== "starting");
+      const hasChild = node.chain.some((one) => one.parent === envoy && one.state !== "starting");
       return hasChild && cut === undefined ? "to which a successor is attached" : undefined;
     }
     const { nowMs } = node.scheduler;
@@ -231,12 +227,6 @@ export class Pod {
         const envoy = this.#findEnvoy(effect.attempt);
         return envoy && node.abort(envoy);
       }
-      case "count_sockets":
-        return this.#scheduleAfterRandomDelay(1, 30, () => {
-          const { attempt } = effect;
-          const usage = measureUsage(this.#findEnvoy(attempt)?.connections ?? [], node.scheduler.nowMs);
-          this.submitEvent({ kind: "connections", attempt, connections: { active: usage.connections, total: 0 } });
-        });
       case "keep_sockets":
         return this.keptSockets.setWanted(effect.isWanted);
       case "signal":
@@ -332,8 +322,10 @@ export class Pod {
           this.submitEvent({ kind: "published", problem: undefined });
         });
       }
-      case "signal_orphan":
-        return this.#scheduleAfterRandomDelay(0, 10, () => this.#signalOrphanedEnvoy(effect));
+      case "drain_orphan":
+        return node.drainOrphan(effect.epoch);
+      case "kill_starting_orphan":
+        return this.#scheduleAfterRandomDelay(0, 10, () => this.#killStartingOrphan(effect.pid));
       case "write_marker":
         this.marker = true;
         return;
@@ -404,16 +396,10 @@ export class Pod {
     return { unfinished, orphans };
   }
 
-  #signalOrphanedEnvoy({ pid, signal, unlessLive }: Extract<Effect, { kind: "signal_orphan" }>): void {
-    const { node } = this;
-    const envoy = node.living.find((one) => pidOf(one) === pid);
+  #killStartingOrphan(pid: number): void {
+    const envoy = this.node.living.find((one) => pidOf(one) === pid);
     if (this.hasExited || envoy === undefined || this.#isPodAlive(envoy.pod)) return;
-    if (unlessLive && this.#findOrphanedAndStartingEnvoys().unfinished?.pid !== pid) return;
-    const child = node.living.find(({ parent, pod }) => parent === envoy && this.#isPodAlive(pod));
-    if (child !== undefined) {
-      this.#recordViolation(`${signal} to the orphan of epoch ${envoy.number}, which epoch ${child.number} succeeds`);
-    }
-    if (signal === "SIGTERM" || signal === "SIGKILL") node.signal(envoy, signal);
+    if (this.#findOrphanedAndStartingEnvoys().unfinished?.pid === pid) this.node.signal(envoy, "SIGKILL");
   }
 
   #isPodAlive(pod: number): boolean {

@@ -39,6 +39,7 @@ export interface Envoy {
   /** Whether its private admin listens. It does from early in the start until its successor is committed. */
   hasAdmin: boolean;
   isCommitted: boolean;
+  isAborted?: true;
   state: "booting" | "initialising" | "live" | "dead";
   /** The Envoy to whose relay this one's relay forwards requests. */
   readonly parent: Envoy | undefined;
@@ -93,6 +94,11 @@ export class Envoys {
     return this.all.filter((envoy) => envoy.state !== "dead");
   }
 
+  /** The running Envoys without the aborted successors, whose numbers are used again. */
+  get chain(): readonly Envoy[] {
+    return this.living.filter(({ isAborted }) => !isAborted);
+  }
+
   get hasStaleInitializingFlag(): boolean {
     return this.initialising?.state === "dead";
   }
@@ -109,7 +115,7 @@ export class Envoys {
 
   start(request: Extract<Effect, { kind: "spawn" }>, behaviour: Behaviour): Envoy {
     const { attempt, epoch, plan, parent, terminatesParentAfterMs } = request;
-    if (this.living.some((other) => other.epoch === epoch)) this.recordViolation("duplicate_epoch", `epoch ${epoch}`);
+    if (this.chain.some((other) => other.epoch === epoch)) this.recordViolation("duplicate_epoch", `epoch ${epoch}`);
     const envoy: Envoy = {
       attempt,
       epoch,
@@ -120,7 +126,7 @@ export class Envoys {
       hasAdmin: false,
       isCommitted: false,
       state: "booting",
-      parent: this.living.find((other) => other.epoch === parent),
+      parent: this.chain.find((other) => other.epoch === parent),
       terminatesParentAfterMs,
       hasUdpListeners: this.hasUdpListeners,
       hasInheritedUdpSocket: false,
@@ -168,6 +174,7 @@ export class Envoys {
   }
 
   abort(envoy: Envoy): void {
+    envoy.isAborted = true;
     this.#passThroughRelays(envoy, () => this.#scheduleWhileRunning(envoy, 1, () => this.#closeListeners(envoy)));
   }
 
@@ -307,7 +314,7 @@ export class Envoys {
     envoy.liveAtMs = this.scheduler.nowMs;
     if (this.initialising === envoy) this.initialising = undefined;
     const { parent, terminatesParentAfterMs = 0 } = envoy;
-    const other = this.living.find((one) => one !== envoy && one !== parent && one.succeededAtMs === undefined);
+    const other = this.chain.find((one) => one !== envoy && one !== parent && one.succeededAtMs === undefined);
     if (other !== undefined) this.recordViolation("two_chains", `epochs ${envoy.epoch} and ${other.epoch} serve`);
     if (parent !== undefined && parent.state !== "dead") {
       this.#scheduleWhileRunning(envoy, terminatesParentAfterMs, () => this.#sendTerminate(envoy));

@@ -13,6 +13,7 @@ import { measureUsage } from "./connections.ts";
 import type { Envoy, Envoys } from "./envoys.ts";
 import type { Random } from "./random.ts";
 import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "./successor_check.ts";
+import type { ObservedEpoch } from "../../../lib/core/model/draining.ts";
 
 type Query = Extract<
   Effect,
@@ -23,7 +24,6 @@ type Query = Extract<
       | "query_traffic"
       | "query_connections"
       | "query_vitals"
-      | "count_sockets"
       | "check_successor"
       | "drain";
   }
@@ -106,14 +106,6 @@ export class Responder {
           this.submit({ kind: "vitals", attempt, alive, detail: "vitals", isListening });
         });
       }
-      case "count_sockets": {
-        return this.respondAfter(1, 30, () => {
-          const { connections: open } = measureUsage(envoy?.connections ?? [], this.#nowMs);
-          const active = envoy?.draining ? open : this.envoys.connections;
-          const connections = this.seesSockets ? { active, total: 0 } : undefined;
-          this.submit({ kind: "connections", attempt, connections });
-        });
-      }
       case "check_successor": {
         const predecessor = this.envoys.findByAdmin(query.predecessor);
         return this.respondAfter(1, chooseCheckDelayMs(this.random), () => {
@@ -149,13 +141,19 @@ export class Responder {
     const waitMs = Math.max(1, ...timeoutsMs);
     this.respondAfter(waitMs, waitMs + 30, () => {
       const { living } = this.envoys;
-      const epochs = living.filter(({ state }) => state !== "booting").toReversed().map((envoy) => ({
+      const epochs: ObservedEpoch[] = this.envoys.chain.filter(({ state }) => state !== "booting").toReversed().map((
+        envoy,
+      ) => ({
         number: envoy.epoch,
         drainingForMs: envoy.drainsSinceMs && this.#nowMs - envoy.drainsSinceMs,
         sharesUdp: envoy.sharesUdp,
         isOwn: true,
         usage: responding.includes(envoy) ? measureUsage(envoy.connections, sentAtMs) : undefined,
       }));
+      for (const { epoch: number, pid, draining, connections } of living.filter(({ isAborted }) => isAborted)) {
+        const usage = this.seesSockets && draining ? measureUsage(connections, this.#nowMs) : undefined;
+        epochs.push({ number, abortedPid: pid, usage });
+      }
       const isQueued = this.#drainPoll === "queued";
       this.#drainPoll = "idle";
       if (isQueued) this.pollDrainingEpochs();
@@ -166,7 +164,7 @@ export class Responder {
 
   /** Reports whether the newest Envoy has UDP listeners, if it responds. */
   probeUdpListeners(): void {
-    const newest = this.envoys.living.at(-1);
+    const newest = this.envoys.chain.at(-1);
     if (newest?.frozen === "no") this.submit({ kind: "udp_listeners", isPresent: newest.hasUdpListeners });
   }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { ABORT_AT_STOP_MS, BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
+import { BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
 /** Worst-case latency of a query response, an exit notification or a segment repair. */
@@ -24,12 +24,12 @@ export const MAX_TERMINATION_MS = KILL_AFTER_MS + MAX_LATENCY_MS;
 
 /** Returns the longest time from a stop request to exit: ending the child, draining, and terminating all epochs. */
 export function maxStopMs({ preDrainDelayMs, drainTimeMs }: Settings): number {
-  return ABORT_AT_STOP_MS + MAX_TERMINATION_MS + preDrainDelayMs + drainTimeMs + MAX_TERMINATION_MS;
+  return MAX_TERMINATION_MS + preDrainDelayMs + drainTimeMs + MAX_TERMINATION_MS;
 }
 
 /** Returns the longest time from an abort until the successor is reaped. */
 export function maxAbortMs({ drainTimeMs }: Settings): number {
-  return drainTimeMs + MAX_TERMINATION_MS;
+  return drainTimeMs + MAX_TERMINATION_MS + MAX_LATENCY_MS;
 }
 
 /**
@@ -38,7 +38,7 @@ export function maxAbortMs({ drainTimeMs }: Settings): number {
  */
 export function maxHandoffMs(settings: Settings): number {
   const { liveTimeoutMs, controlPlaneWaitMs } = settings;
-  return controlPlaneWaitMs + liveTimeoutMs + MAX_CHECK_MS + maxAbortMs(settings) + 2 * MAX_LATENCY_MS;
+  return controlPlaneWaitMs + liveTimeoutMs + MAX_CHECK_MS + MAX_TERMINATION_MS + 2 * MAX_LATENCY_MS;
 }
 
 /** Returns the longest time from a commit until the predecessor is reaped. */

@@ -257,7 +257,6 @@ export class SupervisorSimulation {
       case "keep_sockets":
         return this.keptSockets.setWanted(effect.isWanted);
       case "check_successor":
-      case "count_sockets":
       case "query_identity":
       case "query_inventory":
       case "query_traffic":
@@ -356,7 +355,7 @@ export class SupervisorSimulation {
     if (behaviour === "not_spawned") {
       return this.submitEvent({ kind: "spawn_failed", attempt, refusal: refusal("spawn_failed", "ENOEXEC") });
     }
-    const other = this.envoys.living.find(({ isCommitted }) => !isCommitted);
+    const other = this.envoys.chain.find(({ isCommitted }) => !isCommitted);
     if (other !== undefined) {
       this.#recordViolation("two_children", `epoch ${epoch} was spawned while epoch ${other.epoch} is starting`);
     }

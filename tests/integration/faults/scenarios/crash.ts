@@ -120,6 +120,20 @@ export const scenarios: readonly Scenario[] = [{
     return `${revivals} restarts, then exit 1`;
   },
 }, {
+  name: "on_crash restart: a draining epoch keeps its stream however often the serving epoch is killed",
+  mayFail: NO_EPOCH_SERVES,
+  async run(context) {
+    const fixture = await context.startServing({ extraArguments: ["--on-crash", "restart"] });
+    await fixture.holdStreamAndHandOver();
+    const drainingPid = fixture.getEpochPid(0);
+    for (let crash = 0; crash < 8; crash++) {
+      await fixture.waitForEvent("epoch_live", undefined, await fixture.crashEpoch(1));
+    }
+    assert.ok(isAlive(drainingPid));
+    assert.equal(fixture.countEvents("drain_cut"), 0);
+    return "8 restarts next to the draining epoch";
+  },
+}, {
   name: "a queued change is still applied after the serving epoch is killed during a drain",
   crashes: 1,
   async run(context) {

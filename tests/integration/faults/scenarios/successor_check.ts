@@ -22,6 +22,7 @@ import { startServingWithXds } from "../../triggers/support/control_plane.ts";
 import type { FixtureOptions, ScenarioContext } from "../support/context.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
+import { serverInfo } from "../../../support/envoy/admin.ts";
 
 function createFiles(context: ScenarioContext, clusterFields?: string): XdsFiles {
   const upstreamPort = freePort();
@@ -220,14 +221,25 @@ export const scenarios: readonly Scenario[] = [{
     await fixture.waitForEvent("successor_incomplete", undefined, 0);
     const wanted = pieces + 15;
     await Promise.race([stream, until("the stream has continued", () => pieces >= wanted)]);
-    assert.equal((await fixture.fetchStatus()).step, "aborting");
-    assert.ok(isAlive(fixture.getEpochPid(1)));
+    assert.equal((await fixture.waitForEvent("handoff_failed", undefined, 0)).refusal, "successor_incomplete");
+    const abortedPid = fixture.getEpochPid(1);
+
+    // The next change does not wait for the aborted successor, and gets the same number.
+    const since = fixture.getLogPosition();
+    files.restore("eds");
+    fixture.writeBootstrap({ generation: "next" });
+    await fixture.waitForEvent("handoff_live", ({ to }) => to === 1, since);
+    assert.ok(isAlive(abortedPid));
+    // The aborted successor must not get the admin address, although its parent is draining now.
+    for (let request = 0; request < 20; request++) {
+      assert.equal((await serverInfo(fixture.admin)).state, "LIVE");
+    }
     endStreamAfterNextChunk(name);
     assert.equal((await stream).status, 200);
     connection.close();
-    assert.equal((await fixture.waitForEvent("handoff_failed", undefined, 0)).refusal, "successor_incomplete");
+    await fixture.waitForEvent("epoch_exited", ({ pid }) => pid === abortedPid, since);
     assert.equal(fixture.countEvents("drain_cut"), 0);
-    await fixture.assertHealthy(0);
-    return "the successor was terminated after its stream had ended";
+    await fixture.assertHealthy(1);
+    return "the next change was applied meanwhile, and the successor was terminated after its stream had ended";
   },
 }];

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import {
   decodeStatsReply,
-  encodeDrainListenersRequest,
   encodePassListenSocketRequest,
   encodeStatsReply,
   encodeStatsRequest,
@@ -16,7 +15,6 @@ const statsReply = (hex: string) => frame(field("12", field("1a", hex)));
 
 Deno.test("requests are encoded as Envoy encodes them", () => {
   assert.equal(toHex(encodeStatsRequest()), frame("0a021a00"));
-  assert.equal(toHex(encodeDrainListenersRequest()), frame("0a022200"));
   assert.equal(toHex(encodePassListenSocketRequest("udp:", 1)), frame("0a0a0a080a047564703a1001"));
 });
 
