@@ -94,7 +94,7 @@ const RESOURCES: readonly { key: string; name: string; unit: string; value: (sam
   { key: "stateKb", name: "state directory", unit: "kB", value: ({ stateBytes }) => stateBytes / 1000 },
   {
     key: "ledgerKb",
-    name: "handoff history, including the rotated file",
+    name: "journal",
     unit: "kB",
     value: ({ ledgerBytes }) => ledgerBytes / 1000,
   },

@@ -10,8 +10,6 @@ import { childPids, cpuMs } from "../support/observe.ts";
 import type { Load } from "./load.ts";
 import type { Sample } from "./tally.ts";
 
-const HISTORY_FILES = ["handoffs.jsonl", "handoffs.1.jsonl"];
-
 /** Takes one sample of epochd's resource usage and of the load. Returns undefined if epochd has exited. */
 export function takeSample(
   epochd: Epochd,
@@ -37,7 +35,7 @@ export function takeSample(
     segmentBytes: sharedMemoryFiles(epochd.baseId).reduce((sum, path) => sum + sizeOf(path), 0),
     stateFiles: stateFiles.length,
     stateBytes: stateFiles.reduce((sum, path) => sum + sizeOf(path), 0),
-    ledgerBytes: HISTORY_FILES.reduce((sum, name) => sum + sizeOf(`${epochd.stateDir}/${name}`), 0),
+    ledgerBytes: sizeOf(`${epochd.stateDir}/journal.json`),
     p50Ms,
     p99Ms,
     maxMs,

@@ -28,7 +28,7 @@ import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/bina
 import { SharedPodState } from "../adapters/peers/shared_state.ts";
 import { FileReadyMarker } from "../adapters/files/ready_marker.ts";
 import { LastGoodBinary } from "../adapters/rollback/last_good_binary.ts";
-import { LastGoodFile, type Startup } from "../adapters/rollback/last_good_file.ts";
+import { LastGoodPlan, type Startup } from "../adapters/rollback/last_good_plan.ts";
 import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { Snapshots } from "../adapters/bootstrap/snapshots.ts";
@@ -48,6 +48,7 @@ import type { WatchedFile } from "../core/model/event.ts";
 import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 import { type StaticAddress, toListenerUrl } from "../adapters/bootstrap/static_addresses.ts";
 import { AdminSuccessorCheck } from "../adapters/successor/successor_check.ts";
+import type { JournalStore } from "../runtime/journal/journal.ts";
 
 export interface ServiceAdapters {
   readonly ports: ServicePorts;
@@ -56,7 +57,7 @@ export interface ServiceAdapters {
    * configured.
    */
   readonly gate: RecordedGate | undefined;
-  readonly lastGood: LastGoodFile;
+  readonly lastGood: LastGoodPlan;
   /** Decides what the first epoch runs, and counts the attempt. */
   loadStartup(): Promise<Startup>;
   readonly marker: FileReadyMarker | undefined;
@@ -121,6 +122,7 @@ export function createServiceAdapters(
   self: SupervisorIdentity,
   emit: (fact: SupervisorFact) => void,
   checks: EnvoyChecks,
+  journal: JournalStore,
   listRevisionBootstraps: () => Promise<readonly string[]>,
 ): ServiceAdapters {
   let config = initialConfig;
@@ -243,8 +245,8 @@ export function createServiceAdapters(
   const { gateBootstrap } = config;
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
   const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend);
-  const lastGood = new LastGoodFile(
-    config.stateDir,
+  const lastGood = new LastGoodPlan(
+    journal,
     new LastGoodBinary({ copyPath, binaries, finder, emit }),
     config.slot,
   );

@@ -16,7 +16,6 @@ import type { SupervisorFact } from "../observe/log/supervisor_fact.ts";
 import type { Telemetry } from "../observe/telemetry.ts";
 import type { KnownFile } from "../runtime/configuration/config_file.ts";
 import type { Configuration } from "../runtime/configuration/configuration.ts";
-import { loadFileRecord } from "../runtime/configuration/file_record.ts";
 import type { RestartOptions } from "../runtime/control.ts";
 import { restoreSettingsOfLastGoodPlan } from "../runtime/rollback/failed_settings.ts";
 import type { PreparedRollback, RollbackServices } from "../runtime/rollback/ports.ts";
@@ -25,6 +24,8 @@ import { RevisionHistory } from "../runtime/rollback/revision_history.ts";
 import { Rollback } from "../runtime/rollback/rollback.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import type { Services } from "./services.ts";
+import { JournalFile } from "../adapters/rollback/journal_file.ts";
+import type { FileRecord } from "../runtime/journal/journal.ts";
 
 type ValidConfig = Extract<LoadedConfig, { kind: "loaded" }>;
 
@@ -60,6 +61,14 @@ export async function resolveStartupConfig(loaded: ValidConfig): Promise<Startup
   };
 }
 
+/** Returns the record about the content with this digest. Removes one about other content, which may return later. */
+async function loadFileRecord(stateDir: string, digest: string): Promise<FileRecord | undefined> {
+  const store = new JournalFile(stateDir);
+  const { configFile } = await store.read();
+  if (configFile === undefined || configFile.digest === digest) return configFile;
+  await store.update((journal) => ({ ...journal, configFile: undefined }));
+}
+
 /** Starts to record revisions, and to restore the settings after an automatic rollback. */
 export function connectRollback(
   runningServices: Services,
@@ -67,14 +76,13 @@ export function connectRollback(
   telemetry: Telemetry,
   reportBug: (where: string, error: unknown) => void,
 ): { readonly revisions: RevisionHistory; readonly rollback: Rollback } {
-  const { supervisor, log } = runningServices;
+  const { supervisor } = runningServices;
   const services = new ServiceRollbacks(runningServices);
   const revisions = new RevisionHistory({
-    store: runningServices.revisions,
+    journal: runningServices.getJournal(),
     services,
     getSettings: () => configuration.running,
     findRequester: (source, requests) => telemetry.findRequester(source, requests),
-    log: (fact) => log.supervisor(fact),
   });
   supervisor.subscribe(revisions.observe);
   supervisor.subscribe(({ service, fact }) => {

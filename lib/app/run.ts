@@ -15,7 +15,6 @@ import {
   waitForPredecessorsToExit,
 } from "../adapters/peers/predecessor_supervisors.ts";
 import { findLogPathOwnerProblem } from "../adapters/files/trusted_path.ts";
-import { RevisionsFile } from "../adapters/rollback/revisions_file.ts";
 import { readBootId } from "../adapters/system/proc_stat.ts";
 import type { ChosenBaseId } from "../cli/run_options.ts";
 import type { LoadedConfig } from "../config/load.ts";
@@ -35,6 +34,7 @@ import { Supersession } from "./supersession.ts";
 import { connectToSystemd } from "./systemd_wiring.ts";
 import { createSelfUpgradeController, isAwaitingHandover } from "./upgrade_wiring.ts";
 import { describeError } from "../base/errors.ts";
+import { recordCrash, recordHandoff } from "../runtime/journal/history.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_TIMEOUT_MS = 1_000;
@@ -140,7 +140,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
       bootId: await readBootId() ?? "unknown",
       version,
     },
-    new RevisionsFile(stateDir),
+    stateDir,
     succeeds,
   );
   const apiSocketProblem = config.apiOptional ? undefined : checkSocketCanBeCreated(config.apiSocket);
@@ -155,21 +155,22 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     log.supervisor({ kind: "start_refused", problem });
     return 2;
   }
+  const journal = runningServices.getJournal();
+  supervisor.subscribe((record) => recordCrash(journal, record));
   const observatory = new Telemetry({
     control: supervisor,
     pid: Deno.pid,
     droppedLogLines: () => log.countDroppedLines(),
     relayFailures: (name) => runningServices.countRelayFailures(name),
-    getStateDir: (name) => runningServices.getStateDir(name),
     connectionCount: (name) => runningServices.connectionCount(name),
     envoyMetrics: (name, request) => runningServices.scrapeEnvoyMetrics(name, request),
-    onHistoryError: (problem) => log.supervisor({ kind: "handoff_history_failed", problem }),
+    saveHandoff: (handoff) => void recordHandoff(journal, handoff),
   });
   const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
     file,
-    stateDir,
+    journal,
     onApplied: (change) => revisions.onSettingsChanged(change),
     onFileState: (state) => supervisor.reportConfigFileState(state),
     log: (fact) => log.supervisor(fact),
@@ -268,11 +269,11 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     return code;
   } finally {
     hasStopped = true;
+    observatory.close();
     const last = [
       supersession.close(),
       deferredStartup,
       runningServices.releaseWatchesAndReadyMarkers(),
-      observatory.close(),
       rollback.whenFinished().then(() => revisions.list()),
     ];
     await Promise.race([Promise.all(last), new Promise((resolve) => setTimeout(resolve, FLUSH_TIMEOUT_MS))]);

@@ -21,9 +21,10 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { createServiceAdapters, type ServiceAdapters, type SupervisorIdentity } from "./assemble.ts";
 import { ServiceBinaries } from "./binary_switches.ts";
 import { Watches } from "./watches.ts";
-import type { Startup } from "../adapters/rollback/last_good_file.ts";
-import type { RevisionStore } from "../runtime/rollback/ports.ts";
+import type { Startup } from "../adapters/rollback/last_good_plan.ts";
 import { getBootstrapDigest } from "../runtime/rollback/revision.ts";
+import { JournalFile } from "../adapters/rollback/journal_file.ts";
+import { type JournalStore, listRevisions } from "../runtime/journal/journal.ts";
 
 interface ServiceEntry {
   config: ServiceConfig;
@@ -46,13 +47,15 @@ export class Services implements RunningServices {
   readonly #relayFailures = new Map<string, number>();
   /** The services whose serving epoch resets streams when it drains, with the drain time that was warned about. */
   readonly #warnedDrainTimes = new Map<string, number>();
+  readonly #journals = new Map<string, JournalFile>();
   readonly binaries: ServiceBinaries;
 
   constructor(
     readonly supervisor: Supervisor,
     readonly log: Log,
     readonly self: SupervisorIdentity,
-    readonly revisions: RevisionStore,
+    /** The state directory whose journal has the history of all services. */
+    private readonly stateDir: string,
     readonly succeeds = false,
   ) {
     this.binaries = new ServiceBinaries(supervisor, (fact) => log.supervisor(fact));
@@ -278,8 +281,11 @@ export class Services implements RunningServices {
     return this.#entries.get(name);
   }
 
-  getStateDir(name: string): string | undefined {
-    return this.#entries.get(name)?.config.stateDir;
+  /** Returns the journal of a state directory, by default the one with the history. */
+  getJournal(stateDir = this.stateDir): JournalStore {
+    const onProblem = (problem: string) => this.log.supervisor({ kind: "journal_failed", problem });
+    if (!this.#journals.has(stateDir)) this.#journals.set(stateDir, new JournalFile(stateDir, onProblem));
+    return this.#journals.get(stateDir)!;
   }
 
   updateSettings(name: string, config: ServiceConfig): void {
@@ -329,8 +335,11 @@ export class Services implements RunningServices {
         this.log.supervisor(fact);
       },
       this.#checks,
+      this.getJournal(config.stateDir),
       async () =>
-        (await this.revisions.read()).flatMap(({ services }) => Object.values(services).map(getBootstrapDigest)),
+        listRevisions(await this.getJournal().read()).flatMap(({ services }) =>
+          Object.values(services).map(getBootstrapDigest)
+        ),
     );
   }
 

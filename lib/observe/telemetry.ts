@@ -16,12 +16,10 @@ export interface TelemetryOptions {
   readonly pid: number;
   readonly droppedLogLines: () => number;
   readonly relayFailures: (service: string) => number;
-  readonly getStateDir: (service: string) => string | undefined;
   /** Reads connection counts from Envoy's admin interface, with a timeout. */
   readonly connectionCount: (service: string) => Promise<ConnectionCount | undefined>;
   readonly envoyMetrics: (service: string, request: ScrapeRequest) => Promise<EnvoyScrape>;
-  /** Called when the handoff history cannot be written. */
-  readonly onHistoryError: (problem: string) => void;
+  readonly saveHandoff: (handoff: HandoffRecord) => void;
 }
 
 /**
@@ -46,12 +44,11 @@ export class Telemetry implements TelemetrySource {
     | undefined;
 
   constructor(private readonly options: TelemetryOptions) {
-    const { pid, getStateDir, onHistoryError, control } = options;
+    const { pid, saveHandoff, control } = options;
     this.#history = new HandoffHistory({
       pid,
-      getDirectory: getStateDir,
+      save: saveHandoff,
       getDrainingEpochs: (service) => control.status().services[service]?.draining ?? [],
-      onError: onHistoryError,
     });
     control.subscribe((record) => {
       this.#history.observe(record);
@@ -77,8 +74,8 @@ export class Telemetry implements TelemetrySource {
     if (this.#earlyRequests.length >= LOAD_METRICS_AFTER) void this.#lazyLoadMetricsModule();
   }
 
-  handoffs(limit: number): Promise<readonly HandoffRecord[]> {
-    return this.#history.recent(this.services, limit);
+  listOpenHandoffs(): readonly HandoffRecord[] {
+    return this.#history.listOpen();
   }
 
   recordRequester(requestId: string, caller: string, reason?: string, clientProcess?: string): void {
@@ -97,9 +94,9 @@ export class Telemetry implements TelemetrySource {
     return this.#connectionCount.counts;
   }
 
-  /** Resolves when the handoff history is written. */
-  async close(): Promise<void> {
-    await this.#history.finishOpenEntriesAndFlush();
+  /** Saves the handoffs that are still in progress. */
+  close(): void {
+    this.#history.close();
   }
 
   async #countConnections(): Promise<Readonly<Record<string, ConnectionCount>>> {

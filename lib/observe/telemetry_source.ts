@@ -45,8 +45,8 @@ export interface TelemetrySource {
   /** Returns the serving Envoy's own metrics. */
   envoyMetrics(service: string, request: ScrapeRequest): Promise<EnvoyScrape>;
   countRequest(request: ApiRequest): void;
-  /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
-  handoffs(limit: number): Promise<readonly HandoffRecord[]>;
+  /** Returns the handoffs in progress. */
+  listOpenHandoffs(): readonly HandoffRecord[];
   /** Records who made a request, so that the handoff history can name them. */
   recordRequester(requestId: string, caller: string, reason?: string, clientProcess?: string): void;
   /** Returns connection counts by service, cached for one second. Omits services whose Envoy does not respond. */

@@ -90,15 +90,15 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   const stateDir = fixture.directory.at("run/state");
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
-    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json", "last_good.json"],
-    ...["handoffs.jsonl", "handoffs.1.jsonl", "revisions.json", "revisions.lock"],
+    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json"],
+    ...["journal.json", "journal.lock"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });
   const approved = fixture.directory.write("approved", "*");
   const epochd = await fixture.start({ extraArguments: ["--cross-pod", "--gate-approved", approved] });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1, "done");
-  assert.match(String((await epochd.waitForEvent("handoff_history_failed")).problem), /is not a regular file/);
+  assert.match(String((await epochd.waitForEvent("journal_failed")).problem), /is not a regular file/);
   assert.equal((await epochd.command("history")).code, 0);
   assert.equal(JSON.parse(Deno.readTextFileSync(`${stateDir}/owner.json`)).epoch, 1);
 });

@@ -16,9 +16,8 @@ import type { ChangeDone } from "../../config/rules/change.ts";
 import type { SerializedConfig } from "../../config/fields/serialize.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { BinaryList } from "../../runtime/binaries/binaries.ts";
-import type { RefusedChange } from "../../runtime/configuration/refused_changes.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
-import type { PastHandoff, PastRevision } from "../../runtime/rollback/history_entries.ts";
+import type { HistoryRow } from "../../runtime/journal/history.ts";
 import type { RollbackDone } from "../../runtime/rollback/rollback.ts";
 import { createEventParser } from "./event_reader.ts";
 import type { WaitStage } from "../routes/outcome.ts";
@@ -114,17 +113,10 @@ export interface RollbackParams extends ConfigChangeParams {
 /** The response to a rollback. */
 export type RollbackResponse = Omit<RollbackDone, "kind">;
 
-/** A refused configuration change in the supervisor's history. */
-export interface PastRefusal extends RefusedChange {
-  readonly kind: "refusal";
-}
-
 /** The response of `GET /v1/history`. */
 export interface History {
-  readonly handoffs: readonly PastHandoff[];
-  readonly revisions: readonly PastRevision[];
-  /** The configuration changes refused since the supervisor started, newest first. */
-  readonly refusals: readonly PastRefusal[];
+  /** Newest first. */
+  readonly entries: readonly HistoryRow[];
 }
 
 /** The response to a request to upgrade epochd itself. */
@@ -156,7 +148,7 @@ export interface Client {
   putConfig(config: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   patchConfig(patch: unknown, params: ConfigChangeParams): Promise<ApiResult<ConfigChangeResponse>>;
   rollBack(params: RollbackParams): Promise<ApiResult<RollbackResponse>>;
-  history(): Promise<ApiResult<History>>;
+  history(kind: string): Promise<ApiResult<History>>;
   upgrade(executable: string, options: { readonly dryRun: boolean }): Promise<ApiResult<UpgradeResponse>>;
   /**
    * Subscribes to the supervisor's events. No event is missed once this has resolved. With `follow: false`, the stream
@@ -226,7 +218,7 @@ export function createApiClient(
     putConfig: (config, params) => requestConfigChange(socket, "PUT", "/v1/config", params, config),
     patchConfig: (patch, params) => requestConfigChange(socket, "PATCH", "/v1/config", params, patch),
     rollBack: (params) => requestConfigChange(socket, "POST", "/v1/rollback", params),
-    history: () => callApi(socket, { method: "GET", target: "/v1/history", timeoutMs }),
+    history: (kind) => callApi(socket, { method: "GET", target: `/v1/history?kind=${kind}`, timeoutMs }),
     upgrade: (executable, { dryRun }) => {
       const target = `/v1/upgrade?dry_run=${dryRun}`;
       return callApi(socket, {
@@ -328,7 +320,7 @@ function isSymlink(path: string): boolean {
 
 /** The timeout for reading a response body. A healthy supervisor sends the body together with the headers. */
 const BODY_TIMEOUT_MS = 30_000;
-/** The response size limit. The largest response is the history, with up to 512 kB per service. */
+/** The response size limit. The largest response is the history. */
 const MAX_BODY_BYTES = 33_554_432;
 
 async function readJsonResponse<T>(socket: string, response: OpenResponse): Promise<ApiResult<T>> {

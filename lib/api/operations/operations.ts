@@ -28,6 +28,7 @@ import {
   wait,
   waitTimedOut,
 } from "./operation_parts.ts";
+import { HISTORY_KINDS } from "../../runtime/journal/history.ts";
 
 export { problemType } from "./operation_parts.ts";
 export type { Operation, Parameter, ResponseSpec, SchemaName } from "./operation_parts.ts";
@@ -257,19 +258,19 @@ export const operations: readonly Operation[] = [
     id: "history",
     method: "GET",
     path: "/v1/history",
-    summary: "List recent handoffs, revisions and refused configuration changes, newest first",
+    summary: "List recent handoffs, revisions, crashes and refused configuration changes, newest first",
     role: "read",
     query: {
       kind: {
-        description: "which kind of entries to return; the other lists are empty",
-        choices: ["all", "handoff", "revision"],
+        description: "which kind of entries to return",
+        choices: HISTORY_KINDS,
         default: "all",
       },
     },
     headers: ["if-none-match"],
     responses: {
       200: defineJsonResponse(
-        "up to 100 handoffs, 20 revisions, and 20 refusals since this supervisor started",
+        "up to 200 handoffs, and 20 entries of each other kind",
         "History",
       ),
       304: notModified,

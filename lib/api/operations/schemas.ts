@@ -23,11 +23,11 @@ import type { BinaryList, StoredBinary } from "../../runtime/binaries/binaries.t
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import type { UpgradeStatus } from "../../runtime/upgrade/upgrade_status.ts";
-import type { History, PastRefusal, UpgradeResponse } from "../client/client.ts";
+import type { History, UpgradeResponse } from "../client/client.ts";
 import type { WaitStage } from "../routes/outcome.ts";
 import type { SchemaName } from "./operations.ts";
 import type { ServiceDifference } from "../../runtime/rollback/differences.ts";
-import type { PastHandoff, PastRevision } from "../../runtime/rollback/history_entries.ts";
+import type { PastHandoff, PastRevision } from "../../runtime/journal/history.ts";
 
 /** A supervisor event as it appears in the API's event stream, with its log level and message. */
 type StreamedEvent = RecordedFact & { readonly level: string; readonly message: string };
@@ -37,6 +37,7 @@ type Shape<T> = { readonly [K in keyof T]-?: Record<never, never> extends Pick<T
 
 const count = z.int().nonnegative();
 const ms = z.number();
+const historyRow = { id: count.describe("unique, and higher for a later entry"), at: z.iso.datetime() };
 const refusal = z.looseObject({ name: z.string(), detail: z.string() });
 
 const epoch = z.looseObject(
@@ -219,64 +220,72 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   ),
   History: z.looseObject(
     {
-      handoffs: z.array(z.looseObject(
-        {
-          kind: z.literal("handoff"),
-          revision: count.optional().describe("the revision that the new epoch ran"),
+      entries: z.array(z.union([
+        z.looseObject(
+          {
+            kind: z.literal("handoff"),
+            ...historyRow,
+            service: z.string(),
+            handoff: count.optional().describe("handoff number; absent for a takeover from another supervisor"),
+            from: z.int(),
+            to: count,
+            slot: z.enum(["a", "b"]).optional().describe("the pod slot that took over or tried to"),
+            source: z.string(),
+            who: z.string().optional(),
+            peer: z.string().optional().describe("the client's process, if the request came over the unix socket"),
+            reason: z.string().optional().describe("the reason given by the requester"),
+            outcome: z.enum(["in_progress", "done", "failed", "cut_short", "unknown"]),
+            refusal: refusal.optional(),
+            bootstrapDigest: z.string().optional(),
+            binaryDigest: z.string().optional(),
+            fromVersion: z.string().optional(),
+            envoyVersion: z.string().optional(),
+            preflightMs: ms.optional(),
+            startMs: ms.optional(),
+            liveMs: ms.optional(),
+            drainMs: ms.optional(),
+            connectionsAtDrain: count.optional().describe("the predecessor's connections when its drain began"),
+            connectionsAtEnd: count.optional().describe(
+              "with `cutReason`, the connections that were cut; otherwise those in use at the last poll. Absent if unknown",
+            ),
+            cutReason: z.enum(["deadline", "limit", "memory", "request", "stop", "abort", "udp"]).optional()
+              .describe("why the predecessor was terminated before it was empty"),
+            requests: z.array(z.string()),
+            pid: count.optional().describe("pid of the supervisor that wrote the entry"),
+          } satisfies Shape<PastHandoff>,
+        ),
+        z.looseObject(
+          {
+            kind: z.literal("revision"),
+            ...historyRow,
+            who: z.string(),
+            source: z.string(),
+            why: z.string(),
+            reason: z.string().optional().describe("the reason given by the requester"),
+            state: z.enum(["running", "replaced", "rolled_back"]),
+          } satisfies Shape<PastRevision>,
+        ),
+        z.looseObject(
+          {
+            kind: z.literal("refusal"),
+            ...historyRow,
+            who: z.string(),
+            reason: z.string().optional(),
+            source: z.string(),
+            refusal,
+          },
+        ).describe("a refused configuration change"),
+        z.looseObject({
+          kind: z.literal("crash"),
+          ...historyRow,
           service: z.string(),
-          handoff: count.optional().describe("handoff number; absent for a takeover from another supervisor"),
-          from: z.int(),
-          to: count,
-          slot: z.enum(["a", "b"]).optional().describe("the pod slot that took over or tried to"),
-          source: z.string(),
-          who: z.string().optional(),
-          peer: z.string().optional().describe("the client's process, if the request came over the unix socket"),
-          reason: z.string().optional().describe("the reason given by the requester"),
-          beganAt: z.iso.datetime(),
-          outcome: z.enum(["in_progress", "done", "failed", "cut_short"]),
-          refusal: refusal.optional(),
-          bootstrapDigest: z.string().optional(),
-          binaryDigest: z.string().optional(),
-          fromVersion: z.string().optional(),
-          envoyVersion: z.string().optional(),
-          preflightMs: ms.optional(),
-          startMs: ms.optional(),
-          liveMs: ms.optional(),
-          drainMs: ms.optional(),
-          connectionsAtDrain: count.optional().describe("the predecessor's connections when its drain began"),
-          connectionsAtEnd: count.optional().describe(
-            "with `cutReason`, the connections that were cut; otherwise those in use at the last poll. Absent if unknown",
-          ),
-          cutReason: z.enum(["deadline", "limit", "memory", "request", "stop", "abort", "udp"]).optional()
-            .describe("why the predecessor was terminated before it was empty"),
-          requests: z.array(z.string()),
-          pid: count.optional().describe("pid of the supervisor that wrote the entry"),
-        } satisfies Shape<PastHandoff>,
-      )),
-      revisions: z.array(z.looseObject(
-        {
-          kind: z.literal("revision"),
-          id: count,
-          at: z.iso.datetime(),
-          who: z.string(),
-          source: z.string(),
-          why: z.string(),
-          reason: z.string().optional().describe("the reason given by the requester"),
-          state: z.enum(["running", "replaced", "rolled_back"]),
-        } satisfies Shape<PastRevision>,
-      )),
-      refusals: z.array(z.looseObject(
-        {
-          kind: z.literal("refusal"),
-          at: z.iso.datetime(),
-          who: z.string(),
-          reason: z.string().optional(),
-          source: z.string(),
-          refusal,
-        } satisfies Shape<
-          PastRefusal
-        >,
-      )).describe("refused configuration changes"),
+          epoch: count,
+          exit: z.looseObject({ signal: z.string().optional() }).describe("the exit code or signal"),
+          action: z.string().optional().describe("what epochd did; absent for a draining epoch"),
+        }),
+        z.looseObject({ kind: z.literal("unknown"), ...historyRow, problem: z.string() })
+          .describe("the journal could not be read, so earlier entries are missing"),
+      ])),
     } satisfies Shape<History>,
   ),
   MergePatch: z.record(z.string(), z.unknown()).describe("JSON merge patch (RFC 7396)"),

@@ -153,7 +153,7 @@ function renderRangeButtons() {
   return box;
 }
 
-const outcomes = { done: "good", failed: "bad", cut_short: "warn", in_progress: "warn" };
+const outcomes = { done: "good", failed: "bad", cut_short: "warn", in_progress: "warn", unknown: "warn" };
 function formatDrainCounts({ connectionsAtDrain, connectionsAtEnd, outcome, cutReason }) {
   if (connectionsAtDrain === undefined && cutReason === undefined) return "-";
   const state = cutReason ? " cut (" + cutReason + ")" : outcome !== "done" ? " left" : connectionsAtEnd === 0 ? " cut" : " at the last poll";
@@ -164,7 +164,7 @@ function renderHandoffRows() {
   return state.handoffs.slice(0, 12).map((entry) => {
     const row = createElement("tr");
     const cell = (text, className) => row.append(createElement("td", className || "", text));
-    cell(new Date(entry.beganAt).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" }));
+    cell(new Date(entry.at).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" }));
     cell(entry.service + " " + entry.from + " \u2192 " + entry.to);
     const outcome = createElement("td");
     outcome.append(createElement("span", "badge " + outcomes[entry.outcome], entry.outcome.replaceAll("_", " ")));

@@ -49,7 +49,7 @@ async function refresh() {
 
 async function readHistory() {
   try {
-    state.handoffs = (await fetchJson("v1/history?kind=handoff")).handoffs;
+    state.handoffs = (await fetchJson("v1/history?kind=handoff")).entries.filter(({ kind }) => kind === "handoff");
     draw();
   } catch { /* The next event retries. */ }
 }

@@ -14,8 +14,8 @@ import { addEtagOrRespondNotModified, parseIfMatch } from "../operations/paramet
 import { problemResponse } from "../../http/problem_json.ts";
 import { getQueuedRestartStatus, unknownServiceResponse } from "./service_routes.ts";
 import { createOutcomeWaiter, getWaitTimeoutMs, type OutcomeWaiter } from "./wait.ts";
-import { toPastHandoffs, toPastRevisions } from "../../runtime/rollback/history_entries.ts";
 import { socketClient } from "../auth/client_identity.ts";
+import { listHistory } from "../../runtime/journal/history.ts";
 
 /**
  * Returns the handlers that read, change and reload the configuration, roll back and list the history, keyed by
@@ -68,22 +68,14 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
       const how = { drained: query.drained === "true", mayReadBootstraps: identity.subject === socketClient.subject };
       return handleConfigChange(context, call, (options) => context.rollback.run({ ...options, ...scope, ...how }));
     },
-    history: async ({ request, query: { kind } }) => {
-      const [revisions, handoffs] = await Promise.all([
-        context.revisions.list(),
-        kind === "revision" ? [] : context.telemetry.handoffs(MAX_HANDOFFS),
-      ]);
+    history: async ({ request, query: { kind = "all" } }) => {
       const body = {
-        handoffs: toPastHandoffs(handoffs, revisions),
-        revisions: kind === "handoff" ? [] : toPastRevisions(revisions),
-        refusals: kind === "handoff" ? [] : configuration.refusals.map((entry) => ({ kind: "refusal", ...entry })),
+        entries: listHistory(await context.revisions.readJournal(), kind, context.telemetry.listOpenHandoffs()),
       };
       return addEtagOrRespondNotModified(request, digestJson(body), jsonResponse(body));
     },
   };
 }
-
-const MAX_HANDOFFS = 100;
 
 type Change = (options: Omit<ChangeOptions, "source">) => Promise<ChangeOutcome>;
 

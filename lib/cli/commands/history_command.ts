@@ -1,31 +1,24 @@
 /**
- * `epochd history`: lists past handoffs and revisions, from a running supervisor or a state directory.
+ * `epochd history`: lists the entries of the journal, from a running supervisor or a state directory.
  *
  * @module
  */
 
 import { describeError } from "../../base/errors.ts";
-import { createApiClient, type History, type PastRefusal } from "../../api/client/client.ts";
-import { HandoffHistoryFile } from "../../observe/handoff_history/history_file.ts";
+import { createApiClient, type History } from "../../api/client/client.ts";
 import { formatCount, formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { formatTable } from "../output/table.ts";
 import type { Terminal } from "../output/terminal.ts";
-import { RevisionsFile } from "../../adapters/rollback/revisions_file.ts";
-import {
-  type PastHandoff,
-  type PastRevision,
-  toPastHandoffs,
-  toPastRevisions,
-} from "../../runtime/rollback/history_entries.ts";
-
-export const historyKinds = ["all", "handoff", "revision"] as const;
+import { type HistoryRow, listHistory, type PastHandoff } from "../../runtime/journal/history.ts";
+import { JournalFile } from "../../adapters/rollback/journal_file.ts";
+import { formatExit } from "../../core/model/epoch.ts";
 
 export interface HistoryOptions {
   readonly socket: string;
   readonly json: boolean;
-  readonly kind: typeof historyKinds[number];
+  readonly kind: string;
   readonly service?: string;
   readonly last: number;
   /** Omit entries before this time, in Unix milliseconds. */
@@ -34,13 +27,13 @@ export interface HistoryOptions {
   readonly stateDir?: string;
 }
 
-type HistoryItem = PastHandoff | PastRevision | PastRefusal;
-
 /** Runs `epochd history` and resolves to the exit code. */
 export async function historyCommand(options: HistoryOptions, terminal: Terminal): Promise<number> {
   const found = await readHistory(options, terminal);
   if (typeof found === "number") return found;
-  const past = filterAndSortHistory(found, options);
+  const { service, last, sinceMs = 0 } = options;
+  const past = found.entries.filter((row) => !("service" in row) || row.service === (service ?? row.service))
+    .filter(({ at }) => Date.parse(at) >= sinceMs).slice(0, last);
   if (options.json) terminal.out(`${JSON.stringify(past)}\n`);
   else if (past.length === 0) terminal.out("no history yet\n");
   else for (const row of formatTable([TABLE_HEADER, ...past.map(toTableRow)])) terminal.out(`${row}\n`);
@@ -50,7 +43,7 @@ export async function historyCommand(options: HistoryOptions, terminal: Terminal
 async function readHistory(options: HistoryOptions, terminal: Terminal): Promise<History | number> {
   const { stateDir } = options;
   if (stateDir === undefined) {
-    const response = await createApiClient(options.socket).history();
+    const response = await createApiClient(options.socket).history(options.kind);
     return response.kind === "ok" ? response.value : reportFailure(response, terminal, options.json);
   }
   try {
@@ -60,70 +53,38 @@ async function readHistory(options: HistoryOptions, terminal: Terminal): Promise
     terminal.err(`error: read state directory ${stateDir}: ${why}\n`);
     return exitCode.refused;
   }
-  const file = new HandoffHistoryFile({ directory: stateDir, onError: () => {} });
-  const entries = await file.readNewestEntries(options.last);
-  const revisions = await new RevisionsFile(stateDir).read();
-  return { handoffs: toPastHandoffs(entries, revisions), revisions: toPastRevisions(revisions), refusals: [] };
-}
-
-/** Filters handoffs, revisions and refusals and merges them into one list, newest first. */
-function filterAndSortHistory(
-  { handoffs, revisions, refusals }: History,
-  options: HistoryOptions,
-): readonly HistoryItem[] {
-  const { kind, service, last, sinceMs = 0 } = options;
-  const all: readonly HistoryItem[] = [
-    ...(kind === "revision" ? [] : handoffs.filter((entry) => service === undefined || entry.service === service)),
-    ...(kind === "handoff" ? [] : [...revisions, ...refusals]),
-  ];
-  return all.filter((past) => Date.parse(getTimestamp(past)) >= sinceMs).toSorted((a, b) =>
-    getTimestamp(b).localeCompare(getTimestamp(a))
-  )
-    .slice(0, last);
-}
-
-function getTimestamp(past: HistoryItem): string {
-  return past.kind === "handoff" ? past.beganAt : past.at;
+  return { entries: listHistory(await new JournalFile(stateDir).read(), options.kind) };
 }
 
 const TABLE_HEADER = ["ID", "TIME (UTC)", "WHAT", "OUTCOME", "BY", "WHO", "DETAILS"];
 
-function toTableRow(past: HistoryItem): readonly string[] {
-  const time = getTimestamp(past).slice(0, 19).replace("T", " ");
-  if (past.kind === "revision") {
-    const { id, source, who, why, reason, state } = past;
-    return [
-      `${id}${state === "running" ? " *" : ""}`,
-      time,
-      "revision",
-      state.replace("_", " "),
-      source,
-      sanitiseLine(who),
-      sanitiseLine(appendReason(why, reason)),
-    ];
+function toTableRow(row: HistoryRow): readonly string[] {
+  const id = `${row.id}${row.kind === "revision" && row.state === "running" ? " *" : ""}`;
+  return [id, row.at.slice(0, 19).replace("T", " "), ...describeRow(row).map((text) => sanitiseLine(text))];
+}
+
+/** Returns the columns from WHAT on. */
+function describeRow(row: HistoryRow): readonly string[] {
+  switch (row.kind) {
+    case "revision":
+      return ["revision", row.state.replace("_", " "), row.source, row.who, appendReason(row.why, row.reason)];
+    case "refusal": {
+      const { source, who, refusal, reason } = row;
+      const what = source === "rollback" ? "rollback" : "configuration";
+      return [what, "refused", source, who, appendReason(`${refusal.name}: ${refusal.detail}`, reason)];
+    }
+    case "handoff": {
+      const { service, from, to, slot, outcome, source, peer, who = "", reason } = row;
+      const what = `${service} ${from} -> ${to}${slot === undefined ? "" : ` (slot ${slot})`}`;
+      return [what, outcome.replace("_", " "), source, peer ?? who, appendReason(formatHandoffDetails(row), reason)];
+    }
+    case "crash": {
+      const then = row.action === undefined ? "while draining" : `then ${row.action.replaceAll("_", " ")}`;
+      return [`${row.service} ${row.epoch}`, "crashed", "-", "-", `${formatExit(row.exit)}, ${then}`];
+    }
+    case "unknown":
+      return ["earlier history", "unknown", "-", "-", row.problem];
   }
-  if (past.kind === "refusal") {
-    const { source, who, refusal } = past;
-    return [
-      "-",
-      time,
-      source === "rollback" ? "rollback" : "configuration",
-      "refused",
-      source,
-      sanitiseLine(who),
-      sanitiseLine(appendReason(`${refusal.name}: ${refusal.detail}`, past.reason)),
-    ];
-  }
-  const { service, from, to, slot, outcome, source, peer, who = "" } = past;
-  return [
-    String(past.revision ?? "-"),
-    time,
-    `${service} ${from} -> ${to}${slot === undefined ? "" : ` (slot ${slot})`}`,
-    outcome.replace("_", " "),
-    source,
-    sanitiseLine(peer ?? who),
-    sanitiseLine(appendReason(formatHandoffDetails(past), past.reason)),
-  ];
 }
 
 function appendReason(text: string, reason: string | undefined): string {

@@ -8,6 +8,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { apiSocketOption, getApiSocketPath, sinceOption } from "../options.ts";
 import type { HistoryOptions } from "./history_command.ts";
 import type { Terminal } from "../output/terminal.ts";
+import { HISTORY_KINDS } from "../../runtime/journal/history.ts";
 
 type SetExitCode = (code: number) => void;
 
@@ -75,12 +76,12 @@ function addEventsCommand(program: Command, terminal: Terminal, setExitCode: Set
 
 function addHistoryCommand(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   program.command("history").description(
-    "show recent handoffs, and the revisions that `epochd rollback` can restore",
+    "show recent handoffs and crashes, and the revisions that `epochd rollback` can restore",
   )
     .addOption(
-      new Option("--kind <KIND>", "type of entry to show").choices(["all", "handoff", "revision"]).default("all"),
+      new Option("--kind <KIND>", "type of entry to show").choices(HISTORY_KINDS).default("all"),
     )
-    .option("--service <NAME>", "show only this service's handoffs")
+    .option("--service <NAME>", "show only this service's handoffs and crashes")
     .addOption(sinceOption())
     .addOption(createLastCountOption("maximum number of entries to show (default 30, or all with --since)"))
     .option("--state-dir <DIR>", "read the history from this state directory instead of a running supervisor")

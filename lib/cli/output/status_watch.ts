@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Client, createApiClient, type History } from "../../api/client/client.ts";
+import { type Client, createApiClient } from "../../api/client/client.ts";
 import { currentRefusals, type ServiceStatus } from "../../core/status/status.ts";
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { summarizeDrain } from "../../observe/draining_text.ts";
@@ -17,7 +17,7 @@ import { type Interrupt, onInterrupt } from "../interrupt.ts";
 import { formatEpochConnections, formatStatus } from "./status_text.ts";
 import { formatTable } from "./table.ts";
 import { createPainter, type Paint, type Terminal } from "./terminal.ts";
-import type { PastHandoff } from "../../runtime/rollback/history_entries.ts";
+import type { PastHandoff } from "../../runtime/journal/history.ts";
 
 const POLL_INTERVAL_MS = 1_000;
 const SHOWN_HANDOFFS = 8;
@@ -61,7 +61,7 @@ async function pollAndRender(
   { json }: WatchOptions,
   terminal: Terminal,
 ): Promise<number> {
-  let history: History = { handoffs: [], revisions: [], refusals: [] };
+  let history: readonly PastHandoff[] = [];
   let handoffs = "";
   let historyUntilMs = 0;
   for (;;) {
@@ -76,10 +76,10 @@ async function pollAndRender(
       if (now !== handoffs) historyUntilMs = performance.now() + HISTORY_SETTLE_MS;
       handoffs = now;
       if (performance.now() < historyUntilMs) {
-        const past = await client.history();
-        if (past.kind === "ok") history = past.value;
+        const past = await client.history("handoff");
+        if (past.kind === "ok") history = past.value.entries.filter((row) => row.kind === "handoff");
       }
-      renderer.renderStatus(response.value, history.handoffs.slice(0, SHOWN_HANDOFFS));
+      renderer.renderStatus(response.value, history.slice(0, SHOWN_HANDOFFS));
     } else if (!terminal.interactive || json) {
       terminal.err("the supervisor has exited\n");
       return exitCode.ok;
@@ -201,7 +201,7 @@ function formatDrainCountdowns({ services }: SupervisorStatus, paint: Paint): st
 function formatRecentHandoffs(handoffs: readonly PastHandoff[], paint: Paint): string {
   if (handoffs.length === 0) return "";
   const rows = handoffs.map((entry) => [
-    entry.beganAt.slice(11, 19),
+    entry.at.slice(11, 19),
     `${entry.service} ${entry.from} -> ${entry.to}`,
     entry.outcome.replace("_", " "),
     entry.source,

@@ -1,15 +1,13 @@
 import type { TriggerSource } from "../../core/model/event.ts";
 import { type HandoffRecord, HandoffTracker, type OpenHandoffRecord } from "./handoff_tracker.ts";
-import { HandoffHistoryFile } from "./history_file.ts";
 import type { DrainingStatus } from "../../core/status/status.ts";
 import type { RecordedFact } from "../record.ts";
 
 export interface HandoffHistoryOptions {
   readonly pid: number;
-  /** Returns the directory that holds a service's handoff history. */
-  readonly getDirectory: (service: string) => string | undefined;
+  /** Called when a handoff has begun, and when it has ended. */
+  readonly save: (handoff: HandoffRecord) => void;
   readonly getDrainingEpochs: (service: string) => readonly DrainingStatus[];
-  readonly onError: (problem: string) => void;
   readonly pollMs?: number;
 }
 
@@ -42,14 +40,12 @@ interface Requester {
 
 /**
  * Records the handoff history of running services. Adds the requester and the predecessor's connection counts to each
- * entry, and writes it when the handoff completes.
+ * entry.
  */
 export class HandoffHistory {
   readonly #tracker = new HandoffTracker();
-  readonly #files = new Map<string, HandoffHistoryFile>();
   readonly #requesters = new Map<string, Requester>();
   readonly #polls = new Map<OpenHandoffRecord, ReturnType<typeof setInterval>>();
-  readonly #writing = new Set<Promise<void>>();
 
   constructor(private readonly options: HandoffHistoryOptions) {}
 
@@ -57,7 +53,7 @@ export class HandoffHistory {
     for (const { kind, entry } of this.#tracker.apply(record)) {
       if (kind === "live") this.#startPollingConnections(entry);
       else this.#stopPollingConnections(entry);
-      if (kind === "ended") this.#trackWrite(this.#finalizeAndAppendEntry(entry));
+      if (kind === "began" || kind === "ended") this.options.save(this.#complete(entry));
     }
   };
 
@@ -66,24 +62,17 @@ export class HandoffHistory {
     if (this.#requesters.size > MAX_REQUESTERS) this.#requesters.delete(this.#requesters.keys().next().value!);
   }
 
-  /** Returns up to `limit` handoffs: first those in progress, then completed ones, each newest first. */
-  async recent(services: readonly string[], limit: number): Promise<readonly HandoffRecord[]> {
-    // An entry that is being written is no longer in progress, and not yet in its file.
-    await Promise.all(this.#writing);
-    const kept = await Promise.all(
-      services.map((service) => this.#getOrCreateHistoryFile(service)?.readNewestEntries(limit) ?? []),
-    );
-    const past = kept.flat().sort((a, b) => a.beganAt < b.beganAt ? 1 : a.beganAt > b.beganAt ? -1 : 0);
-    return [...this.#tracker.inProgress().map((entry) => this.#withRequester(entry)), ...past].slice(0, limit);
+  /** Returns the handoffs in progress. */
+  listOpen(): readonly HandoffRecord[] {
+    return this.#tracker.inProgress().map((entry) => this.#complete(entry));
   }
 
-  /** Records handoffs that are still in progress as `cut_short`, and resolves when all entries are written. */
-  async finishOpenEntriesAndFlush(): Promise<void> {
+  /** Saves the handoffs that are still in progress as `cut_short`. */
+  close(): void {
     for (const entry of this.#tracker.closeOpenEntriesAsCutShort()) {
       this.#stopPollingConnections(entry);
-      this.#trackWrite(this.#finalizeAndAppendEntry(entry));
+      this.options.save(this.#complete(entry));
     }
-    await Promise.all(this.#writing);
   }
 
   #startPollingConnections(entry: OpenHandoffRecord): void {
@@ -99,11 +88,6 @@ export class HandoffHistory {
   #stopPollingConnections(entry: HandoffRecord): void {
     clearInterval(this.#polls.get(entry));
     this.#polls.delete(entry);
-  }
-
-  async #finalizeAndAppendEntry(entry: HandoffRecord): Promise<void> {
-    const completed = { ...this.#withRequester(entry), pid: this.options.pid };
-    await this.#getOrCreateHistoryFile(entry.service)?.append(completed);
   }
 
   /** Returns who asked for a handoff, and why. */
@@ -123,22 +107,7 @@ export class HandoffHistory {
     };
   }
 
-  #withRequester(entry: HandoffRecord): HandoffRecord {
-    return { ...entry, ...this.findRequester(entry.source, entry.requests) };
-  }
-
-  #getOrCreateHistoryFile(service: string): HandoffHistoryFile | undefined {
-    const directory = this.options.getDirectory(service);
-    if (directory === undefined) return undefined;
-    const known = this.#files.get(directory);
-    if (known !== undefined) return known;
-    const file = new HandoffHistoryFile({ directory, onError: this.options.onError });
-    this.#files.set(directory, file);
-    return file;
-  }
-
-  #trackWrite(pendingWrite: Promise<void>): void {
-    this.#writing.add(pendingWrite);
-    void pendingWrite.finally(() => this.#writing.delete(pendingWrite));
+  #complete(entry: HandoffRecord): HandoffRecord {
+    return { ...entry, ...this.findRequester(entry.source, entry.requests), pid: this.options.pid };
   }
 }

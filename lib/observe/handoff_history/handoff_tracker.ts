@@ -13,7 +13,7 @@ import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { RecordedFact } from "../record.ts";
 import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
 
-/** One handoff, as stored in `handoffs.jsonl`. Durations are in milliseconds, and `beganAt` is ISO 8601. */
+/** One handoff, as stored in the journal. Durations are in milliseconds, and `at` is when it began, in ISO 8601. */
 export interface HandoffRecord {
   readonly service: string;
   /** Handoff number, counted from 1 by each supervisor. Absent if the predecessor was another supervisor's Envoy. */
@@ -37,9 +37,12 @@ export interface HandoffRecord {
    * failed.
    */
   readonly reason?: string;
-  readonly beganAt: string;
-  /** `cut_short`: the drain was cut (`cutReason`), or the supervisor exited before the handoff ended. */
-  readonly outcome: "in_progress" | "done" | "failed" | "cut_short";
+  readonly at: string;
+  /**
+   * `cut_short`: the drain was cut (`cutReason`), or the supervisor exited before the handoff ended. `unknown`: another
+   * supervisor began it, and has not recorded its end.
+   */
+  readonly outcome: "in_progress" | "done" | "failed" | "cut_short" | "unknown";
   readonly refusal?: Refusal;
   readonly bootstrapDigest?: string;
   readonly binaryDigest?: string;
@@ -139,7 +142,7 @@ export class HandoffTracker {
     const entry: OpenHandoffRecord = {
       service,
       ...fields,
-      beganAt: new Date(wallMs).toISOString(),
+      at: new Date(wallMs).toISOString(),
       outcome: "in_progress",
       fromVersion,
     };
@@ -158,7 +161,7 @@ export class HandoffTracker {
     entry.startMs = roundToTenths(fact.tookMs);
     entry.envoyVersion = version;
     if (entry.source !== "join") return [];
-    entry.liveMs = Math.max(entry.startMs, wallMs - Date.parse(entry.beganAt));
+    entry.liveMs = Math.max(entry.startMs, wallMs - Date.parse(entry.at));
     return [{ kind: "live", entry }];
   }
 

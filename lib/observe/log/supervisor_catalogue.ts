@@ -51,10 +51,10 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: (fact) =>
       `configuration change refused (${fact.refusal}, requested by ${formatRequester(fact)}): ${fact.detail}`,
   },
-  revision_history_failed: {
+  journal_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: (fact) => `cannot save the state for rollbacks, so it is lost when epochd exits: ${fact.problem}`,
+    message: ({ problem }) => `a start of epochd cannot know the history, or what was rolled back: ${problem}`,
   },
   config_file_rolled_back: {
     level: "warn",
@@ -316,11 +316,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     level: "warn",
     fields: { lines: "number" },
     message: (fact) => `dropped ${fact.lines} log lines because the log output was too slow or failed`,
-  },
-  handoff_history_failed: {
-    level: "warn",
-    fields: { problem: "text" },
-    message: (fact) => `cannot write to the handoff history, so a handoff will be missing from it: ${fact.problem}`,
   },
   notify_failed: {
     level: "warn",

@@ -29,7 +29,7 @@ export type SupervisorFact =
     readonly refusal: string;
     readonly detail: string;
   }
-  | { readonly kind: "revision_history_failed"; readonly problem: string }
+  | { readonly kind: "journal_failed"; readonly problem: string }
   /** epochd.yaml still has the content that was rolled back. `problem` says why that content runs nevertheless. */
   | { readonly kind: "config_file_rolled_back"; readonly path: string; readonly problem?: string }
   | { readonly kind: "config_watch_changed"; readonly mode: WatchMode; readonly why: string }
@@ -164,7 +164,6 @@ export type SupervisorFact =
   | { readonly kind: "api_failed"; readonly path: string; readonly problem: string }
   | { readonly kind: "stale_socket_removed"; readonly path: string }
   | { readonly kind: "log_lines_dropped"; readonly lines: number }
-  | { readonly kind: "handoff_history_failed"; readonly problem: string }
   /** Sending to the service manager (NOTIFY_SOCKET) failed. */
   | { readonly kind: "notify_failed"; readonly problem: string }
   | {

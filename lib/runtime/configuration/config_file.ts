@@ -15,7 +15,7 @@ import { serializeConfig, type SerializedConfig } from "../../config/fields/seri
 import { formatProblem, replaceConfigFlagWithFileName } from "../../config/rules/problem.ts";
 import { editYaml } from "../../config/file/yaml_edit.ts";
 import type { RunningConfig } from "./change_check.ts";
-import type { FileRecord } from "./file_record.ts";
+import type { FileRecord } from "../journal/journal.ts";
 
 /** The most recently accepted content of the configuration file. */
 export interface KnownFile extends FileRecord {

@@ -14,11 +14,10 @@ import { buildChangeResult, listServicesToRestartOrRemove, withOpenConnectionCou
 import { preflightChange, type RunningConfig, validateAndDiffConfigChange } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, diffAgainstFile, digestJson } from "./config_summary.ts";
-import { type FileRecord, saveFileRecord } from "./file_record.ts";
-import { type RefusedChange, RefusedChanges } from "./refused_changes.ts";
 import type { RunningServices } from "./running_services.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
+import { type FileRecord, type JournalStore, putEntries } from "../journal/journal.ts";
 
 export interface ChangeOptions {
   /** The requester, for the history and the log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
@@ -50,8 +49,7 @@ export interface ConfigurationOptions {
   readonly runningServices: RunningServices;
   /** The content of epochd.yaml at startup. It differs from `loaded` if it was rolled back. */
   readonly file: KnownFile | undefined;
-  /** The directory that holds the `FileRecord`. */
-  readonly stateDir: string;
+  readonly journal: JournalStore;
   readonly onApplied: (change: AppliedChange) => void;
   /** Called when epochd.yaml becomes rolled back, and when it no longer is. */
   readonly onFileState?: (state: "rolled_back" | "changed" | "reapplied") => void;
@@ -85,7 +83,6 @@ export class Configuration {
   #running: RunningConfig;
   #file: KnownFile | undefined;
   #refusedFile: (NonNullable<ConfigSummary["refused"]> & { readonly digest: string }) | undefined;
-  readonly #refusals = new RefusedChanges();
   readonly #queue = new TaskQueue();
   readonly #origin: ConfigOrigin;
 
@@ -288,16 +285,14 @@ export class Configuration {
   }
 
   async #setFile(file: KnownFile): Promise<void> {
-    const hasRecord = (one: FileRecord | undefined) => one?.isWrittenByEpochd || one?.replacement !== undefined;
-    const needsSave = hasRecord(this.#file) || hasRecord(file);
     if (file.replacement !== undefined) this.options.onFileState?.("rolled_back");
     else if (this.#file?.replacement !== undefined) {
       this.options.onFileState?.(file.digest === this.#file.digest ? "reapplied" : "changed");
     }
     this.#file = file;
     const { written: _, ...record } = file;
-    const problem = needsSave ? await saveFileRecord(this.options.stateDir, record) : undefined;
-    if (problem !== undefined) this.options.log({ kind: "revision_history_failed", problem });
+    const configFile: FileRecord | undefined = record.isWrittenByEpochd || record.replacement ? record : undefined;
+    await this.options.journal.update((journal) => ({ ...journal, configFile }));
   }
 
   async #saveToConfigFile(requested: RunningConfig, options: ChangeOptions): Promise<SaveResult> {
@@ -379,20 +374,11 @@ export class Configuration {
     });
   }
 
-  /** The most recent refused changes since startup, newest first. */
-  get refusals(): readonly RefusedChange[] {
-    return this.#refusals.newestFirst;
-  }
-
   #recordAndLogRefusal({ refusal }: ChangeRefused, options: ChangeOptions): void {
     const { who, source, reason } = options;
     const { name, detail } = refusal;
-    this.#refusals.add(this.#wallMs(), {
-      who,
-      reason,
-      source,
-      refusal: { name, detail },
-    });
+    const entry = { kind: "refusal", at: new Date(this.#wallMs()).toISOString(), who, reason, source } as const;
+    void this.options.journal.update((journal) => putEntries(journal, { ...entry, refusal: { name, detail } }));
     this.options.log({ kind: "config_refused", source, who, refusal: refusal.name, detail: refusal.detail });
   }
 

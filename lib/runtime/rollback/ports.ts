@@ -1,5 +1,5 @@
 /**
- * What the revision history and `epochd rollback` need from the services and the state directory.
+ * What the revision history and `epochd rollback` need from the services.
  *
  * @module
  */
@@ -7,17 +7,7 @@
 import type { Epoch, Plan } from "../../core/model/epoch.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import type { Revision, RevisionBinary, ServiceRevision } from "./revision.ts";
-
-/** Holds the revisions, newest first. Several supervisors may share it. Its methods never reject. */
-export interface RevisionStore {
-  read(): Promise<readonly Revision[]>;
-  /**
-   * Replaces the revisions with the result of `change`, unless that is its argument. If they cannot be written, keeps
-   * them in memory and resolves to an error message.
-   */
-  update(change: (revisions: readonly Revision[]) => readonly Revision[]): Promise<string | undefined>;
-}
+import type { RevisionBinary, ServiceRevision } from "./revision.ts";
 
 /** One service's rollback that has passed all checks. */
 export interface PreparedRollback {

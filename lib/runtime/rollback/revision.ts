@@ -42,10 +42,10 @@ export interface RevisionContent extends RevisionSettings {
 }
 
 export interface Revision extends RevisionContent {
-  /** An increasing number, continued by other supervisors that use the same state directory. */
+  readonly kind: "revision";
   readonly id: number;
-  /** When the change began, in Unix milliseconds. */
-  readonly wallMs: number;
+  /** When the change took effect, in ISO 8601. */
+  readonly at: string;
   /** A `ConfigSource`, a `TriggerSource`, `start` or `join`. */
   readonly source: string;
   readonly who: string;
@@ -56,7 +56,6 @@ export interface Revision extends RevisionContent {
   readonly rolledBack?: readonly string[];
 }
 
-export const KEPT_REVISIONS = 20;
 /** The part that holds the settings outside `services`. No service can have this name. */
 const SUPERVISOR_PART = "*";
 

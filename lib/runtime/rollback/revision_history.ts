@@ -2,14 +2,12 @@ import { TaskQueue } from "../../base/task_queue.ts";
 import { type Epoch, extractEnvoyReleaseNumber, type Plan, snapshotName } from "../../core/model/epoch.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import type { PodSlot } from "../../core/model/pod_slot.ts";
-import type { SupervisorFact } from "../../observe/log/supervisor_fact.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { AppliedChange } from "../configuration/configuration.ts";
-import type { RevisionStore, RollbackServices } from "./ports.ts";
+import type { RollbackServices } from "./ports.ts";
 import {
   copyServiceSettings,
   HOT_RESTART_KEYS,
-  KEPT_REVISIONS,
   listChangedParts,
   markEpochRolledBack,
   type Revision,
@@ -18,9 +16,12 @@ import {
   type ServiceRevision,
   summariseChanges,
 } from "./revision.ts";
+import { getNextId, type Journal, type JournalStore, listRevisions, putEntries } from "../journal/journal.ts";
 
 /** Why a revision is added. */
-export interface Cause extends Pick<Revision, "source" | "who" | "reason" | "wallMs"> {
+export interface Cause extends Pick<Revision, "source" | "who" | "reason"> {
+  /** When the change began, in Unix milliseconds. */
+  readonly wallMs: number;
   /** Equal for all the handoffs of one change, which share a revision. */
   readonly changeId?: string;
   /** Precedes the summary of the differences. */
@@ -28,14 +29,13 @@ export interface Cause extends Pick<Revision, "source" | "who" | "reason" | "wal
 }
 
 export interface RevisionHistoryOptions {
-  readonly store: RevisionStore;
+  readonly journal: JournalStore;
   readonly services: Pick<RollbackServices, "getServingEpoch" | "getLastGoodPlan" | "hashBinary">;
   readonly getSettings: () => RevisionSettings;
   readonly findRequester: (
     source: TriggerSource | "join",
     requests: readonly string[],
   ) => { readonly who: string; readonly peer?: string; readonly reason?: string };
-  readonly log: (fact: SupervisorFact) => void;
 }
 
 /** A start or handoff whose epoch is not LIVE yet. */
@@ -69,9 +69,14 @@ export class RevisionHistory {
 
   constructor(private readonly options: RevisionHistoryOptions) {}
 
-  /** Returns the revisions, newest first, including those that are still being written. */
-  list(): Promise<readonly Revision[]> {
-    return this.#queue.run(() => this.options.store.read());
+  /** Returns the journal, including the revisions that are still being written. */
+  readJournal(): Promise<Journal> {
+    return this.#queue.run(() => this.options.journal.read());
+  }
+
+  /** Returns the revisions, newest first. */
+  async list(): Promise<readonly Revision[]> {
+    return listRevisions(await this.readJournal());
   }
 
   /** Returns what runs now. */
@@ -222,15 +227,14 @@ export class RevisionHistory {
     const atMs = Date.now();
     return this.#queue.run(async () => {
       const running = await readRunning();
-      await this.#write((before) => {
+      await this.#write((before, id) => {
         const content = withServicesStillStarting(running, before[0]);
         const isUnchanged = before[0] !== undefined && listChangedParts(before[0], content).length === 0;
         if (isUnchanged) return before;
         const revisions = cause.source === "probation" ? markEpochRolledBack(before, content, service!) : before;
         if (this.#belongsToNewest(revisions, cause, service)) return this.#extendNewest(revisions, content, service);
-        const id = (revisions[0]?.id ?? 0) + 1;
         this.#newest = { id, cause, atMs, services: new Set(service === undefined ? [] : [service]) };
-        return [buildRevision(id, cause, content, revisions[0]), ...revisions].slice(0, KEPT_REVISIONS);
+        return [buildRevision(id, cause, content, revisions[0]), ...revisions];
       });
     });
   }
@@ -246,12 +250,13 @@ export class RevisionHistory {
   #extendNewest(revisions: readonly Revision[], content: RevisionContent, service: string | undefined) {
     const { id, cause, services } = this.#newest!;
     if (service !== undefined) services.add(service);
-    return [buildRevision(id, cause, content, revisions[1]), ...revisions.slice(1)];
+    return [{ ...buildRevision(id, cause, content, revisions[1]), at: revisions[0]!.at }, ...revisions.slice(1)];
   }
 
-  async #write(change: (revisions: readonly Revision[]) => readonly Revision[]): Promise<void> {
-    const problem = await this.options.store.update(change);
-    if (problem !== undefined) this.options.log({ kind: "revision_history_failed", problem });
+  #write(change: (revisions: readonly Revision[], nextId: number) => readonly Revision[]): Promise<void> {
+    return this.options.journal.update((journal) =>
+      putEntries(journal, ...change(listRevisions(journal), getNextId(journal)))
+    );
   }
 }
 
@@ -262,7 +267,16 @@ function withServicesStillStarting(running: RevisionContent, newest: Revision | 
 }
 
 function buildRevision(id: number, cause: Cause, content: RevisionContent, previous: Revision | undefined): Revision {
-  const { source, who, reason, wallMs, title } = cause;
+  const { source, who, reason, title } = cause;
   const parts = [...(title === undefined ? [] : [title]), ...(previous ? summariseChanges(previous, content) : [])];
-  return { id, wallMs, source, who, reason, why: parts.join(", ") || "start", ...content };
+  return {
+    kind: "revision",
+    id,
+    at: new Date().toISOString(),
+    source,
+    who,
+    reason,
+    why: parts.join(", ") || "start",
+    ...content,
+  };
 }

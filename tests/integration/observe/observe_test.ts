@@ -101,7 +101,7 @@ Deno.test("history records a handoff's caller, versions, durations and connectio
   const waitForFirstHandoff = (what: string, matches: (entry: HandoffRecord) => boolean) =>
     until(what, async () => {
       const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/v1/history?kind=handoff" });
-      return (JSON.parse(body).handoffs as HandoffRecord[]).find((entry) => entry.handoff === 1 && matches(entry));
+      return (JSON.parse(body).entries as HandoffRecord[]).find((entry) => entry.handoff === 1 && matches(entry));
     });
   await waitForFirstHandoff("the drain's connections are known", (entry) => entry.connectionsAtDrain === 2);
   // The second handoff ends before the first.

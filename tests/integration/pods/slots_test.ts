@@ -291,7 +291,7 @@ Deno.test("`epochd rollback` undoes a takeover, and both slots show one history"
   const { stdout, stderr } = await b.command("rollback", "--wait");
   assert.match(stdout, /^rolled back to revision 1\n[^]*slot b -> a/, stderr);
   assert.equal((await serverInfo({ port: node.adminPort })).version, "1.39.3");
-  assert.match((await a.command("history", "--kind", "revision")).stdout, /\n3 \* [^]*\n2 .* rolled back /);
+  assert.match((await a.command("history", "--kind", "revision")).stdout, /\n\d+ \* .*\n\d+ .* rolled back /);
   assert.match((await a.command("rollback")).stderr, /no earlier revision/);
 });
 

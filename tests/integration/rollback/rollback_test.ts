@@ -76,15 +76,15 @@ Deno.test("an edit of the bootstrap stays rolled back until the user asks for it
   assertNoFailures(await traffic.stop());
   assert.equal(findEvents(first, "handoff_began").length, 2);
   const history = await run(first, "history");
-  assert.match(history, /\n3 \* .* revision +running +rollback .* rollback to 1, envoy: bootstrap .*\(reason: typo\)/);
-  assert.match(history, /\n2 .* envoy 0 -> 1 .*\n2 .* revision +rolled back +bootstrap /);
+  assert.match(history, /\n5 \* .* revision +running +rollback .* rollback to 1, envoy: bootstrap .*\(reason: typo\)/);
+  assert.match(history, /\n3 .* revision +rolled back +bootstrap .*\n2 .* envoy 0 -> 1 /);
 
   const epochd = await restartEpochd(fixture, first, WATCHED);
   await assertServes(fixture, epochd, "first");
   await run(epochd, ...setZone("b"));
   await assertServes(fixture, epochd, "first");
   assert.match(await run(epochd, "status"), /envoy\.yaml differs from what runs: .*`epochd restart`/);
-  assert.match(await run(epochd, "history", "--kind", "revision"), /^ID .*\n4 \* .* patch /);
+  assert.match(await run(epochd, "history", "--kind", "revision"), /^ID .*\n\d+ \* .* patch /);
   assert.equal(Deno.readTextFileSync(fixture.bootstrapPath), edited);
 
   await run(epochd, "restart", "--wait");
@@ -129,8 +129,9 @@ Deno.test("--to restores bootstrap, flags and binary with one handoff, or nothin
 
   const [stored] = await listStoredBinaries(epochd);
   Deno.removeSync(fixture.directory.at("slots/envoy", stored!.digest), { recursive: true });
-  const refused = await epochd.command("rollback", "--to", "4");
-  assert.match(refused.stderr, /nothing was changed: cannot roll back service envoy to revision 4: /);
+  const [, pushed] = JSON.parse(await run(epochd, "history", "--kind", "revision", "--json"));
+  const refused = await epochd.command("rollback", "--to", String(pushed.id));
+  assert.match(refused.stderr, /nothing was changed: cannot roll back service envoy to revision \d+: /);
   assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
   assert.equal(findEvents(epochd, "handoff_began").length, 4);
 });
@@ -147,11 +148,16 @@ Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback`
   await until("the last good plan serves", () => findEvents(epochd, "epoch_live").length === 4);
   await epochd.waitForEvent("config_applied", ({ source }) => source === "probation");
   assert.equal(await run(epochd, "config", "get", "services.envoy.envoy_args", "--json"), "[]\n");
-  assert.match(await run(epochd, "history", "--kind", "revision"), /\n5 \* .*automatic rollback.*\n4 .* rolled back /);
-  assert.match((await epochd.command("rollback")).stderr, /already been rolled back automatically.*--to 3/);
   assert.match(
-    await run(epochd, "rollback", "--to", "3", "--wait"),
-    /^rolled back to revision 3,.*\n.*probation: 10m -> 1s/,
+    await run(epochd, "history", "--kind", "revision"),
+    /\n\d+ \* .*automatic rollback.*\n\d+ .* rolled back /,
+  );
+  assert.match(await run(epochd, "history"), / envoy \d+ +crashed .*killed by SIG\w+, then rollback/);
+  const [, id = ""] =
+    /already been rolled back automatically.*--to (\d+)/.exec((await epochd.command("rollback")).stderr) ?? [];
+  assert.match(
+    await run(epochd, "rollback", "--to", id, "--wait"),
+    /^rolled back to revision \d+,.*\n.*probation: 10m -> 1s/,
   );
   await editBootstrap(fixture, epochd, "third");
   assert.doesNotMatch(readServingArguments(epochd), /service-zone/);

@@ -152,17 +152,17 @@ Deno.test("reload restarts every service, and rollback restores a revision of th
   await cli("config", "set", "log.level=debug");
   assert.match(
     (await cli("history")).stdout,
-    /^ID +TIME .*\n2 \* .* revision +running +patch +uid .*, pid .* log\.level info to debug\n[^]*1 .* start\n$/,
+    /^ID +TIME .*\n3 \* .* revision +running +patch +uid .*, pid .* log\.level info to debug\n[^]*1 .* start\n$/,
   );
   const back = await cli("rollback", "--to", "1");
   assert.match(back.stdout, /log\.level: debug -> info \(dynamic\)/);
-  // Revisions 1 and 3 have the same content, but only 3 may be marked as running.
+  // Revisions 1 and 4 have the same content, but only 4 may be marked as running.
   const stars = (await cli("history")).stdout.split("\n").filter((line) => line.includes("*"));
   assert.equal(stars.length, 1);
-  assert.match(stars[0]!, /^3 \* /);
+  assert.match(stars[0]!, /^4 \* /);
   const unknown = await cli("rollback", "--to", "77");
   assert.deepEqual([unknown.code, unknown.stdout], [1, ""]);
-  assert.match(unknown.stderr, /revision 77 is not in the history, expected one of: 3, 2, 1/);
+  assert.match(unknown.stderr, /revision 77 is not in the history, expected one of: 4, 3, 1/);
 });
 
 Deno.test("key create prints the key once and stores its hash, and key list and key revoke use its id", async () => {
@@ -238,7 +238,7 @@ Deno.test("--reason is recorded in the audit log, the handoff history, the revis
     "the reason must be a separate field, not part of the action",
   );
   assert.deepEqual([...api.telemetry.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
-  const { stdout } = await cli("history", "--kind", "revision");
+  const { stdout } = await cli("history");
   assert.ok(stdout.includes(`watchdog 3s to 5s (reason: ${userReason})`), stdout);
   assert.match(stdout, /refused +patch +uid .*, pid .* static_parameter: .* \(reason: no\)/);
   assert.match((await cli("history")).stdout, /\(reason: why 2\)/);

@@ -41,12 +41,10 @@ Deno.test("events --since omits older events and warns if the buffer no longer r
 
 Deno.test("history --since omits handoffs that began earlier", async () => {
   await using dir = tempDir();
-  const makeHistoryLine = (handoff: number, beganAt: string) =>
-    JSON.stringify({ service: "edge", handoff, from: 0, to: 1, source: "api", beganAt, outcome: "done" });
-  dir.write(
-    "handoffs.jsonl",
-    `${makeHistoryLine(1, "2026-05-01T07:59:59.999Z")}\n${makeHistoryLine(2, "2026-05-01T08:00:00.000Z")}\n`,
-  );
+  const entries = ["2026-05-01T08:00:00.000Z", "2026-05-01T07:59:59.999Z"].map((at, age) => (
+    { kind: "handoff", id: 2 - age, service: "edge", handoff: 2 - age, source: "api", at, outcome: "done" }
+  ));
+  dir.write("journal.json", JSON.stringify({ entries }));
   const terminal = new FakeTerminal();
   const options = { socket: "", json: true, kind: "all", last: Infinity, stateDir: dir.path } as const;
   assert.equal(await historyCommand({ ...options, sinceMs: Date.parse("2026-05-01T08:00:00Z") }, terminal), 0);

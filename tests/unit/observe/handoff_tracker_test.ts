@@ -29,7 +29,7 @@ Deno.test("a handoff becomes one history entry with its digests, versions and du
     slot: undefined,
     reason: undefined,
     requests: ["r1"],
-    beganAt: "1970-01-01T00:00:01.000Z",
+    at: "1970-01-01T00:00:01.000Z",
     fromVersion: "1.39.3",
     preflightMs: 80,
     bootstrapDigest: "bd",

@@ -2,12 +2,10 @@ import assert from "node:assert/strict";
 import { Telemetry } from "../../../lib/observe/telemetry.ts";
 import type { ConnectionCount } from "../../../lib/observe/telemetry_source.ts";
 import { FakeControl, makeHandoffFacts, servingStatus } from "../api/support/fake_control.ts";
-import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
 function createTelemetryForFakeSupervisor(
   control: FakeControl,
-  directory: string,
   connectionCount: () => Promise<ConnectionCount | undefined> = () => Promise.resolve(undefined),
 ) {
   return new Telemetry({
@@ -15,17 +13,15 @@ function createTelemetryForFakeSupervisor(
     pid: 1,
     droppedLogLines: () => 0,
     relayFailures: () => 0,
-    getStateDir: () => directory,
     connectionCount,
     envoyMetrics: () => Promise.resolve({ kind: "unavailable", problem: "not used by this test" }),
-    onHistoryError: (problem) => assert.fail(problem),
+    saveHandoff: () => {},
   });
 }
 
 Deno.test("metrics include events from before the first scrape, even those evicted from the event buffer", async () => {
-  await using dir = tempDir();
   const control = new FakeControl(1_000);
-  const telemetry = createTelemetryForFakeSupervisor(control, dir.path);
+  const telemetry = createTelemetryForFakeSupervisor(control);
   telemetry.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
     control.emit({ kind: "stale_event", of: "identity", attempt: i });
@@ -36,14 +32,13 @@ Deno.test("metrics include events from before the first scrape, even those evict
   const { text } = await telemetry.metrics();
   assert.match(text, /^epochd_stale_events_total\{service="edge"\} 1500$/m);
   assert.match(text, /^epochd_api_requests_total\{route="\/v1\/status",method="GET",code="200"\} 1$/m);
-  await telemetry.close();
+  telemetry.close();
 });
 
 Deno.test("connection counts are cached for a second and include the predecessor's only while it drains", async () => {
-  await using dir = tempDir();
   const control = new FakeControl();
   let polls = 0;
-  const telemetry = createTelemetryForFakeSupervisor(control, dir.path, () => {
+  const telemetry = createTelemetryForFakeSupervisor(control, () => {
     polls++;
     return Promise.resolve({ active: 5, draining: 2 });
   });
@@ -59,17 +54,16 @@ Deno.test("connection counts are cached for a second and include the predecessor
   assert.equal(polls, 2);
 });
 
-Deno.test("a handoff appears in the history with its caller, both while in progress and afterwards", async () => {
-  await using dir = tempDir();
+Deno.test("a handoff appears in the history with its caller, while it is in progress", () => {
   const control = new FakeControl();
-  const telemetry = createTelemetryForFakeSupervisor(control, dir.path);
+  const telemetry = createTelemetryForFakeSupervisor(control);
   const facts = makeHandoffFacts("r1");
   telemetry.recordRequester("r1", "unix socket");
   control.emit(facts.began);
-  const [open] = await telemetry.handoffs(5);
+  const [open] = telemetry.listOpenHandoffs();
   assert.deepEqual([open?.outcome, open?.who], ["in_progress", "unix socket"]);
   control.emit(facts.live);
   control.emit(facts.done);
-  await telemetry.close();
-  assert.deepEqual((await telemetry.handoffs(5)).map(({ outcome }) => outcome), ["done"]);
+  telemetry.close();
+  assert.deepEqual(telemetry.listOpenHandoffs(), []);
 });

@@ -5,7 +5,6 @@
  */
 
 import assert from "node:assert/strict";
-import { RevisionsFile } from "../../../lib/adapters/rollback/revisions_file.ts";
 import { resolveStartupConfig } from "../../../lib/app/rollback_wiring.ts";
 import type { FlagValues } from "../../../lib/config/fields/flags.ts";
 import type { Variables } from "../../../lib/config/fields/flags.ts";
@@ -20,6 +19,7 @@ import { Rollback } from "../../../lib/runtime/rollback/rollback.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
 import { FakeEpochs } from "./fake_epochs.ts";
 import { FakeServices } from "./fake_services.ts";
+import { JournalFile } from "../../../lib/adapters/rollback/journal_file.ts";
 
 export interface ConfigFixture extends AsyncDisposable {
   readonly dir: TempDir;
@@ -28,6 +28,7 @@ export interface ConfigFixture extends AsyncDisposable {
   readonly runningServices: FakeServices;
   readonly configuration: Configuration;
   readonly epochs: FakeEpochs;
+  readonly journal: JournalFile;
   readonly revisions: RevisionHistory;
   readonly rollback: Rollback;
   readonly logged: SupervisorFact[];
@@ -82,18 +83,18 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
   const given = await loadRunConfig({ ...base, ...options.flags }, options.environment ?? {});
   if (given.kind === "refused") assert.fail(given.problems.map(formatProblem).join("\n"));
   const { loaded, file } = await resolveStartupConfig(given);
-  const stateDir = dir.at("state");
   const runningServices = new FakeServices(Object.keys(loaded.config.services));
   const epochs = new FakeEpochs();
   runningServices.onRequested = (name, source, request) => epochs.begin(name, source, {}, [request]);
   const logged: SupervisorFact[] = [];
+  const journal = new JournalFile(dir.at("state"), (problem) => logged.push({ kind: "journal_failed", problem }));
   const logs: LogConfig[] = [];
   const state = { stopping: false };
   const configuration: Configuration = new Configuration({
     loaded,
     runningServices,
     file,
-    stateDir,
+    journal,
     onApplied: (change) => revisions.onSettingsChanged(change),
     log: (fact) => void logged.push(fact),
     applyLogConfig: (log) => void logs.push(log),
@@ -101,11 +102,10 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
     isStopping: () => state.stopping,
   }, serializeConfig(loaded.fields));
   const revisions = new RevisionHistory({
-    store: new RevisionsFile(stateDir),
+    journal,
     services: epochs,
     getSettings: () => configuration.running,
     findRequester: (source) => ({ who: source }),
-    log: (fact) => void logged.push(fact),
   });
   const rollback = new Rollback({ configuration, history: revisions, control: epochs.control, services: epochs });
   epochs.control.subscribe(revisions.observe);
@@ -117,6 +117,7 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
     runningServices,
     configuration,
     epochs,
+    journal,
     revisions,
     rollback,
     logged,

@@ -1,12 +1,11 @@
 import assert from "node:assert/strict";
-import { RevisionsFile } from "../../../lib/adapters/rollback/revisions_file.ts";
 import { getValueAtPath } from "../../../lib/config/file/edits.ts";
 import { mergePatch } from "../../../lib/config/file/merge_patch.ts";
 import type { Sections } from "../../../lib/config/load.ts";
 import { refusal } from "../../../lib/core/model/refusal.ts";
 import { diffBootstraps } from "../../../lib/runtime/rollback/bootstrap_diff.ts";
 import { restoreSettingsOfLastGoodPlan } from "../../../lib/runtime/rollback/failed_settings.ts";
-import { KEPT_REVISIONS, type Revision } from "../../../lib/runtime/rollback/revision.ts";
+import type { Revision } from "../../../lib/runtime/rollback/revision.ts";
 import type { RollbackRequest } from "../../../lib/runtime/rollback/rollback.ts";
 import { chooseTarget } from "../../../lib/runtime/rollback/target.ts";
 import { tempDir } from "../../support/tempdir.ts";
@@ -313,20 +312,8 @@ Deno.test("supervisors that share a state directory continue the same IDs, and t
     await Promise.all(both.map(({ revisions }) => revisions.list()));
   }
   const ids = (await both[0]!.revisions.list()).map(({ id }) => id);
-  assert.deepEqual(ids, Array.from({ length: KEPT_REVISIONS }, (_, at) => 25 - at));
-  assert.equal(Deno.statSync(dir.at("state/revisions.json")).mode! & 0o777, 0o600);
-});
-
-Deno.test("a corrupt revisions.json counts as empty, and revisions that cannot be written stay in memory", async () => {
-  await using fixture = await createConfigFixture();
-  const revisions = await fixture.revisions.list();
-  for (const text of ['[{"id": 1, "wri', "{}", '[null, {"id": 1}]']) {
-    fixture.dir.write("state/revisions.json", text);
-    assert.deepEqual(await new RevisionsFile(fixture.dir.at("state")).read(), []);
-  }
-  const nowhere = new RevisionsFile(fixture.dir.at("none"));
-  assert.match(await nowhere.update(() => revisions) ?? "", /^write .*revisions\.json: no such file/);
-  assert.deepEqual(await nowhere.read(), revisions);
+  assert.deepEqual(ids, Array.from({ length: 20 }, (_, at) => 25 - at));
+  assert.equal(Deno.statSync(dir.at("state/journal.json")).mode! & 0o777, 0o600);
 });
 
 Deno.test("a revoked client role is restored only if nothing else differs", async () => {

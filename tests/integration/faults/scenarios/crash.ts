@@ -17,6 +17,7 @@ import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import { MAX_RECOVERY_MS, NO_EPOCH_SERVES, type Scenario } from "../support/scenario.ts";
 import type { EpochStatus, ScenarioFixture } from "../support/fixture.ts";
 import type { ScenarioContext } from "../support/context.ts";
+import { isAlive } from "../../../support/system/procfs.ts";
 
 const RESTART = ["--on-crash", "restart"];
 

@@ -160,8 +160,7 @@ Deno.test("POST reload restarts every service, and GET history lists patches, ro
   assert.deepEqual([back.status, parseJsonBody(back).verdict], [200, "dynamic"]);
   const to = await sendRequest(api.path, "POST", "/v1/rollback?to=2");
   assert.equal(to.status, 200);
-  const { revisions } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history"));
-  const entries = revisions as Record<string, unknown>[];
+  const entries = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history")).entries as Record<string, unknown>[];
   assert.deepEqual(entries.map(({ id, source, state }) => [id, source, state]), [
     [4, "rollback", "running"],
     [3, "rollback", "rolled_back"],
@@ -171,12 +170,12 @@ Deno.test("POST reload restarts every service, and GET history lists patches, ro
   assert.match(String(entries[0]?.at), /^\d{4}-\d\d-\d\dT/);
   await patchEdgeService(api, { base_id: 9 });
   await patchEdgeService(api, { base_id: 8 }, "?dry_run=true");
-  const { refusals } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=revision"));
+  const { entries: refusals } = parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=refusal"));
   const [refused, ...others] = refusals as { who: string; source: string; refusal: { name: string } }[];
   assert.match(String(refused?.who), /^uid \d+, gid \d+, pid \d+/);
   assert.deepEqual([refused?.source, refused?.refusal.name], ["patch", "static_parameter"]);
   assert.deepEqual(others, [], "a refused dry run must not be recorded");
-  assert.deepEqual(parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=handoff")).refusals, []);
+  assert.deepEqual(parseJsonBody(await sendRequest(api.path, "GET", "/v1/history?kind=handoff")).entries, []);
 });
 
 Deno.test("the audit log records the caller, action and outcome of every write, and no reads", async () => {

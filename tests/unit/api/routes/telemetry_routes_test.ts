@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import type { HandoffRecord } from "../../../../lib/observe/handoff_history/handoff_tracker.ts";
 import { makeHandoffFacts } from "../support/fake_control.ts";
 import { sendRaw, sendRequest, startTestApi } from "../support/test_server.ts";
+import { recordHandoff } from "../../../../lib/runtime/journal/history.ts";
 
 const entry: HandoffRecord = {
   service: "edge",
@@ -11,7 +12,7 @@ const entry: HandoffRecord = {
   source: "api",
   requests: ["r1"],
   who: "key ci",
-  beganAt: "2026-01-01T00:00:00.000Z",
+  at: "2026-01-01T00:00:00.000Z",
   outcome: "done",
 };
 
@@ -97,17 +98,19 @@ Deno.test("every API request is counted once, labelled by route pattern, known m
 
 Deno.test("GET /v1/history returns handoffs and revisions, and can be filtered by kind", async () => {
   await using api = await startTestApi();
-  api.telemetry.handoffRecords = [entry];
+  await recordHandoff(api.configFixture.journal, entry);
   const fetchHistory = async (query: string) =>
-    JSON.parse((await sendRequest(api.path, "GET", `/v1/history${query}`)).body);
-  const all = await fetchHistory("");
-  assert.deepEqual(all.handoffs, [{ kind: "handoff", ...entry }]);
-  assert.deepEqual(all.revisions.map(({ kind, id }: { kind: string; id: number }) => [kind, id]), [[
+    JSON.parse((await sendRequest(api.path, "GET", `/v1/history${query}`)).body).entries;
+  const [handoff, revision, ...others] = await fetchHistory("");
+  assert.deepEqual([handoff, revision.kind, revision.id, others], [
+    { kind: "handoff", id: 2, ...entry },
     "revision",
     1,
-  ]]);
-  assert.deepEqual((await fetchHistory("?kind=handoff")).revisions, []);
-  assert.deepEqual((await fetchHistory("?kind=revision")).handoffs, []);
+    [],
+  ]);
+  assert.equal(revision.document, undefined);
+  assert.deepEqual(await fetchHistory("?kind=handoff"), [handoff]);
+  assert.deepEqual(await fetchHistory("?kind=revision"), [revision]);
   assert.equal((await sendRequest(api.path, "GET", "/v1/history?kind=rumour")).status, 400);
 });
 

@@ -15,7 +15,6 @@ import type {
 export class FakeTelemetry implements TelemetrySource {
   readonly requests: ApiRequest[] = [];
   readonly callers = new Map<string, string>();
-  handoffRecords: readonly HandoffRecord[] = [];
   connectionCount: Readonly<Record<string, ConnectionCount>> = {};
 
   metrics() {
@@ -35,8 +34,8 @@ export class FakeTelemetry implements TelemetrySource {
     this.requests.push(request);
   }
 
-  handoffs(limit: number): Promise<readonly HandoffRecord[]> {
-    return Promise.resolve(this.handoffRecords.slice(0, limit));
+  listOpenHandoffs(): readonly HandoffRecord[] {
+    return [];
   }
 
   /** The `--reason` text of each request, by request id. */

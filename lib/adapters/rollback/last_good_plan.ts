@@ -1,52 +1,21 @@
 /**
- * Persists `last_good.json` in the state directory: the last good bootstrap and binary, and the files whose content was
- * rolled back. It decides what the next supervisor starts with.
+ * Records the last good bootstrap and binary in the journal, with the files whose content was rolled back, and chooses
+ * what the next supervisor starts with.
  *
  * @module
  */
 
-import { basename, join } from "node:path";
-import * as z from "zod/mini";
-import { readAndHashFile, readText } from "../../base/content.ts";
-import { replaceFile } from "../../base/sync_directory.ts";
+import { basename } from "node:path";
+import { readAndHashFile } from "../../base/content.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import type { RolledBackFile, RolledBackFiles } from "../../core/model/probation.ts";
 import { chooseFirstBootstrap, type FirstStart } from "../../core/probation/first_start.ts";
 import type { LastGood, LastGoodStore } from "../../runtime/service/ports.ts";
 import type { SnapshotResult } from "../bootstrap/snapshots.ts";
 import type { LastGoodBinary } from "./last_good_binary.ts";
+import type { BinaryRecord, JournalStore, LastGoodRecord } from "../../runtime/journal/journal.ts";
 
-const rolledBackFileSchema = z.object({
-  path: z.string(),
-  digest: z.string(),
-  refusal: z.object({ name: z.enum(["probation_failed", "rolled_back"]), detail: z.string() }),
-  mark: z.optional(z.string()),
-});
-
-/** Exists only while the binary is rolled back. Its digests are SHA-256 hashes. */
-const binaryRecordSchema = z.object({
-  rolledBack: rolledBackFileSchema,
-  lastGood: z.object({ digest: z.string(), path: z.string() }),
-  /** How many supervisors have started since an epoch with the last good binary was LIVE. */
-  starts: z.int(),
-});
-
-const recordSchema = z.object({
-  /** The file name of the last good bootstrap's snapshot. */
-  snapshot: z.optional(z.string()),
-  rolledBack: z.object({ bootstrap: z.optional(rolledBackFileSchema) }),
-  /** How many supervisors have started since an epoch with that snapshot was LIVE. */
-  starts: z.int(),
-  /** By slot, because each container of a pod has its own binary. */
-  binaries: z.optional(z.record(z.string(), binaryRecordSchema)),
-});
-
-type BinaryRecord = Omit<z.infer<typeof binaryRecordSchema>, "rolledBack"> & { readonly rolledBack: RolledBackFile };
-
-interface LastGoodRecord extends Pick<z.infer<typeof recordSchema>, "snapshot" | "starts"> {
-  readonly rolledBack: Pick<RolledBackFiles, "bootstrap">;
-  readonly binaries?: Readonly<Record<string, BinaryRecord | undefined>>;
-}
+const EMPTY_RECORD: LastGoodRecord = { rolledBack: {}, starts: 0 };
 
 /** What decides which bootstrap and binary a supervisor starts with. */
 export interface StartupOptions {
@@ -75,9 +44,8 @@ export interface Startup {
   readonly binaryProblem?: string;
 }
 
-/** Reads and writes `last_good.json`. */
-export class LastGoodFile implements LastGoodStore {
-  readonly #path: string;
+/** Reads and writes the `lastGood` record of a journal. */
+export class LastGoodPlan implements LastGoodStore {
   readonly #queue = new TaskQueue();
   /** The snapshot that was chosen at startup, until the first epoch is LIVE. */
   #chosen: string | undefined;
@@ -86,13 +54,15 @@ export class LastGoodFile implements LastGoodStore {
   #rolledBackBinary: RolledBackFiles["binary"];
 
   /** @param slot The name of this container in a pod with two slots. */
-  constructor(stateDir: string, private readonly binary: LastGoodBinary, private readonly slot = "default") {
-    this.#path = join(stateDir, "last_good.json");
-  }
+  constructor(
+    private readonly journal: JournalStore,
+    private readonly binary: LastGoodBinary,
+    private readonly slot = "default",
+  ) {}
 
   /** Chooses the bootstrap and binary for the first epoch. */
   async loadAtStartup(options: StartupOptions): Promise<Startup> {
-    const record = await this.#read();
+    const { lastGood: record = EMPTY_RECORD } = await this.journal.read();
     const startup = await this.#chooseBootstrap(record, options);
     const binaryProblem = await this.#restoreRolledBackBinary(record.binaries?.[this.slot], options);
     return { ...startup, rolledBack: this.#addRolledBackBinary(startup.rolledBack), binaryProblem };
@@ -138,21 +108,21 @@ export class LastGoodFile implements LastGoodStore {
 
   async save({ snapshot, binary: lastGood, rolledBack: { bootstrap, binary } }: LastGood): Promise<void> {
     this.#rolledBackBinary = binary && { ...binary, lastGood };
-    const toRecord = async () =>
-      binary && {
+    const saveRecord = async () => {
+      const record = binary && {
         rolledBack: { path: binary.path, refusal: binary.refusal, digest: await this.binary.getSha256(binary.digest) },
         lastGood: { path: lastGood.path, digest: await this.binary.getSha256(lastGood.digest) },
         starts: 0,
       };
-    await Promise.all([
-      this.#update({ snapshot, rolledBack: { bootstrap }, starts: 0 }, toRecord),
-      this.binary.saveCopy(binary && lastGood),
-    ]);
+      await this.#update({ snapshot, rolledBack: { bootstrap }, starts: 0 }, () => record);
+    };
+    await Promise.all([this.#queue.run(saveRecord), this.binary.saveCopy(binary && lastGood)]);
   }
 
   /** Waits for all writes. Resolves to the reason why the next supervisor would run a rolled-back binary, if any. */
   async flush(): Promise<string | undefined> {
     await this.#queue.flush();
+    await this.journal.read();
     return await this.binary.flush();
   }
 
@@ -160,25 +130,11 @@ export class LastGoodFile implements LastGoodStore {
     return this.#rolledBackBinary === undefined ? files : { ...files, binary: this.#rolledBackBinary };
   }
 
-  /** Errors such as a full disk are ignored, because the running supervisor has the record in memory. */
-  #update(
-    patch: Partial<LastGoodRecord>,
-    updateBinary = (record?: BinaryRecord): BinaryRecord | undefined | Promise<BinaryRecord | undefined> => record,
-  ): Promise<void> {
-    return this.#queue.run(async () => {
-      const record = await this.#read();
-      const binaries = { ...record.binaries, [this.slot]: await updateBinary(record.binaries?.[this.slot]) };
-      await replaceFile(this.#path, `${JSON.stringify({ ...record, ...patch, binaries })}\n`).catch(() => {});
+  #update(patch: Partial<LastGoodRecord>, updateBinary = (record?: BinaryRecord) => record): Promise<void> {
+    return this.journal.update(({ lastGood: record = EMPTY_RECORD, ...journal }) => {
+      const binaries = { ...record.binaries, [this.slot]: updateBinary(record.binaries?.[this.slot]) };
+      return { ...journal, lastGood: { ...record, ...patch, binaries } };
     });
-  }
-
-  /** Returns an empty record if the file is missing or corrupt. */
-  async #read(): Promise<LastGoodRecord> {
-    try {
-      return recordSchema.parse(JSON.parse(await readText(this.#path)));
-    } catch {
-      return { rolledBack: {}, starts: 0 };
-    }
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Tests last_good.json and the copy of the last good binary, which decide what the next supervisor starts.
+ * Tests the record of the last good plan and the copy of the last good binary, which decide what the next supervisor starts.
  *
  * @module
  */
@@ -9,11 +9,12 @@ import { Snapshots } from "../../../../lib/adapters/bootstrap/snapshots.ts";
 import { BinaryDigests } from "../../../../lib/adapters/files/binary_digests.ts";
 import { BinaryFinder } from "../../../../lib/adapters/rollback/binary_finder.ts";
 import { LastGoodBinary } from "../../../../lib/adapters/rollback/last_good_binary.ts";
-import { LastGoodFile } from "../../../../lib/adapters/rollback/last_good_file.ts";
+import { LastGoodPlan } from "../../../../lib/adapters/rollback/last_good_plan.ts";
 import { sha256 } from "../../../../lib/base/content.ts";
 import { refusal } from "../../../../lib/core/model/refusal.ts";
 import type { SupervisorFact } from "../../../../lib/observe/log/supervisor_fact.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
+import { JournalFile } from "../../../../lib/adapters/rollback/journal_file.ts";
 
 const FAILED = refusal("probation_failed", "epoch 1 died");
 
@@ -37,7 +38,7 @@ function createSupervisor(directory: TempDir, slot = "a") {
   const findKept = (digest: string) => binaries.hasDigest(copyPath, digest) ? copyPath : kept.get(digest);
   const finder = new BinaryFinder({ binaries, store: undefined, findKept });
   const binary = new LastGoodBinary({ copyPath, binaries, finder, emit: (fact) => logged.push(fact) });
-  const file = new LastGoodFile(directory.path, binary, slot);
+  const file = new LastGoodPlan(new JournalFile(directory.path), binary, slot);
   const getDigest = async (path: string) => {
     const inspection = await binaries.checkExecutableAndGetDigest(path);
     assert.ok(inspection.kind === "usable");
@@ -98,7 +99,7 @@ Deno.test("with a gate, a start tries the last good bootstrap twice, and then th
   assert.equal((await start())?.snapshot, "good.yaml");
 });
 
-Deno.test("a node without last_good.json starts with the fleet's last bootstrap, or reports why it cannot", async () => {
+Deno.test("a node without a last good plan starts with the fleet's last bootstrap, or reports why it cannot", async () => {
   await using directory = tempDir();
   const start = (hasSlots: boolean) => {
     const snapshotFleetBootstrap = () => new Snapshots(directory.path).saveFromFile(directory.at("fleet.yaml"));
@@ -112,15 +113,6 @@ Deno.test("a node without last_good.json starts with the fleet's last bootstrap,
   for (const hasSlots of [false, true]) {
     const { first } = await start(hasSlots);
     assert.deepEqual([first?.snapshot, first?.from], [`${sha256("{}")}.yaml`, "fleet"]);
-  }
-});
-
-Deno.test("a corrupt last_good.json counts as empty", async () => {
-  await using directory = tempDir();
-  const badBinary = `{"rolledBack":{},"starts":0,"binaries":{"a":{"starts":0}}}`;
-  for (const text of ["", "{", "null", "7", `{"rolledBack":7}`, `{"rolledBack":{"bootstrap":7}}`, badBinary]) {
-    directory.write("last_good.json", text);
-    assert.deepEqual((await createSupervisor(directory).start()).rolledBack, {}, text);
   }
 });
 

@@ -1,0 +1,122 @@
+import { join } from "node:path";
+import * as z from "zod/mini";
+import { readText } from "../../base/content.ts";
+import { describeError } from "../../base/errors.ts";
+import { replaceFile } from "../../base/sync_directory.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
+import type { Journal, JournalStore } from "../../runtime/journal/journal.ts";
+import { FileLock } from "../files/flock.ts";
+
+const MAX_FILE_BYTES = 33_554_432;
+const LOCK_TIMEOUT_MS = 2_000;
+
+/** Checks the fields that a start, a rollback or the history depends on. */
+function isJournal(value: unknown): value is Journal {
+  const [text, count, fields] = [z.string(), z.int(), z.record(z.string(), z.unknown())];
+  const refusal = z.object({ name: text, detail: text });
+  const file = z.object({ path: text, digest: text, refusal });
+  const entry = (kind: string, shape: z.core.$ZodShape) =>
+    z.object({ kind: z.literal(kind), id: count, at: z.iso.datetime(), ...shape });
+  const binary = z.object({ rolledBack: file, lastGood: z.object({ digest: text, path: text }), starts: count });
+  return z.object({
+    entries: z.array(z.discriminatedUnion("kind", [
+      entry("handoff", { service: text, source: text, outcome: text }),
+      entry("crash", { service: text, exit: fields }),
+      entry("refusal", { source: text, who: text, refusal }),
+      entry("unknown", { problem: text }),
+      entry("revision", {
+        source: text,
+        who: text,
+        why: text,
+        rolledBack: z.optional(z.array(text)),
+        document: fields,
+        written: z.object({
+          services: z.record(text, fields),
+          api: fields,
+          metrics: fields,
+          upgrade: fields,
+          log: fields,
+        }),
+        services: z.record(text, z.object({ snapshot: text, binary: z.object({ sha256: text, path: text }) })),
+      }),
+    ])),
+    lastGood: z.optional(z.object({
+      snapshot: z.optional(text),
+      rolledBack: z.object({ bootstrap: z.optional(file) }),
+      starts: count,
+      binaries: z.optional(z.record(text, binary)),
+    })),
+    configFile: z.optional(z.object({ digest: text, replacement: z.optional(fields) })),
+  }).safeParse(value).success;
+}
+
+/**
+ * Stores the journal in `journal.json`, and replaces that atomically under `journal.lock`. It reads the file every time,
+ * because other supervisors write it too. Use one instance for each directory, or they wait for each other's lock.
+ */
+export class JournalFile implements JournalStore {
+  readonly #path: string;
+  readonly #lock: FileLock;
+  readonly #queue = new TaskQueue();
+  /** The newest journal that this process has read or made. `text` is absent while it could not be written. */
+  #known: { readonly journal: Journal; readonly text?: string } | undefined;
+  #reportedProblem: string | undefined;
+
+  /** @param onProblem Called when the file cannot be read or written, but not again for the same problem. */
+  constructor(stateDir: string, private readonly onProblem: (problem: string) => void = () => {}) {
+    this.#path = join(stateDir, "journal.json");
+    this.#lock = new FileLock(join(stateDir, "journal.lock"));
+  }
+
+  read(): Promise<Journal> {
+    return this.#queue.run(() => this.#read());
+  }
+
+  update(change: (journal: Journal) => Journal): Promise<void> {
+    return this.#queue.run(async () => {
+      // If the lock's holder hangs, write anyway: at worst its update is lost.
+      await this.#lock.acquire(LOCK_TIMEOUT_MS).catch(() => false);
+      try {
+        await this.#write(change(await this.#read()));
+      } finally {
+        this.#lock.release();
+      }
+    });
+  }
+
+  async #write(journal: Journal): Promise<void> {
+    const text = `${JSON.stringify(journal)}\n`;
+    if (text === this.#known?.text) return;
+    try {
+      await replaceFile(this.#path, text);
+      this.#known = { journal, text };
+      this.#reportedProblem = undefined;
+    } catch (error) {
+      this.#known = { journal };
+      this.#report(`write ${this.#path}: ${describeError(error)}`);
+    }
+  }
+
+  async #read(): Promise<Journal> {
+    if (this.#known !== undefined && this.#known.text === undefined) return this.#known.journal;
+    try {
+      const text = await readText(this.#path, MAX_FILE_BYTES);
+      if (text !== "" && text === this.#known?.text) return this.#known.journal;
+      const journal: unknown = JSON.parse(text);
+      if (!isJournal(journal)) throw new SyntaxError();
+      return (this.#known = { journal, text }).journal;
+    } catch (error) {
+      const known = this.#known?.journal;
+      // The file no longer has this text, so the next update must not be skipped.
+      if (known !== undefined) this.#known = { journal: known, text: "" };
+      if (error instanceof Deno.errors.NotFound) return known ?? { entries: [] };
+      const problem = `read ${this.#path}: ${error instanceof SyntaxError ? "it is corrupt" : describeError(error)}`;
+      this.#report(problem);
+      return known ?? { entries: [{ kind: "unknown", id: 1, at: new Date().toISOString(), problem }] };
+    }
+  }
+
+  #report(problem: string): void {
+    if (problem !== this.#reportedProblem) this.onProblem(this.#reportedProblem = problem);
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Records handoffs and crashes in the journal, and derives the rows of `epochd history` from it.
+ *
+ * @module
+ */
+
+import { mayBeCleanExit } from "../../core/model/epoch.ts";
+import type { HandoffRecord } from "../../observe/handoff_history/handoff_tracker.ts";
+import type { RecordedFact } from "../../observe/record.ts";
+import type { Revision } from "../rollback/revision.ts";
+import { type Entry, type Journal, type JournalStore, listRevisions, putEntries } from "./journal.ts";
+
+/** The kinds of rows that a user can select. */
+export const HISTORY_KINDS = ["all", "handoff", "revision", "crash", "refusal"] as const;
+
+/** A revision without its content, which can hold secrets. */
+export interface PastRevision extends Pick<Revision, "kind" | "id" | "at" | "source" | "who" | "why" | "reason"> {
+  readonly state: "running" | "replaced" | "rolled_back";
+}
+
+export type PastHandoff = Extract<Entry, { kind: "handoff" }>;
+
+/** One row of the history. */
+export type HistoryRow = Exclude<Entry, { kind: "revision" }> | PastRevision;
+
+/** Adds a handoff that has begun, or updates it. */
+export function recordHandoff(store: JournalStore, handoff: HandoffRecord): Promise<void> {
+  return store.update((journal) => {
+    const id = journal.entries.find((entry) => isSameHandoff(entry, handoff))?.id;
+    return putEntries(journal, { kind: "handoff", id, ...handoff });
+  });
+}
+
+/** Adds the crash of a serving or draining Envoy, if that is what the fact reports. */
+export function recordCrash(store: JournalStore, { service, wallMs, fact }: RecordedFact): void {
+  const isDraining = fact.kind === "epoch_exited" && fact.role === "predecessor" && !mayBeCleanExit(fact.exit);
+  if (!isDraining && fact.kind !== "serving_epoch_died") return;
+  const crash = {
+    kind: "crash",
+    at: new Date(wallMs).toISOString(),
+    service,
+    epoch: fact.epoch,
+    exit: fact.exit,
+  } as const;
+  void store.update((journal) => putEntries(journal, { ...crash, action: "answer" in fact ? fact.answer : undefined }));
+}
+
+/**
+ * Returns the rows of one kind, newest first. A gap in the journal is shown with every kind.
+ *
+ * @param open This supervisor's handoffs in progress. The supervisor of any other unfinished one may have died.
+ */
+export function listHistory(
+  journal: Journal,
+  kind: string,
+  open: readonly HandoffRecord[] = [],
+): readonly HistoryRow[] {
+  const [running] = listRevisions(journal);
+  return journal.entries.filter((entry) => kind === "all" || entry.kind === kind || entry.kind === "unknown")
+    .map((entry): HistoryRow => {
+      if (entry.kind === "handoff" && entry.outcome === "in_progress") {
+        return { ...entry, ...open.find((one) => isSameHandoff(entry, one)) ?? { outcome: "unknown" } };
+      }
+      if (entry.kind !== "revision") return entry;
+      const { id, at, source, who, why, reason, rolledBack } = entry;
+      const state = rolledBack !== undefined ? "rolled_back" : entry === running ? "running" : "replaced";
+      return { kind: "revision", id, at, state, source, who, why, reason };
+    });
+}
+
+function isSameHandoff(entry: Entry, { at, service, handoff }: HandoffRecord): boolean {
+  return entry.kind === "handoff" && entry.at === at && entry.service === service && entry.handoff === handoff;
+}
