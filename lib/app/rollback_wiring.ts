@@ -154,7 +154,7 @@ class ServiceRollbacks implements RollbackServices {
     const bootstrap = file.kind === "read" ? file.digest : undefined;
     // The other container runs its own binary, and its own preflight.
     if (slot !== undefined && config.slot !== undefined && slot !== config.slot) {
-      return this.#prepareHandoff(name, options, { snapshot, slot, fileDigests: { bootstrap } });
+      return this.#prepareHandoff(name, options, { snapshot, isInOtherSlot: true, fileDigests: { bootstrap } });
     }
     const store = adapters.binaryStore;
     const storedDigest = store?.getStoredDigest(wanted.path);

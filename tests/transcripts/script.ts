@@ -269,7 +269,7 @@ function parseRollbackTarget([, planName = "", filesName = "", slot]: readonly s
     snapshot: plan.bootstrapDigest,
     binary: { digest: plan.binaryDigest, path: plan.binaryPath },
     fileDigests: { bootstrap: files.bootstrapDigest, binary: files.binaryDigest },
-    slot: slot as PodSlot | undefined,
+    isInOtherSlot: slot !== undefined,
   };
 }
 

@@ -52,6 +52,10 @@ export class EnvoyProcesses implements Processes {
   spawn(request: SpawnRequest): SpawnResult {
     const { epoch, plan } = request;
     const path = this.#resolveExecutable(request);
+    if (path === undefined) {
+      const detail = `${plan.binaryPath} is no longer the binary that was checked, and there is no copy of that`;
+      return { kind: "failed", refusal: refusal("binary_missing", detail) };
+    }
     const headerRefusal = checkBinaryHeader(path);
     if (headerRefusal !== undefined) return { kind: "failed", refusal: headerRefusal };
     const bootstrapPath = plan.derivedBootstrapPath ?? plan.bootstrapPath;
@@ -120,11 +124,11 @@ export class EnvoyProcesses implements Processes {
    * Returns the path of the validated Envoy binary to execute. If the file has since been replaced or deleted, falls
    * back to a descriptor that was kept open, or to /proc/PID/exe of a running Envoy (verified on 1.38 to 1.40).
    */
-  #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string {
+  #resolveExecutable({ plan, sameBinaryAsPid }: SpawnRequest): string | undefined {
     if (this.options.hasDigest(plan.binaryPath, plan.binaryDigest)) return plan.binaryPath;
     const kept = this.findKeptBinary(plan.binaryDigest);
     if (kept !== undefined) return kept;
-    return sameBinaryAsPid === undefined ? plan.binaryPath : `/proc/${sameBinaryAsPid}/exe`;
+    return sameBinaryAsPid === undefined ? undefined : `/proc/${sameBinaryAsPid}/exe`;
   }
 }
 

@@ -9,7 +9,7 @@ import { type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { StartGoal, Takeover } from "../model/envoys.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { PodSlot } from "../model/pod_slot.ts";
-import { MAX_REFUSED, type Stopping } from "../model/state.ts";
+import type { Stopping } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { buildEpochExitedFact } from "../envoys/termination.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
@@ -17,6 +17,7 @@ import { type Change, failProbationAfterCrash, probationMsAfter } from "../proba
 import { adoptRolledBackBootstrap, handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { trackDrainingEpoch } from "../drain/draining.ts";
 import { listPredecessors } from "../envoys/running.ts";
+import { rememberRefusal } from "../envoys/refused_content.ts";
 
 /** Records the peer's epoch as draining now that `epoch` is LIVE, and reports a takeover if that started `epoch`. */
 export function onPeerSucceeded(b: StepBuilder, goal: StartGoal, epoch: Epoch): Change | undefined {
@@ -68,8 +69,7 @@ function reportTakeoverFailed(b: StepBuilder, { handoff, from }: Takeover, reaso
     refusal: reason,
     tookMs,
   });
-  const entry = { refusal: reason, bootstrapDigest: undefined, binaryDigest: undefined, atMs: b.nowMs, tries: 0 };
-  b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
+  rememberRefusal(b, reason, undefined, 0);
 }
 
 /**

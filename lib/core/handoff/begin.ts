@@ -7,43 +7,36 @@
 import type { Plan } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { Handoff } from "../model/envoys.ts";
-import type { QueuedTriggers, Replacing, Serving } from "../model/state.ts";
-import { lastKnownResources } from "../envoys/inventory.ts";
+import { type HandoffRequest, isRecoveryHandoff } from "../model/envoys.ts";
+import type { Replacing, Serving } from "../model/state.ts";
+import { lastKnownResources, queryResourcesBeforeHandoff } from "../envoys/inventory.ts";
 import { spawnChild } from "../envoys/initialising.ts";
-import { refusal } from "../model/refusal.ts";
 import { queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
 import { restartablePlans, substitutesForRolledBackFiles } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
-import { doWatchedFilesMatchCurrentPlan, dropRequests } from "../triggers/triggers.ts";
 import { cutDrainingEpoch, pollDrainingEpochs } from "../drain/draining.ts";
+import { beginHandBack } from "../probation/hand_back.ts";
 
-/**
- * Starts a handoff for the queued triggers by requesting a preflight. Drops the triggers if they apply only to changed
- * files and nothing has changed.
- */
-export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTriggers): void {
-  const source = pending.rollbackTo === undefined ? pending.sources[0] ?? "signal" : "rollback";
-  if (pending.when === "changed" && doWatchedFilesMatchCurrentPlan(b.state)) {
-    b.set({ retry: undefined });
-    return dropRequests(
-      b,
-      source,
-      pending.requests,
-      refusal("unchanged", "the serving epoch already runs this content"),
-    );
-  }
-  const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
-  const { requests, when, force, drained, isGated, rollbackTo } = pending;
-  const handoff = createHandoff(b, { source, requests, when, force, tries, drained, isGated, rollbackTo });
+/** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
+export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffRequest): void {
+  const { epoch: from, health } = serving;
+  const { source, requests, drained, force, rollbackTo, plan } = request;
+  if (rollbackTo?.isInOtherSlot) return beginHandBack(b, from, request, rollbackTo);
+  const handoff = b.createHandoff(request);
   const attempt = b.allocateAttemptId();
-  enterReplacingPhase(b, phase, handoff, { kind: "preflight", attempt, beganAtMs: b.nowMs });
+  const to = drained ? 0 : from.number + 1;
+  b.report({ kind: "handoff_began", handoff: handoff.id, from: from.number, to, source, requests });
+  const step = { kind: "preflight", attempt, beganAtMs: b.nowMs } as const;
+  const phase = { kind: "replacing", from, health, handoff, step } as const;
+  b.setPhase(phase);
+  scheduleTrafficSampleNow(b);
+  if (plan !== undefined) return continueWithPlan(b, phase, attempt, plan);
   b.addEffects({
     kind: "preflight",
     attempt,
     depth: "full",
     // A cold restart does not use the hot restart protocol, so the versions need not match.
-    hotRestartVersion: drained ? undefined : phase.epoch.hotRestartVersion,
+    hotRestartVersion: drained ? undefined : from.hotRestartVersion,
     provenKeys: restartablePlans(b.state).map(({ key }) => key),
     ...(rollbackTo === undefined
       ? substitutesForRolledBackFiles(b.state)
@@ -52,54 +45,24 @@ export function beginHandoff(b: StepBuilder, phase: Serving, pending: QueuedTrig
   });
 }
 
-/**
- * Starts a handoff without a preflight, to a plan that has already served: the current one if nothing reads the UDP
- * sockets (`recovery`), or the last good one after a failed `probation`.
- */
-export function beginRecoveryHandoff(
+/** Takes the next step once the plan is known. A failed repair of the shared memory is repeated first. */
+export function continueWithPlan(
   b: StepBuilder,
-  phase: Serving,
-  source: "recovery" | "probation",
+  phase: Replacing,
+  attempt: number,
   plan: Plan,
+  isRepairing = b.state.needsSegmentRepair,
 ): void {
-  const drained = source === "probation" ? b.state.probation?.needsColdRestart : undefined;
-  const handoff = createHandoff(b, { source, requests: [], when: "always", force: false, tries: 0, drained });
-  const attempt = b.allocateAttemptId();
-  if (drained) {
-    const replacing = enterReplacingPhase(b, phase, handoff, { kind: "counting", attempt, plan });
-    return queryConnectionCountBeforeColdRestart(b, replacing, attempt, plan);
-  }
-  const isRepairing = b.state.needsSegmentRepair;
-  enterReplacingPhase(b, phase, handoff, {
-    kind: "awaiting_control_plane",
-    attempt,
-    plan,
-    hasReportedWait: false,
-    isRepairing,
+  if (phase.handoff.drained) return queryConnectionCountBeforeColdRestart(b, phase, attempt, plan);
+  b.setPhase({
+    ...phase,
+    step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },
   });
   if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
-  else lockAndSpawnSuccessor(b, plan, lastKnownResources(b.state, phase.epoch)?.last);
-}
-
-function createHandoff(b: StepBuilder, handoff: Omit<Handoff, "id" | "beganAtMs">): Handoff {
-  b.set({ handoffs: b.state.handoffs + 1 });
-  return { ...handoff, id: b.state.handoffs, beganAtMs: b.nowMs };
-}
-
-function enterReplacingPhase(b: StepBuilder, phase: Serving, handoff: Handoff, step: Replacing["step"]): Replacing {
-  const { epoch: from, health } = phase;
-  b.report({
-    kind: "handoff_began",
-    handoff: handoff.id,
-    from: from.number,
-    to: handoff.drained ? 0 : from.number + 1,
-    source: handoff.source,
-    requests: handoff.requests,
-  });
-  const replacing = { kind: "replacing", from, health, handoff, step } as const;
-  b.setPhase(replacing);
-  scheduleTrafficSampleNow(b);
-  return replacing;
+  // The serving epoch's problems with its control plane may be the very reason for an automatic rollback.
+  else if (isRecoveryHandoff(phase.handoff)) {
+    lockAndSpawnSuccessor(b, plan, lastKnownResources(b.state, phase.from)?.last);
+  } else queryResourcesBeforeHandoff(b, phase.from);
 }
 
 /**

@@ -8,7 +8,7 @@
 import type { Child } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type Handoff, isRecoveryHandoff } from "../model/envoys.ts";
-import { MAX_REFUSED, type Replacing } from "../model/state.ts";
+import type { Replacing } from "../model/state.ts";
 import { DISK_RETRY_MS } from "../model/timing.ts";
 import { killChild } from "../envoys/termination.ts";
 import { enterServing } from "../lifecycle/enter_serving.ts";
@@ -16,6 +16,7 @@ import type { Refusal } from "../model/refusal.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { findEarlierRefusal, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
+import { rememberRefusal } from "../envoys/refused_content.ts";
 
 /** The digests of the bootstrap and the binary that a preflight checked. */
 export type CheckedDigests = { readonly bootstrapDigest: string; readonly binaryDigest: string };
@@ -96,12 +97,7 @@ function recordRefusal(b: StepBuilder, handoff: Handoff, reason: Refusal, checke
   // If a file that the bootstrap references changed during the handoff, that may have fixed the failure. Do not record
   // the bootstrap and binary as refused.
   const blamed = b.state.filesChangedAtMs < handoff.beganAtMs ? checked : undefined;
-  const { bootstrapDigest, binaryDigest } = blamed ?? {};
-  const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: handoff.tries };
-  const others = b.state.refused.filter((r) =>
-    r.bootstrapDigest !== bootstrapDigest || r.binaryDigest !== binaryDigest
-  );
-  b.set({ refused: [entry, ...others].slice(0, MAX_REFUSED) });
+  rememberRefusal(b, reason, blamed, handoff.tries);
 }
 
 function scheduleRetry(b: StepBuilder, { when, isGated }: Handoff, tried: number, reason: Refusal): void {

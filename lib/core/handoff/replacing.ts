@@ -17,17 +17,16 @@ import { lastKnownResources, queryResourcesBeforeHandoff, subscriptionsAboutToTi
 import { continueWithoutParent, onServingEpochDied, type PendingCleanup } from "../lifecycle/recovery.ts";
 import { failBeforeSpawn, finishFailedHandoff, killSuccessor, repairAfterFailedSuccessor } from "./failure.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
-import { lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
+import { continueWithPlan, lockAndSpawnSuccessor, spawnSuccessor } from "./begin.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
-import { beginColdRestartDrain, queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
+import { beginColdRestartDrain } from "../lifecycle/cold_restart.ts";
 import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
 import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
-import { isRecoveryHandoff } from "../model/envoys.ts";
 import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
@@ -115,15 +114,7 @@ function handlePreflightResult(
     const reason = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
     return failBeforeSpawn(b, phase, refusal("gate_closed", reason), undefined);
   }
-  const { attempt } = step;
-  if (phase.handoff.drained) return queryConnectionCountBeforeColdRestart(b, phase, attempt, plan);
-  const isRepairing = b.state.needsSegmentRepair;
-  b.setPhase({
-    ...phase,
-    step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },
-  });
-  if (isRepairing) b.addEffects({ kind: "repair_segment", attempt });
-  else queryResourcesBeforeHandoff(b, phase.from);
+  continueWithPlan(b, phase, step.attempt, plan);
 }
 
 /**
@@ -138,10 +129,8 @@ function handleControlPlaneWait(
 ): void {
   if (event.kind === "segment_repaired" && event.attempt === step.attempt && step.isRepairing) {
     reportSegmentRepair(b, event.outcome);
-    b.setPhase({ ...phase, step: { ...step, isRepairing: false } });
-    return isRecoveryHandoff(phase.handoff)
-      ? lockAndSpawnSuccessor(b, step.plan, lastKnownResources(b.state, phase.from)?.last)
-      : queryResourcesBeforeHandoff(b, phase.from);
+    // Even if the repair has failed again, the flag may be clear. The successor's start shows that.
+    return continueWithPlan(b, phase, step.attempt, step.plan, false);
   }
   if (step.isRepairing) return;
   if (event.kind === "timer" && event.name === "control_plane_poll") return queryResourcesBeforeHandoff(b, phase.from);

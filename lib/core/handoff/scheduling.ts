@@ -5,33 +5,34 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import type { QueuedTriggers, WaitReason } from "../model/state.ts";
-import { handBackAfterFailedProbation, handBackOnRequest } from "../probation/hand_back.ts";
-import { rollbackPlan, takeRollbackAttempt } from "../probation/rollback.ts";
-import { beginHandoff, beginRecoveryHandoff } from "./begin.ts";
+import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
+import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
+import { beginHandoff } from "./begin.ts";
 import { drainTimeEndMs, remainingPredecessors } from "../drain/draining.ts";
 import { consumeOrRequestGateApproval } from "../gate/gate.ts";
-import { dequeueTriggers, dropQueuedChangeIfKnownInvalid } from "../triggers/triggers.ts";
+import {
+  dequeueTriggers,
+  doWatchedFilesMatchCurrentPlan,
+  dropQueuedChangeIfKnownInvalid,
+  dropRequests,
+} from "../triggers/triggers.ts";
+import { refusal } from "../model/refusal.ts";
+import type { HandoffRequest } from "../model/envoys.ts";
 
 /** Starts a pending rollback, a recovery or the queued handoff if nothing blocks it. Otherwise records why it waits. */
 export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
-  const { phase, pending, unreadUdpAttempt } = b.state;
+  const { phase, pending, handBack } = b.state;
   if (phase.kind === "serving") {
-    handBackAfterFailedProbation(b, phase.epoch);
-    if (b.state.handBack !== undefined) return pending && deferTriggers(b, pending, "handoff");
-  }
-  if (phase.kind === "serving" && rollbackPlan(b.state) !== undefined) {
-    const plan = phase.health.kind === "hung" ? undefined : takeRollbackAttempt(b);
-    if (plan !== undefined) return beginRecoveryHandoff(b, phase, "probation", plan);
+    if (handBack !== undefined) return pending && deferTriggers(b, pending, "handoff");
+    const recovery = takeDueRollback(b, phase.health.kind === "hung") ?? takeDueUdpRecovery(b, phase);
+    if (recovery !== undefined) {
+      beginHandoff(b, phase, recovery);
+      return startQueuedHandoffIfUnblocked(b);
+    }
     // Only a cold restart can replace a hung epoch, so it does not wait for the rollback.
     if (rollbackPlan(b.state) !== undefined && !pending?.drained) {
       return pending && deferTriggers(b, pending, "handoff");
     }
-  }
-  if (phase.kind === "serving" && phase.epoch.attempt === unreadUdpAttempt && phase.health.kind === "answering") {
-    b.set({ unreadUdpAttempt: undefined });
-    beginRecoveryHandoff(b, phase, "recovery", phase.epoch.plan);
-    return startQueuedHandoffIfUnblocked(b);
   }
   if (pending === undefined) return;
   const isHandoffRunning = phase.kind === "replacing" || (phase.kind === "stopping" && phase.after !== undefined);
@@ -46,8 +47,21 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
   if (!consumeOrRequestGateApproval(b, pending)) return deferTriggers(b, pending, "gate");
-  const triggers = dequeueTriggers(b, pending);
-  if (!handBackOnRequest(b, phase.epoch, triggers)) beginHandoff(b, phase, triggers);
+  const { sources, requests, when, force, drained, isGated, rollbackTo } = dequeueTriggers(b, pending);
+  const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
+  const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
+  if (when === "always" || !doWatchedFilesMatchCurrentPlan(b.state)) {
+    return beginHandoff(b, phase, { source, requests, when, force, tries, drained, isGated, rollbackTo });
+  }
+  b.set({ retry: undefined });
+  dropRequests(b, source, requests, refusal("unchanged", "the serving epoch already runs this content"));
+}
+
+/** Returns a handoff to the same plan if nothing reads the UDP sockets, because the predecessor has died. */
+function takeDueUdpRecovery(b: StepBuilder, { epoch: { attempt, plan }, health }: Serving): HandoffRequest | undefined {
+  if (attempt !== b.state.unreadUdpAttempt || health.kind !== "answering" || rollbackPlan(b.state)) return undefined;
+  b.set({ unreadUdpAttempt: undefined });
+  return { source: "recovery", requests: [], when: "always", force: false, tries: 0, plan };
 }
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */

@@ -10,12 +10,12 @@ import type { Exit, Plan } from "../model/epoch.ts";
 import type { Connections } from "../model/event.ts";
 import type { ColdRestart, StartGoal } from "../model/envoys.ts";
 import type { Phase, Replacing, Stopping } from "../model/state.ts";
-import { MAX_REFUSED } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { drainTimeoutMs } from "../envoys/termination.ts";
 import { revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 import { type Change, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
+import { rememberRefusal } from "../envoys/refused_content.ts";
 
 /** Queries the serving epoch's connection count after preflight, so that the log can say how many will be closed. */
 export function queryConnectionCountBeforeColdRestart(
@@ -88,11 +88,9 @@ export function reportColdRestartLive(
 export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason: Refusal, exit: Exit): boolean {
   const { from, plan } = drained;
   reportColdRestartFailed(b, drained, reason);
-  const { bootstrapDigest, binaryDigest } = plan;
   if (plan.key === from.plan.key) return false;
   // Allow no retries: each one would close as many connections as this restart did.
-  const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
-  b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
+  rememberRefusal(b, reason, plan, b.settings.retryLimit);
   b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
   const goal = { ...buildEpochZeroStartGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });

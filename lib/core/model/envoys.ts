@@ -11,9 +11,8 @@ import type { HandBackRequest, RollbackTarget } from "./probation.ts";
 import type { Baseline } from "./traffic.ts";
 import type { CutReason, EpochUsage } from "./draining.ts";
 
-/** A handoff that has started. Ids count up from 1. */
-export interface Handoff {
-  readonly id: number;
+/** What a handoff is to do, and who asks for it. */
+export interface HandoffRequest {
   readonly source: TriggerSource;
   readonly requests: readonly string[];
   readonly when: "always" | "changed";
@@ -24,6 +23,13 @@ export interface Handoff {
   /** The number of earlier attempts, if this is a retry. */
   readonly tries: number;
   readonly rollbackTo?: RollbackTarget;
+  /** Set for a plan that has served, and so needs no preflight. */
+  readonly plan?: Plan;
+}
+
+/** A handoff that has started. Ids count up from 1. */
+export interface Handoff extends HandoffRequest {
+  readonly id: number;
   readonly beganAtMs: number;
 }
 

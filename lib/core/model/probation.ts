@@ -5,7 +5,6 @@
  */
 
 import type { Plan } from "./epoch.ts";
-import type { PodSlot } from "./pod_slot.ts";
 import type { Refusal } from "./refusal.ts";
 import type { ErrorCheck } from "./traffic.ts";
 
@@ -90,11 +89,13 @@ export interface Substitutes {
   readonly insteadOf?: Readonly<Partial<Record<WatchedFile, string>>>;
 }
 
-/** What `epochd rollback` restores. The Envoy flags come from the current settings. */
+/** What a rollback restores. An automatic one and `epochd rollback` differ only in how they choose this. */
 export interface RollbackTarget extends Pick<Substitutes, "binary"> {
   readonly snapshot: string;
-  /** The current digests of the configured files. Those that differ from the target count as rolled back. */
+  /** The digests of the files that are to be undone. Those that differ from the target count as rolled back. */
   readonly fileDigests: Readonly<Partial<Record<WatchedFile, string>>>;
   /** Set if the target ran in the pod's other container, which then takes over again with its own binary. */
-  readonly slot?: PodSlot;
+  readonly isInOtherSlot?: boolean;
+  /** Why the probation failed. Absent for `epochd rollback`. */
+  readonly why?: string;
 }

@@ -326,9 +326,6 @@ export interface ListenerHealth {
   readonly hasFailedHealth: boolean;
 }
 
-/** The number of refused changes that are remembered. */
-export const MAX_REFUSED = 16;
-
 /** The state before the `start` event. */
 export const initialState: State = {
   phase: { kind: "idle" },

@@ -3,7 +3,7 @@ import type { TimerName } from "./event.ts";
 import type { Fact } from "./fact.ts";
 import type { Settings } from "./settings.ts";
 import { allowedTimers } from "./timers.ts";
-import type { StartGoal } from "./envoys.ts";
+import type { Handoff, HandoffRequest, StartGoal } from "./envoys.ts";
 import type { Phase, State, Stopping } from "./state.ts";
 import type { Epoch, Exit } from "./epoch.ts";
 import type { PendingStop, StandbyEntry } from "./peer_phases.ts";
@@ -68,6 +68,12 @@ export class StepBuilder {
   allocateAttemptId(): number {
     this.set({ attempts: this.state.attempts + 1 });
     return this.state.attempts;
+  }
+
+  /** Gives a handoff that begins now its id. */
+  createHandoff(request: HandoffRequest): Handoff {
+    this.set({ handoffs: this.state.handoffs + 1 });
+    return { ...request, id: this.state.handoffs, beganAtMs: this.nowMs };
   }
 
   build(): Step {

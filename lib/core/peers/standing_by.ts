@@ -221,15 +221,9 @@ function beginTakeover(
 ): void {
   markSlotFileHandled(b);
   cancelStandbyPreflight(b, phase);
-  b.set({ handoffs: b.state.handoffs + 1, desiredSlot: { ...b.state.desiredSlot, requested: undefined } });
+  b.set({ desiredSlot: { ...b.state.desiredSlot, requested: undefined } });
   const { source, requests } = asked;
-  const handoff = {
-    ...asked,
-    id: b.state.handoffs,
-    when: "always",
-    tries: phase.misses,
-    beganAtMs: b.nowMs,
-  } as const;
+  const handoff = b.createHandoff({ ...asked, when: "always", tries: phase.misses });
   const from = phase.epoch ?? 0;
   const takeover = { handoff, from, isPeerStopping, traffic, handBackTo, handBack };
   const to = asked.drained ? 0 : from + 1;

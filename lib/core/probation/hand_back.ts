@@ -5,23 +5,24 @@
  * @module
  */
 
-import type { Handoff, PendingHandBack } from "../model/envoys.ts";
+import type { HandoffRequest, PendingHandBack } from "../model/envoys.ts";
 import { digestOfSnapshot, type Epoch, snapshotName } from "../model/epoch.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
-import type { HandBackRequest, RolledBackFile } from "../model/probation.ts";
+import type { RollbackTarget, RolledBackFile } from "../model/probation.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
-import type { QueuedTriggers, State } from "../model/state.ts";
+import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { HAND_BACK_WAIT_MS } from "../model/timing.ts";
-import { finishRollback, isRollbackPossible } from "./rollback.ts";
+import {
+  buildAutomaticRollback,
+  findFileToBlock,
+  finishRollback,
+  handBackSnapshot,
+  isRollbackPossible,
+} from "./rollback.ts";
 import { listPredecessors } from "../envoys/running.ts";
 import { updateDrainingEpoch } from "../drain/draining.ts";
-
-/** Returns the bootstrap that the other container serves if the unfinished probation is rolled back by a hand-back. */
-export function handBackSnapshot({ probation }: State, { rollbackOn }: Settings): string | undefined {
-  return rollbackOn === "never" || probation?.step.kind === "ended" ? undefined : probation?.handBackTo;
-}
 
 /** Whether the other container is to serve next if the serving Envoy dies now. */
 export function isCrashHandedBack({ state, settings }: StepBuilder): boolean {
@@ -30,37 +31,22 @@ export function isCrashHandedBack({ state, settings }: StepBuilder): boolean {
 
 /** Asks the other container to take over, if the failed probation is that of a takeover. */
 export function handBackAfterFailedProbation(b: StepBuilder, epoch: Epoch): void {
-  const { probation, rolledBack, gate, handBack } = b.state;
-  const snapshot = handBackSnapshot(b.state, b.settings);
-  if (probation?.step.kind !== "rolling_back" || snapshot === undefined || handBack !== undefined) return;
-  const { why } = probation.step;
-  const digest = probation.plan.bootstrapDigest;
-  const mark = gate?.digest === digest ? gate.mark : undefined;
-  const failed = { path: b.settings.envoyConfig, digest, refusal: refusal("probation_failed", why), mark };
-  const file = rolledBack.bootstrap ?? (digest === digestOfSnapshot(snapshot) ? undefined : failed);
-  const drained = probation.needsColdRestart;
-  beginHandBack(b, epoch, [], { source: "probation", snapshot, rolledBack: file, drained, why });
+  const request = b.state.handBack === undefined ? buildAutomaticRollback(b) : undefined;
+  if (request?.rollbackTo?.isInOtherSlot) beginHandBack(b, epoch, request, request.rollbackTo);
 }
 
-/** Asks the other container to take over, if `epochd rollback` restores what ran there. Returns whether it did. */
-export function handBackOnRequest(b: StepBuilder, epoch: Epoch, triggers: QueuedTriggers): boolean {
-  const { rollbackTo, requests, drained, force } = triggers;
-  const { slot, envoyConfig: path } = b.settings;
-  if (slot === undefined || rollbackTo?.slot === undefined || rollbackTo.slot === slot.name) return false;
-  const { snapshot, fileDigests: { bootstrap: digest } } = rollbackTo;
-  const rolledBack = digest === undefined || digest === digestOfSnapshot(snapshot)
-    ? undefined
-    : { path, digest, refusal: refusal("rolled_back", "rolled back on request") };
-  beginHandBack(b, epoch, requests, { source: "rollback", snapshot, rolledBack, drained, force: force || undefined });
-  return true;
-}
-
-function beginHandBack(b: StepBuilder, { number }: Epoch, requests: readonly string[], request: HandBackRequest): void {
-  const { source, drained, force = false } = request;
-  const id = b.state.handoffs + 1;
-  const handoff: Handoff = { id, source, requests, when: "always", force, drained, tries: 0, beganAtMs: b.nowMs };
-  b.set({ handoffs: id, handBack: { handoff, from: number, request }, retry: undefined });
-  b.report({ kind: "hand_back_requested", handoff: id, epoch: number, source, requests });
+/** Asks the other container to take over from `epoch`, and to restore `target`. */
+export function beginHandBack(b: StepBuilder, { number }: Epoch, asked: HandoffRequest, target: RollbackTarget): void {
+  const { requests, drained, force } = asked;
+  const { snapshot, why } = target;
+  const source = why === undefined ? "rollback" : "probation";
+  const file = findFileToBlock(b, "bootstrap", digestOfSnapshot(snapshot), target);
+  // The failed plan may itself have run in place of a rolled-back file.
+  const rolledBack = why === undefined ? file : b.state.rolledBack.bootstrap ?? file;
+  const handoff = b.createHandoff(asked);
+  const request = { source, snapshot, rolledBack, drained, force: force || undefined, why } as const;
+  b.set({ handBack: { handoff, from: number, request }, retry: undefined });
+  b.report({ kind: "hand_back_requested", handoff: handoff.id, epoch: number, source, requests });
 }
 
 /** Completes the hand-back, because the other container has published `owner`. */

@@ -7,7 +7,6 @@
 import { type Plan, snapshotName } from "../model/epoch.ts";
 import type { GateResponse } from "../model/gate.ts";
 import type { RolledBackFile, Substitutes, WatchedFile } from "../model/probation.ts";
-import type { Refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -25,16 +24,6 @@ export function restartablePlans({ probation, lastGood }: State): readonly Plan[
   const isRolledBack = step?.kind === "rolling_back" || (step?.kind === "ended" && step.rollbackEpoch !== undefined);
   const isNewer = !isRolledBack && lastGood !== undefined && probation?.plan.key !== lastGood.key;
   return [isNewer ? probation?.plan : undefined, lastGood].filter((plan) => plan !== undefined);
-}
-
-/** Records that a file's content was rolled back, unless the file is known to have changed since. */
-export function markFileRolledBack(b: StepBuilder, subject: WatchedFile, digest: string, refusal: Refusal): void {
-  const { gate, rolledBack, seen } = b.state;
-  const content = seen[subject];
-  if (content?.kind === "usable" && content.digest !== digest) return;
-  const mark = gate?.digest === digest ? gate.mark : undefined;
-  const file: RolledBackFile = { path: configuredPath(b.settings, subject), digest, refusal, mark };
-  b.set({ rolledBack: { ...rolledBack, [subject]: file } });
 }
 
 /** Allows the rolled-back content of the files for which `isLifted` returns true to be applied again. */

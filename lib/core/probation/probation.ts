@@ -16,9 +16,16 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { holdLockAfterFailure, releaseInheritedLockOfRevertedChange } from "../gate/gate.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import { addSample, beginErrorCheck, concludeErrorCheck, findFailure } from "./error_check.ts";
-import { failHandBack, handBackSnapshot } from "./hand_back.ts";
+import { failHandBack } from "./hand_back.ts";
 import { setLastGood } from "./last_good.ts";
-import { beginRollback, finishManualRollback, finishRollback, isRollbackPossible } from "./rollback.ts";
+import {
+  beginRollback,
+  finishRollback,
+  handBackSnapshot,
+  isRollbackPossible,
+  restoreLastGood,
+  ROLLED_BACK_ON_REQUEST,
+} from "./rollback.ts";
 
 /** The change that has started an epoch. */
 export interface Change {
@@ -29,7 +36,7 @@ export interface Change {
   readonly handBackTo?: string;
 }
 
-const ROLLED_BACK_ON_REQUEST: ProbationResult = { outcome: "failed", why: "rolled back on request" };
+const FAILED_ON_REQUEST: ProbationResult = { outcome: "failed", why: ROLLED_BACK_ON_REQUEST.detail };
 
 /** Returns the length of the probation that follows a handoff. Recoveries and rollbacks have none. */
 export function probationMsAfter({ source }: Handoff, { probationMs }: Settings): number | undefined {
@@ -41,9 +48,12 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
   failHandBack(b, refusal("no_other_slot", "the other slot did not start its Envoy, so this one serves again"));
   const { lastGood, probation, gate } = b.state;
   const { plan } = epoch;
-  if (change?.handoff.rollbackTo !== undefined) {
-    if (probation?.step.kind === "running") endProbation(b, probation, ROLLED_BACK_ON_REQUEST);
-    return finishManualRollback(b, epoch, change.handoff.rollbackTo);
+  if (change?.handoff.source === "rollback" && change.handoff.rollbackTo !== undefined) {
+    if (probation?.step.kind === "running") endProbation(b, probation, FAILED_ON_REQUEST);
+    // A node that still has the fleet lock was trying this change for the fleet.
+    holdLockAfterFailure(b, ROLLED_BACK_ON_REQUEST);
+    b.set({ probation: undefined, rolledBack: {} });
+    return restoreLastGood(b, plan, change.handoff.rollbackTo);
   }
   if (lastGood === undefined) {
     // The probation of this container's earlier time as the serving one says nothing about this epoch.
@@ -175,7 +185,7 @@ export function endProbationIfNotServing(b: StepBuilder): void {
   if (phase.kind === "standing_by") b.set({ lastGood: undefined });
   if (probation?.step.kind === "running") {
     const unknown = { outcome: "unknown", why: `epoch ${probation.epoch} no longer serves`, isCutShort: true } as const;
-    endProbation(b, probation, handBack === undefined ? unknown : ROLLED_BACK_ON_REQUEST);
+    endProbation(b, probation, handBack === undefined ? unknown : FAILED_ON_REQUEST);
   } else if (handBack === undefined) finishRollback(b, undefined);
   if (phase.kind === "ended") failHandBack(b, refusal("stopping", `supervisor is exiting: ${phase.reason}`));
 }

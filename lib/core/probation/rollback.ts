@@ -1,45 +1,81 @@
 /**
- * Rolls back a change: after its probation has failed, or on request. The handoff or restart itself is an ordinary one.
+ * Rolls back a change. `epochd rollback` chooses its target from the history, and a failed probation chooses the last
+ * good plan. Both then take an ordinary handoff to that target, and end in `restoreLastGood`.
  *
  * @module
  */
 
-import type { Epoch, Plan } from "../model/epoch.ts";
-import type { Probation, RollbackTarget } from "../model/probation.ts";
+import { digestInPlan, type Plan, snapshotName } from "../model/epoch.ts";
+import type { Probation, RollbackTarget, RolledBackFile, WatchedFile } from "../model/probation.ts";
 import { refusal } from "../model/refusal.ts";
-import { MAX_REFUSED, type State } from "../model/state.ts";
+import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { backoffMs, ROLLBACK_TRIES } from "../model/timing.ts";
-import { holdLockAfterFailure } from "../gate/gate.ts";
 import { revertBinarySymlinksAfterRollback } from "./binary_symlinks.ts";
-import { markFileRolledBack, setLastGood } from "./last_good.ts";
+import { configuredPath, setLastGood } from "./last_good.ts";
+import type { Settings } from "../model/settings.ts";
+import type { HandoffRequest } from "../model/envoys.ts";
+import { rememberRefusal } from "../envoys/refused_content.ts";
+
+/** The reason for what `epochd rollback` undoes. */
+export const ROLLED_BACK_ON_REQUEST = refusal("rolled_back", "rolled back on request");
 
 /** Whether the plan on probation differs from the last good one. It does not after a plain SIGHUP. */
 export function isRollbackPossible({ probation, lastGood }: State): boolean {
   return lastGood !== undefined && probation?.plan.key !== lastGood.key;
 }
 
-/** Decides to replace the plan whose probation has failed with the last good one, and blocks what has changed. */
+/**
+ * Decides to roll back the plan whose probation has failed. That takes effect now and not at the commit, because the
+ * failed plan must not return if epochd dies in between.
+ */
 export function beginRollback(b: StepBuilder, probation: Probation, why: string): void {
   const { lastGood } = b.state;
   if (lastGood === undefined) return;
-  const { bootstrapDigest, binaryDigest, isBinaryStored } = probation.plan;
+  const { plan } = probation;
   const errors = probation.step.kind === "running" ? probation.step.errors : undefined;
   const step = { kind: "rolling_back", why, errors, failedAtMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
   b.set({ probation: { ...probation, step } });
-  const reason = refusal("probation_failed", why);
-  // With `rollback_on: never` only the pushed binary is rolled back, and an edit of the bootstrap is applied again.
-  if (bootstrapDigest !== lastGood.bootstrapDigest && b.settings.rollbackOn !== "never") {
-    markFileRolledBack(b, "bootstrap", bootstrapDigest, reason);
+  if (plan.isBinaryStored && plan.binaryDigest !== lastGood.binaryDigest) {
+    rememberRefusal(b, refusal("probation_failed", why), plan, b.settings.retryLimit);
+    revertBinarySymlinksAfterRollback(b, why, plan, lastGood);
   }
-  if (binaryDigest !== lastGood.binaryDigest) {
-    if (isBinaryStored) {
-      const entry = { refusal: reason, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: b.settings.retryLimit };
-      b.set({ refused: [entry, ...b.state.refused].slice(0, MAX_REFUSED) });
-      revertBinarySymlinksAfterRollback(b, why, probation.plan, lastGood);
-    } else markFileRolledBack(b, "binary", binaryDigest, reason);
+  restoreLastGood(b, lastGood, { why, fileDigests: listFailedFiles(b, plan) });
+}
+
+function listFailedFiles({ settings }: StepBuilder, plan: Plan): RollbackTarget["fileDigests"] {
+  // With `rollback_on: never` only a pushed binary is rolled back, and an edit of the bootstrap is applied again.
+  const bootstrap = settings.rollbackOn === "never" ? undefined : plan.bootstrapDigest;
+  return { bootstrap, binary: plan.isBinaryStored ? undefined : plan.binaryDigest };
+}
+
+/** Makes `plan` the last good one, and blocks the files that differ from it. */
+export function restoreLastGood(b: StepBuilder, plan: Plan, target: Pick<RollbackTarget, "fileDigests" | "why">): void {
+  for (const subject of ["bootstrap", "binary"] as const) {
+    const file = findFileToBlock(b, subject, digestInPlan(plan, subject), target);
+    const content = b.state.seen[subject];
+    const hasChanged = content?.kind === "usable" && content.digest !== file?.digest;
+    if (file !== undefined && !hasChanged) b.set({ rolledBack: { ...b.state.rolledBack, [subject]: file } });
   }
-  setLastGood(b, lastGood);
+  setLastGood(b, plan);
+}
+
+/** Returns the record of a file that a rollback undoes, or undefined if it has the `restored` digest. */
+export function findFileToBlock(
+  { state: { gate }, settings }: StepBuilder,
+  subject: WatchedFile,
+  restored: string,
+  { fileDigests: { [subject]: digest }, why }: Pick<RollbackTarget, "fileDigests" | "why">,
+): RolledBackFile | undefined {
+  if (digest === undefined || digest === restored) return undefined;
+  const reason = why === undefined ? ROLLED_BACK_ON_REQUEST : refusal("probation_failed", why);
+  const mark = gate?.digest === digest ? gate.mark : undefined;
+  return { path: configuredPath(settings, subject), digest, refusal: reason, mark };
+}
+
+/** Returns the bootstrap that the other container serves if the unfinished probation is rolled back by a hand-back. */
+export function handBackSnapshot({ probation }: State, { rollbackOn }: Settings): string | undefined {
+  return rollbackOn === "never" || probation?.step.kind === "ended" ? undefined : probation?.handBackTo;
 }
 
 /** Returns the plan that a failed probation is being rolled back to, if any. */
@@ -47,21 +83,35 @@ export function rollbackPlan({ probation, lastGood }: State): Plan | undefined {
   return probation?.step.kind === "rolling_back" ? lastGood : undefined;
 }
 
-/**
- * Counts an attempt to roll back by a handoff, or gives the rollback up after `ROLLBACK_TRIES`.
- *
- * @returns The plan to start now. Undefined if no attempt is due.
- */
-export function takeRollbackAttempt(b: StepBuilder): Plan | undefined {
-  const { probation, lastGood } = b.state;
-  if (probation?.step.kind !== "rolling_back") return undefined;
+/** Returns the handoff that rolls back the failed probation, if there is one. */
+export function buildAutomaticRollback(b: StepBuilder): HandoffRequest | undefined {
+  const { probation, lastGood: plan } = b.state;
+  if (probation?.step.kind !== "rolling_back" || plan === undefined) return undefined;
+  const ofOtherSlot = handBackSnapshot(b.state, b.settings);
+  const rollbackTo = {
+    snapshot: ofOtherSlot ?? snapshotName(plan),
+    isInOtherSlot: ofOtherSlot !== undefined,
+    fileDigests: listFailedFiles(b, probation.plan),
+    why: probation.step.why,
+  };
+  const drained = probation.needsColdRestart;
+  return { source: "probation", requests: [], when: "always", force: false, tries: 0, drained, rollbackTo, plan };
+}
+
+/** Returns the automatic rollback if an attempt is due, and counts that. Gives it up after `ROLLBACK_TRIES`. */
+export function takeDueRollback(b: StepBuilder, isHung: boolean): HandoffRequest | undefined {
+  const { probation } = b.state;
+  const request = buildAutomaticRollback(b);
+  // The other container has its own attempts.
+  if (request?.rollbackTo?.isInOtherSlot) return request;
+  if (probation?.step.kind !== "rolling_back" || isHung) return undefined;
   const { step } = probation;
   if (step.tries >= ROLLBACK_TRIES) return void finishRollback(b, undefined);
   if (b.nowMs < step.notBeforeMs) return undefined;
   const waitMs = backoffMs(step.tries);
   b.set({ probation: { ...probation, step: { ...step, tries: step.tries + 1, notBeforeMs: b.nowMs + waitMs } } });
   b.setTimer("probation", waitMs);
-  return lastGood;
+  return request;
 }
 
 /** Ends the rollback. `rollbackEpoch` runs the last good plan, and is undefined if the rollback did not succeed. */
@@ -71,17 +121,4 @@ export function finishRollback(b: StepBuilder, rollbackEpoch: number | undefined
   const { why, failedAtMs: endedAtMs } = probation.step;
   const step = { kind: "ended", outcome: "failed", why, endedAtMs, rollbackEpoch } as const;
   b.set({ probation: { ...probation, step } });
-}
-
-/** Makes the plan that `epochd rollback` has restored the last good one, and blocks the files that differ from it. */
-export function finishManualRollback(b: StepBuilder, { plan }: Epoch, { fileDigests }: RollbackTarget): void {
-  const reason = refusal("rolled_back", "rolled back on request");
-  // A node that still has the fleet lock was trying this change for the fleet.
-  holdLockAfterFailure(b, reason);
-  b.set({ probation: undefined, rolledBack: {} });
-  for (const [subject, digest] of [["bootstrap", plan.bootstrapDigest], ["binary", plan.binaryDigest]] as const) {
-    const inFile = fileDigests[subject];
-    if (inFile !== undefined && inFile !== digest) markFileRolledBack(b, subject, inFile, reason);
-  }
-  setLastGood(b, plan);
 }

@@ -9,13 +9,14 @@ import { digestInPlan, type Plan } from "../model/epoch.ts";
 import type { Content, Event, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
 import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { MAX_REFUSED, type QueuedTriggers, type RefusedContent, type State } from "../model/state.ts";
+import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { needsFleetLock, stopKeepingFleetLockForFailure } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
 import { liftRollback } from "../probation/last_good.ts";
 import { recordBinarySwitch, revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 import { refusalPolicy } from "../model/refusal_policy.ts";
+import { rememberRefusal } from "../envoys/refused_content.ts";
 
 /** Triggers from watched files. All nodes of a fleet see these at the same time, so jitter applies to them. */
 const FILE_SOURCES: readonly TriggerSource[] = ["bootstrap", "binary", "files", "config"];
@@ -224,7 +225,7 @@ export function recordBackgroundCheckFailure(
  * @returns Whether the change was dropped.
  */
 export function dropQueuedChangeIfKnownInvalid(b: StepBuilder, pending: QueuedTriggers): boolean {
-  const { earlyRefusal, refused } = b.state;
+  const { earlyRefusal } = b.state;
   const plan = runningOrStartingPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
@@ -232,15 +233,8 @@ export function dropQueuedChangeIfKnownInvalid(b: StepBuilder, pending: QueuedTr
   if (needsFleetLock(b.state, pending)) return false;
   const [bootstrapDigest, binaryDigest] = digestsForNextHandoff(b.state, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
-  const others = refused.filter((one) => one.bootstrapDigest !== bootstrapDigest || one.binaryDigest !== binaryDigest);
-  const entry: RefusedContent = {
-    refusal: earlyRefusal.refusal,
-    bootstrapDigest,
-    binaryDigest,
-    atMs: b.nowMs,
-    tries: 0,
-  };
-  b.set({ earlyRefusal: undefined, refused: [entry, ...others].slice(0, MAX_REFUSED) });
+  rememberRefusal(b, earlyRefusal.refusal, earlyRefusal, 0);
+  b.set({ earlyRefusal: undefined });
   dropQueuedTriggers(b, earlyRefusal.refusal);
   return true;
 }

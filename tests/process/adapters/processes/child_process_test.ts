@@ -12,6 +12,7 @@ import { writeExecutableScript } from "../../../support/system/program.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 import { signalName } from "../../../../lib/adapters/system/signals.ts";
+import { launchPlanFromName } from "../../../transcripts/script.ts";
 
 const flags: EpochFlags = {
   baseId: 7,
@@ -202,4 +203,10 @@ Deno.test("only the serving, the previous and the requested binaries stay open",
     "bcd",
     "cd",
   ]);
+});
+
+Deno.test("a binary that has been replaced and was not kept is refused, and the new file is not run", () => {
+  const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => false });
+  const spawned = processes.spawn({ epoch: 1, plan: { ...launchPlanFromName("b0"), binaryPath: "/bin/true" } });
+  assert.equal(spawned.kind === "failed" && spawned.refusal.name, "binary_missing");
 });
