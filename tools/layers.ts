@@ -38,9 +38,10 @@ const LAYERS: Readonly<Record<string, Layers>> = {
   "lib/core": [
     ["model"],
     ["envoys"],
-    ["gate", "drain"],
+    ["drain"],
     ["probation"],
     ["triggers", "status"],
+    ["gate"],
     ["coordination"],
     ["lifecycle"],
     ["handoff"],

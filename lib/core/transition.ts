@@ -21,7 +21,6 @@ import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coord
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
 import { checkErrors, endProbationIfNotServing, onProbationElapsed } from "./probation/probation.ts";
-import { liftRollbackIfApprovedAgain } from "./probation/last_good.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import {
@@ -39,14 +38,13 @@ import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
 import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
+import { onGateBackoffElapsed, onGateRecordLoaded, onGateResponse } from "./gate/approval.ts";
 import {
   forceReleaseFleetLock,
+  onChangeResult,
   onFleetLockReleased,
-  onGateBackoffElapsed,
-  onGateRecordLoaded,
-  onGateResponse,
   releaseUnneededFleetLock,
-} from "./gate/gate.ts";
+} from "./gate/fleet_lock.ts";
 import {
   continueShutdownOnceDrained,
   enterStopping,
@@ -54,7 +52,6 @@ import {
   onStopRequested,
 } from "./lifecycle/shutdown.ts";
 import {
-  doWatchedFilesMatchCurrentPlan,
   onConfigFileState,
   onContentRead,
   onDebounceElapsed,
@@ -74,6 +71,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   dropTakeoverRequestIfAlreadyServing,
   exitSupersededOnceDrained,
   endProbationIfNotServing,
+  (b) => b.results.forEach((result) => onChangeResult(b, result)),
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   settleBinarySymlinks,
 
@@ -97,10 +95,7 @@ export function transition(state: State, event: Event, settings: Settings): Step
   const b = new StepBuilder(state, event.atMs, settings);
   if (state.phase.kind === "ended") return b.build();
   if (isEventStillRelevant(state, event)) routeEventToHandler(b, event);
-  else {
-    b.set({ staleEvents: state.staleEvents + 1 });
-    b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
-  }
+  else b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   for (let change = b.takePhaseChange(); change !== undefined; change = b.takePhaseChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
   return b.build();
@@ -134,7 +129,7 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     case "gate_found":
       return onGateRecordLoaded(b, event.record);
     case "gate_response":
-      return onGateResponse(b, liftRollbackIfApprovedAgain(b, event.response));
+      return onGateResponse(b, event.response);
     case "fleet_lock_released":
       return onFleetLockReleased(b, event.problem);
     case "force_release_fleet_lock":
@@ -193,7 +188,7 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
     case "gate":
       return onGateBackoffElapsed(b);
     case "probation":
-      return onProbationElapsed(b, doWatchedFilesMatchCurrentPlan(b.state));
+      return onProbationElapsed(b);
     case "marker":
       return refreshReadyMarker(b);
     case "heartbeat":

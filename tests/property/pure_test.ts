@@ -138,7 +138,7 @@ const anyResponse = fc.oneof(
 );
 
 property(
-  "a response to an unknown attempt is counted and otherwise ignored",
+  "a response to an unknown attempt is ignored",
   fc.record({ scenario: anyScenario, eventData: anyResponse, at: fc.nat() }),
   { runs: 300 },
   ({ scenario, eventData, at }) => {
@@ -146,7 +146,7 @@ property(
     const { after, event: { atMs } } = trace[at % trace.length]!;
     fc.pre("attempt" in eventData && after.phase.kind !== "ended");
     const step = transition(after, { ...eventData, attempt: 9_999, atMs }, scenario.settings);
-    assert.deepEqual(step.state, { ...after, staleEvents: after.staleEvents + 1 });
+    assert.deepEqual(step.state, after);
     assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["stale_event"]]);
   },
 );

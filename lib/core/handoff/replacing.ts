@@ -27,7 +27,7 @@ import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
-import { bootstrapChangedSinceApproval } from "../gate/gate.ts";
+import { bootstrapChangedSinceApproval } from "../gate/approval.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 import { rejectionRefusal } from "../envoys/rejections.ts";

@@ -9,7 +9,7 @@ import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
 import { beginHandoff } from "./begin.ts";
 import { drainTimeEndMs, remainingPredecessors } from "../drain/draining.ts";
-import { consumeOrRequestGateApproval } from "../gate/gate.ts";
+import { mayStartChange, needsFleetLock } from "../gate/approval.ts";
 import {
   dequeueTriggers,
   doWatchedFilesMatchCurrentPlan,
@@ -46,7 +46,7 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   if (phase.health.kind === "hung" && !pending.drained) return deferTriggers(b, pending, "hung");
   const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
-  if (!consumeOrRequestGateApproval(b, pending)) return deferTriggers(b, pending, "gate");
+  if (!mayStartChange(b, pending)) return deferTriggers(b, pending, "gate");
   const { sources, requests, when, force, drained, isGated, rollbackTo } = dequeueTriggers(b, pending);
   const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
@@ -75,7 +75,9 @@ function timeUntilRoomToDrainMs(b: StepBuilder): number {
 }
 
 function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
-  if (dropQueuedChangeIfKnownInvalid(b, pending) || pending.waitReason === reason) return;
+  // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
+  const isDropped = !needsFleetLock(b.state, pending) && dropQueuedChangeIfKnownInvalid(b, pending);
+  if (isDropped || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
   b.report({ kind: "trigger_deferred", reason, waitMs });
   if (waitMs !== undefined && reason === "jitter") b.setTimer(reason, waitMs);

@@ -11,7 +11,6 @@ import { type Health, isRecoveryHandoff } from "../model/envoys.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
 import { startPollingLoadedResources } from "../envoys/inventory.ts";
-import { stopKeepingFleetLockForFailure } from "../gate/gate.ts";
 import { isRefusalFor, recheckWatchedFiles } from "../triggers/triggers.ts";
 import { markBinarySwitchCommitted } from "../probation/binary_symlinks.ts";
 import { liftRollback, restartablePlans } from "../probation/last_good.ts";
@@ -55,7 +54,7 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   liftRollbackOfAppliedFiles(b, entry);
   if (change !== undefined && !isRecoveryHandoff(change.handoff)) {
     b.set({ requestedLiveAtMs: b.nowMs });
-    stopKeepingFleetLockForFailure(b);
+    b.reportResult({ kind: "applied" });
     markBinarySwitchCommitted(b, change.handoff);
   }
   updateProbationAtCommit(b, epoch, change);

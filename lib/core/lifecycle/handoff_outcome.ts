@@ -1,11 +1,10 @@
 import type { Refusal } from "../model/refusal.ts";
 import type { Replacing } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { holdLockAfterFailure } from "../gate/gate.ts";
 import { revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
 
 /**
- * Reports that a handoff failed before LIVE, keeps the fleet lock, and undoes a binary switch that requested the
+ * Reports that a handoff failed before LIVE, and undoes a binary switch that requested the
  * handoff.
  */
 export function reportHandoffFailedAndRevertBinary(b: StepBuilder, phase: Replacing, reason: Refusal): void {
@@ -19,6 +18,6 @@ export function reportHandoffFailedAndRevertBinary(b: StepBuilder, phase: Replac
     refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  holdLockAfterFailure(b, reason);
+  b.reportResult({ kind: "failed", refusal: reason });
   revertBinarySymlinksOfFailedRequest(b, handoff.requests, reason, from.plan);
 }

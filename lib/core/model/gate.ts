@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { Refusal } from "./refusal.ts";
+
 /** The gate's response to a node that wants to start a handoff. */
 export type GateResponse =
   /**
@@ -69,3 +71,10 @@ export interface GateState {
   readonly mark?: string;
   readonly isByDigest?: true;
 }
+
+/** What became of a change, which decides whether this node keeps the fleet lock. */
+export type ChangeResult =
+  | { readonly kind: "failed"; readonly refusal: Refusal }
+  /** `applied`: a requested change serves. `reverted`: the user has restored a file. `passed`: a probation is over. */
+  | { readonly kind: "applied" | "reverted" | "passed" }
+  | { readonly kind: "unknown"; readonly why: string; readonly isFirstStart?: boolean };

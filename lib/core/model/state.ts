@@ -222,7 +222,7 @@ export type BinarySwitch =
   | { readonly kind: "settling"; readonly writes: number };
 
 /** The complete state of one service between two events. */
-export interface State {
+export interface State extends TriggerState, ProbationState, DrainState, RecoveryState, ServingState, PeerState {
   readonly phase: Phase;
   /**
    * The last attempt id and (`handoffs`) the last handoff id. An attempt id identifies one spawn or request, and is
@@ -232,73 +232,96 @@ export interface State {
   readonly handoffs: number;
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
-  readonly pending: QueuedTriggers | undefined;
+  /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
+  readonly gate?: GateState;
+}
+
+/** Owned by triggers/: the watched files, and the changes that are queued or were refused. */
+interface TriggerState {
+  readonly pending?: QueuedTriggers;
+  /** The handoff that the `retry` timer will start again. */
+  readonly retry?: { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean };
+  readonly debouncing?: { readonly jitter: number; readonly subject: WatchedFile | "files" };
   readonly seen: Readonly<Partial<Record<WatchedFile, Content>>>;
   readonly seenChangedAtMs: number;
   /** When a file that the bootstrap references last changed. An epoch spawned earlier has not read that change. */
   readonly filesChangedAtMs: number;
   readonly watch: Readonly<Partial<Record<WatchedFile, WatchMode>>>;
-  readonly debouncing: { readonly jitter: number; readonly subject: WatchedFile | "files" } | undefined;
   /** The result of a background check that refused the watched content. It is cleared when the content changes. */
-  readonly earlyRefusal:
-    | { readonly refusal: Refusal; readonly bootstrapDigest: string; readonly binaryDigest: string }
-    | undefined;
+  readonly earlyRefusal?: {
+    readonly refusal: Refusal;
+    readonly bootstrapDigest: string;
+    readonly binaryDigest: string;
+  };
   /** Refused changes, newest first, at most `MAX_REFUSED`. */
   readonly refused: readonly RefusedContent[];
   /** When a requested epoch last became LIVE. Earlier refusals are obsolete. */
   readonly requestedLiveAtMs: number;
-  /** The handoff that the `retry` timer will start again. */
-  readonly retry:
-    | { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean }
-    | undefined;
+  readonly desiredSlot: DesiredSlot;
+}
+
+/** Owned by probation/: the probation of the newest change, and what a rollback needs. */
+interface ProbationState {
   /** The newest plan whose probation is over and did not fail, or else the first one. Undefined until an epoch serves. */
-  readonly lastGood: Plan | undefined;
-  readonly probation: Probation | undefined;
+  readonly lastGood?: Plan;
+  readonly probation?: Probation;
   readonly rolledBack: RolledBackFiles;
   /** Set while epochd.yaml has content that was rolled back. */
   readonly isConfigFileRolledBack?: boolean;
   readonly handBack?: PendingHandBack;
-  readonly switched: BinarySwitch | undefined;
+  readonly switched?: BinarySwitch;
   /** The serving epoch's recent traffic, with which its successor's is compared. */
-  readonly traffic: TrafficHistory | undefined;
-  /** The times of recent restarts after a crash, for the crash budget. */
-  readonly crashesAtMs: readonly number[];
-  /** How many times the serving epoch has been restarted while older ones were draining. */
-  readonly revivals: number;
+  readonly traffic?: TrafficHistory;
+  /** What the first start uses instead of the configured bootstrap and binary. */
+  readonly firstStart?: Substitutes;
+}
+
+/** Owned by drain/: the Envoys that no longer serve. */
+interface DrainState {
   /** The draining epochs, newest first. */
   readonly draining: readonly DrainingEpoch[];
-  /** The epoch whose static listen sockets this supervisor holds copies of. They outlive it by a few seconds. */
-  readonly keptSocketsOf?: number;
   /** When a shutdown terminates the draining epochs that it waits for. */
-  readonly stopDrainsAtMs: number | undefined;
+  readonly stopDrainsAtMs?: number;
   /** True if the last poll of the draining epochs found no memory for another Envoy. */
   readonly isMemoryShort: boolean;
   /** The Envoy whose predecessor has died while it read their UDP sockets. A recovery handoff follows if it serves. */
   readonly unreadUdpAttempt?: number;
   /** Whether the newest Envoy had UDP listeners when it was last asked. Undefined if it has never responded. */
-  readonly hasUdpListeners: boolean | undefined;
+  readonly hasUdpListeners?: boolean;
+}
+
+/** Owned by lifecycle/: what the next start after a crash needs. */
+interface RecoveryState {
+  /** The times of recent restarts after a crash, for the crash budget. */
+  readonly crashesAtMs: readonly number[];
+  /** How many times the serving epoch has been restarted while older ones were draining. */
+  readonly revivals: number;
+  /** The epoch whose static listen sockets this supervisor holds copies of. They outlive it by a few seconds. */
+  readonly keptSocketsOf?: number;
   /**
    * True if the last shared memory repair failed. INITIALIZING may then still be set, which would make the next child
    * exit.
    */
   readonly needsSegmentRepair: boolean;
+}
+
+/** Owned by envoys/, serving/ and status/: what is known about the serving epoch. */
+interface ServingState {
+  /** The serving epoch's listeners, clusters and xDS subscriptions at the last poll. */
+  readonly inventory?: KnownInventory;
+  /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
+  readonly listenerHealth?: ListenerHealth;
+  readonly reopenWanted: boolean;
+  readonly markerProblem?: string;
+}
+
+/** Owned by coordination/ and peers/: the relation to other supervisors. */
+interface PeerState {
   /** True while this supervisor holds handoff.lock. */
   readonly handoffLock: boolean;
-  readonly publishProblem: string | undefined;
-  readonly reopenWanted: boolean;
-  readonly markerProblem: string | undefined;
-  /** The serving epoch's listeners, clusters and xDS subscriptions at the last poll. */
-  readonly inventory: KnownInventory | undefined;
-  /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
-  readonly listenerHealth: ListenerHealth | undefined;
-  readonly staleEvents: number;
-  readonly desiredSlot: DesiredSlot;
-  /** What the first start uses instead of the configured bootstrap and binary. */
-  readonly firstStart: Substitutes | undefined;
+  readonly publishProblem?: string;
   /** This pod's last serving epoch, while it takes over again from the stopping pod that had replaced it. */
   readonly resumedEpoch?: Epoch;
-  /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
-  readonly gate: GateState | undefined;
 }
 
 /** The last polled listeners, clusters and xDS subscriptions of the epoch identified by `attempt`. */
@@ -332,36 +355,19 @@ export const initialState: State = {
   attempts: 0,
   handoffs: 0,
   refusals: 0,
-  pending: undefined,
-  debouncing: undefined,
-  retry: undefined,
-  markerProblem: undefined,
-  inventory: undefined,
-  listenerHealth: undefined,
   seen: {},
   seenChangedAtMs: 0,
   filesChangedAtMs: 0,
   watch: {},
-  earlyRefusal: undefined,
   refused: [],
   requestedLiveAtMs: 0,
-  lastGood: undefined,
-  probation: undefined,
   rolledBack: {},
-  switched: undefined,
-  traffic: undefined,
   crashesAtMs: [],
   revivals: 0,
   draining: [],
-  stopDrainsAtMs: undefined,
   isMemoryShort: false,
-  hasUdpListeners: undefined,
   needsSegmentRepair: false,
   handoffLock: false,
-  publishProblem: undefined,
   reopenWanted: false,
-  staleEvents: 0,
   desiredSlot: NO_DESIRED_SLOT,
-  firstStart: undefined,
-  gate: undefined,
 };

@@ -5,7 +5,6 @@
  */
 
 import { type Plan, snapshotName } from "../model/epoch.ts";
-import type { GateResponse } from "../model/gate.ts";
 import type { RolledBackFile, Substitutes, WatchedFile } from "../model/probation.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
@@ -35,22 +34,6 @@ export function liftRollback(b: StepBuilder, isLifted: (subject: WatchedFile, fi
   b.set({ rolledBack: Object.fromEntries(kept) });
   // Without a last good plan this supervisor has not served yet, and saves the record when it does.
   if (lastGood !== undefined) setLastGood(b, lastGood);
-}
-
-/** Allows a rolled-back bootstrap again if the gate approves it with a new mark. Returns the response to act on. */
-export function liftRollbackIfApprovedAgain(b: StepBuilder, response: GateResponse): GateResponse {
-  const { gate, lastGood, rolledBack } = b.state;
-  const file = rolledBack.bootstrap;
-  if (response.kind !== "open" || !response.isAgain || file === undefined) return response;
-  if (file.mark !== undefined || gate?.request?.tries !== 0) {
-    liftRollback(b, (_, { digest }) => digest === response.digest);
-    return response;
-  }
-  // The bootstrap may have been applied by an earlier supervisor or by `epochd restart`, so its mark was not known. A
-  // mark that is already there at the first request is not a new one.
-  b.set({ rolledBack: { ...rolledBack, bootstrap: { ...file, mark: response.mark } } });
-  if (lastGood !== undefined) setLastGood(b, lastGood);
-  return { kind: "closed", why: "the bootstrap was rolled back on this node; to retry it, approve it with a new mark" };
 }
 
 /** Returns the path of the bootstrap or the binary in the settings. */

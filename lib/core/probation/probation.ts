@@ -13,7 +13,6 @@ import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { holdLockAfterFailure, releaseInheritedLockOfRevertedChange } from "../gate/gate.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import { addSample, beginErrorCheck, concludeErrorCheck, findFailure } from "./error_check.ts";
 import { failHandBack } from "./hand_back.ts";
@@ -51,7 +50,7 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
   if (change?.handoff.source === "rollback" && change.handoff.rollbackTo !== undefined) {
     if (probation?.step.kind === "running") endProbation(b, probation, FAILED_ON_REQUEST);
     // A node that still has the fleet lock was trying this change for the fleet.
-    holdLockAfterFailure(b, ROLLED_BACK_ON_REQUEST);
+    b.reportResult({ kind: "failed", refusal: ROLLED_BACK_ON_REQUEST });
     b.set({ probation: undefined, rolledBack: {} });
     return restoreLastGood(b, plan, change.handoff.rollbackTo);
   }
@@ -138,26 +137,20 @@ export function isStoredBinaryOnProbation({ probation, lastGood }: State): boole
 
 function failProbation(b: StepBuilder, probation: Probation, why: string, isRolledBack: boolean): void {
   endProbation(b, probation, { outcome: "failed", why }, isRolledBack);
-  holdLockAfterFailure(b, refusal("probation_failed", why));
+  b.reportResult({ kind: "failed", refusal: refusal("probation_failed", why) });
   if (isRolledBack) beginRollback(b, probation, why);
 }
 
-/**
- * Ends a probation that has lasted its full time, and makes its plan the last good one.
- *
- * @param runsWatchedFiles Whether the serving epoch runs the current content of the watched files.
- */
-export function onProbationElapsed(b: StepBuilder, runsWatchedFiles: boolean): void {
+/** Ends a probation that has lasted its full time, and makes its plan the last good one. */
+export function onProbationElapsed(b: StepBuilder): void {
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
   const result = concludeProbation(b, probation.step.errors);
   const isFirstStart = probation.handoff === undefined && probation.plan.key === b.state.lastGood?.key;
   endProbation(b, probation, result);
   setLastGood(b, probation.plan);
-  if (result.outcome === "passed") return runsWatchedFiles ? releaseInheritedLockOfRevertedChange(b) : undefined;
-  // A lock that was acquired during the first start's probation belongs to the next change.
-  if (isFirstStart && !b.state.gate?.lock?.isInherited) return;
-  holdLockAfterFailure(b, refusal("probation_failed", `the result of the probation is unknown: ${result.why}`));
+  const why = `the result of the probation is unknown: ${result.why}`;
+  b.reportResult(result.outcome === "passed" ? { kind: "passed" } : { kind: "unknown", why, isFirstStart });
 }
 
 function concludeProbation({ state: { phase }, nowMs }: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
@@ -178,7 +171,7 @@ export function endProbationIfNotServing(b: StepBuilder): void {
   const { phase, probation, handBack } = b.state;
   const isErrorCheckCutShort = phase.kind === "stopping" && phase.after === undefined &&
     probation?.step.kind === "running" && probation.step.errors !== undefined && probation.handoff !== undefined;
-  if (isErrorCheckCutShort) holdLockAfterFailure(b, refusal("probation_failed", "epochd stopped during the probation"));
+  if (isErrorCheckCutShort) b.reportResult({ kind: "unknown", why: "epochd stopped during the probation" });
   const isReplaced = phase.kind === "standing_by" || (phase.kind === "superseded" && phase.verified);
   if (!isReplaced && phase.kind !== "ended") return;
   // When this container serves again, other changes may have happened in between.

@@ -11,7 +11,6 @@ import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { needsFleetLock, stopKeepingFleetLockForFailure } from "../gate/gate.ts";
 import { queueTakeover } from "./desired_slot.ts";
 import { liftRollback } from "../probation/last_good.ts";
 import { recordBinarySwitch, revertBinarySymlinksOfFailedRequest } from "../probation/binary_symlinks.ts";
@@ -124,8 +123,7 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
   if (content.kind === "usable") liftRollback(b, (one, { digest }) => one === subject && digest !== content.digest);
-  const isReverted = before !== undefined && doWatchedFilesMatchCurrentPlan(b.state) && !isChangeInDoubt(b.state);
-  if (isReverted) stopKeepingFleetLockForFailure(b);
+  if (before !== undefined && doWatchedFilesMatchCurrentPlan(b.state)) b.reportResult({ kind: "reverted" });
   if (content.kind === "unusable") {
     if (before?.kind !== "unusable" || before.problem !== content.problem) {
       b.report({ kind: "content_unusable", subject, problem: content.problem });
@@ -147,19 +145,7 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
 /** Records whether epochd.yaml is rolled back. Editing it allows the fleet lock to be released, as for a bootstrap. */
 export function onConfigFileState(b: StepBuilder, state: Extract<Event, { kind: "config_file" }>["state"]): void {
   b.set({ isConfigFileRolledBack: state === "rolled_back" });
-  if (state === "changed" && !isChangeInDoubt(b.state)) stopKeepingFleetLockForFailure(b);
-}
-
-/** Whether the last change did not pass its probation, and the user has not reverted it. */
-function isChangeInDoubt(state: State): boolean {
-  const { probation } = state;
-  if (probation?.handoff === undefined) return false;
-  const { plan, step } = probation;
-  const current = runningOrStartingPlan(state);
-  // It is epochd that reverts the binary store's symlink, and the other nodes would still get that binary.
-  const isStoreReverted = plan.isBinaryStored === true && plan.binaryDigest !== current?.binaryDigest;
-  if (plan.key !== current?.key && !isStoreReverted) return false;
-  return step.kind === "ended" ? step.outcome !== "passed" : step.kind === "rolling_back";
+  if (state === "changed") b.reportResult({ kind: "reverted" });
 }
 
 /**
@@ -229,8 +215,6 @@ export function dropQueuedChangeIfKnownInvalid(b: StepBuilder, pending: QueuedTr
   const plan = runningOrStartingPlan(b.state);
   if (earlyRefusal === undefined || plan === undefined) return false;
   if (pending.when !== "changed" || pending.requests.length > 0) return false;
-  // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
-  if (needsFleetLock(b.state, pending)) return false;
   const [bootstrapDigest, binaryDigest] = digestsForNextHandoff(b.state, plan);
   if (earlyRefusal.bootstrapDigest !== bootstrapDigest || earlyRefusal.binaryDigest !== binaryDigest) return false;
   rememberRefusal(b, earlyRefusal.refusal, earlyRefusal, 0);

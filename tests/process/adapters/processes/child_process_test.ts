@@ -208,5 +208,5 @@ Deno.test("only the serving, the previous and the requested binaries stay open",
 Deno.test("a binary that has been replaced and was not kept is refused, and the new file is not run", () => {
   const processes = new EnvoyProcesses({ relays: NO_RELAYS, getFlags: () => flags, hasDigest: () => false });
   const spawned = processes.spawn({ epoch: 1, plan: { ...launchPlanFromName("b0"), binaryPath: "/bin/true" } });
-  assert.equal(spawned.kind === "failed" && spawned.refusal.name, "binary_missing");
+  strictEqual(spawned.kind === "failed" && spawned.refusal.name, "binary_missing");
 });
