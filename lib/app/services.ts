@@ -75,9 +75,7 @@ export class Services implements RunningServices {
     // Keep an existing readiness file during an epochd upgrade and in a pod with two epochd containers: it belongs to
     // the serving Envoy.
     const stale = this.succeeds || config.slot !== undefined ? undefined : marker;
-    const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale(() => {
-      this.log.supervisor({ kind: "stale_marker_removed", path: stale.path });
-    });
+    const problem = await prepareStateDir(config.stateDir) ?? await stale?.removeStale();
     if (problem !== undefined) return problem;
     const slots = await adapters.binaryStore?.createAndRepairDirectory();
     if (slots !== undefined && "problem" in slots) return slots.problem;

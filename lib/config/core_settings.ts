@@ -26,6 +26,5 @@ export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settin
     crashWindowMs: crashBudget.windowMs,
     maxErrorIncrease: config.maxErrorIncrease.percent / 100,
     whenSuperseded: config.whenSuperseded ?? (inPod ? "wait" : "exit"),
-    slot: slot === undefined ? undefined : { name: slot, failover: config.slotFailover === "on" },
   };
 }

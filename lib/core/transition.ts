@@ -95,7 +95,6 @@ export function transition(state: State, event: Event, settings: Settings): Step
   const b = new StepBuilder(state, event.atMs, settings);
   if (state.phase.kind === "ended") return b.build();
   if (isEventStillRelevant(state, event)) routeEventToHandler(b, event);
-  else b.report({ kind: "stale_event", of: event.kind, attempt: "attempt" in event ? event.attempt : 0 });
   for (let change = b.takePhaseChange(); change !== undefined; change = b.takePhaseChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
   return b.build();

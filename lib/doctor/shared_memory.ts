@@ -9,27 +9,13 @@ import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, 
 import { describeError } from "../base/errors.ts";
 
 /** Checks that /dev/shm is a writable tmpfs. */
-export function checkShmDir({ root }: CheckedService): CheckResult {
+export async function checkShmDir({ root, config: { baseId } }: CheckedService): Promise<CheckResult> {
   const path = `${root}/dev/shm`;
-  const mount =
-    "mount a tmpfs there (Kubernetes: an emptyDir with medium Memory), writable by the user of Envoy and epochd";
-  try {
-    const info = Deno.statSync(path);
-    if (!info.isDirectory) return fail(`${path} is not a directory`, mount);
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return fail(`${path} does not exist`, mount);
-    return fail(`cannot access ${path}: ${describeError(error)}`, mount);
-  }
-  const probe = `${path}/.epochd-doctor-${Deno.pid}`;
-  try {
-    // Write one page, which is what Envoy's segment occupies.
-    Deno.writeFileSync(probe, new Uint8Array(4096), { createNew: true, mode: 0o600 });
-  } catch (error) {
-    return fail(`${path} is not writable by uid ${Deno.uid()}: ${describeError(error)}`, mount);
-  } finally {
-    try {
-      Deno.removeSync(probe);
-    } catch { /* The probe file was not created. */ }
+  const obstacle = await new SharedMemory(baseId, { shmDir: path }).checkShmWritable();
+  if (obstacle !== undefined) {
+    const todo =
+      "mount a tmpfs there (Kubernetes: an emptyDir with medium Memory), writable by the user of Envoy and epochd";
+    return fail(obstacle.detail, todo);
   }
   const type = readShmFileSystemType(root);
   if (type !== undefined && type !== "tmpfs") {
@@ -62,32 +48,24 @@ export async function checkSharedMemorySegment(service: CheckedService): Promise
   const memory = new SharedMemory(baseId, { shmDir: `${root}/dev/shm`, procDir: `${root}/proc` });
   const { path } = memory;
   const segment = await memory.inspect();
-  const remove = `remove ${path} if nothing uses it, or use another --base-id`;
-  switch (segment.kind) {
-    case "absent":
-      if (serving === undefined) return ok(`${path} does not exist; epoch 0 will create it`);
-      return fail(
-        `${path} does not exist although epoch ${serving.epoch} is serving: a hot restart is no longer possible`,
-        "find out what removes files from /dev/shm or mounts over it, then restart the supervisor",
-      );
-    case "unreadable":
-      return fail(`${path} cannot be used: ${segment.why}`, remove);
-    case "present":
+  if (segment.kind === "absent") {
+    if (serving === undefined) return ok(`${path} does not exist; epoch 0 will create it`);
+    return fail(
+      `${path} does not exist although epoch ${serving.epoch} is serving: a hot restart is no longer possible`,
+      "find out what removes files from /dev/shm or mounts over it, then restart the supervisor",
+    );
+  }
+  const layout = segment.kind === "present" ? `${segment.header?.layout}.${segment.sizeBytes}` : undefined;
+  // An unknown layout is only a warning here, because the preflight compares it with the binary's.
+  const obstacle = await memory.checkSegmentReplaceable(segment, () => Promise.resolve(layout));
+  if (obstacle !== undefined || segment.kind !== "present") {
+    return fail(obstacle!.detail, "check which program owns it");
   }
   if (!segment.ours) {
-    const found = `${path} belongs to uid ${segment.uid}, Envoy and epochd run as uid ${Deno.uid()}`;
-    if (Deno.uid() === 0) {
-      return serving === undefined
-        ? ok(`${found}; epoch 0 will replace it, since it runs as root`)
-        : warn(found, remove);
-    }
-    return fail(found, `run as uid ${segment.uid}, or ${remove}`);
-  }
-  if (segment.header === undefined || segment.header.sizeBytes !== segment.sizeBytes) {
-    return fail(`${path} was not created by an Envoy with hot restart (${segment.sizeBytes} bytes)`, remove);
+    const found = `${path} belongs to uid ${segment.uid}`;
+    return serving === undefined ? ok(`${found}; epoch 0 will replace it, as root`) : warn(found, "run as that user");
   }
   if (segment.initializing === undefined) {
-    const layout = `${segment.header.layout}.${segment.sizeBytes}`;
     return warn(
       `${path} has layout ${layout}, which this epochd does not know: it cannot repair the segment after a failed successor`,
       "upgrade epochd before you use this Envoy",
@@ -95,7 +73,7 @@ export async function checkSharedMemorySegment(service: CheckedService): Promise
   }
   const elsewhere = await checkSameSegmentAsEnvoy(service, path);
   if (elsewhere !== undefined) return elsewhere;
-  const summary = `${path} belongs to uid ${segment.uid}, layout ${segment.header.layout}.${segment.sizeBytes}`;
+  const summary = `${path} belongs to uid ${segment.uid}, layout ${layout}`;
   if (!segment.initializing) return ok(`${summary}, no epoch is initializing`);
   if (supervisor?.epochs.some(({ role }) => role === "child") === true) {
     return ok(`${summary}, an epoch is initializing now`);

@@ -170,13 +170,6 @@ export const serviceFields = {
     placeholder: "FILE",
     defaultText: "none",
   }),
-  slot_failover: defineField(z.prefault(oneOf("on", "off"), "on"), {
-    description:
-      "Whether the standby slot starts Envoy when the serving slot dies. If off, recovery is left to kubelet",
-    group: "Pods and slots",
-    lifecycle: "dynamic",
-    placeholder: "POLICY",
-  }),
   grace_period: defineField(z.prefault(duration(), "0s"), {
     description: "The pod's terminationGracePeriodSeconds: the time between SIGTERM and SIGKILL. 0s means no limit",
     group: "Readiness and shutdown",
@@ -360,13 +353,6 @@ export const serviceFields = {
     description:
       "Action when the serving epoch hangs: log it and become not ready (report), or also kill the epoch (kill)",
     group: "Failure handling",
-    lifecycle: "dynamic",
-    placeholder: "POLICY",
-  }),
-  ready_when: defineField(z.prefault(oneOf("listeners", "live"), "listeners"), {
-    description:
-      "Readiness condition if listeners come from xDS: Envoy has a listener or the control plane has reported that there are none (listeners), or Envoy is LIVE (live)",
-    group: "Readiness and shutdown",
     lifecycle: "dynamic",
     placeholder: "POLICY",
   }),

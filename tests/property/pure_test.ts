@@ -147,6 +147,6 @@ property(
     fc.pre("attempt" in eventData && after.phase.kind !== "ended");
     const step = transition(after, { ...eventData, attempt: 9_999, atMs }, scenario.settings);
     assert.deepEqual(step.state, after);
-    assert.deepEqual([step.effects, step.facts.map((fact) => fact.kind)], [[], ["stale_event"]]);
+    assert.deepEqual([step.effects, step.facts], [[], []]);
   },
 );

@@ -15,13 +15,12 @@ export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), cras
 
 /**
  * Returns `base` with assignments such as `onCrash=restart maxDrainingEpochs=1 slot=b rollbackOn=errors`
- * applied. `slot=b` makes this epochd the pod's second Envoy container, and `slot=b:kubelet` also disables failover
- * between the containers.
+ * applied. `slot=b` makes this epochd the pod's second Envoy container.
  */
 export function withSettingAssignments(words: readonly string[], base: Settings): Settings {
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");
-    if (name === "slot") return [name, { name: value.slice(0, 1), failover: !value.endsWith(":kubelet") }];
+    if (name === "slot") return [name, value];
     if (!(name in DEFAULTS)) throw new Error(`no such setting: ${name}`);
     return [name, /^\d+$/.test(value) ? Number(value) : value === "true" ? true : value];
   });

@@ -202,7 +202,15 @@ export class SharedMemory implements SharedMemorySegment {
     const held = await this.#waitForHotRestartSocketsToClose();
     if (held.length > 0) return refusal("base_id_held", await this.#describeBaseIdInUse(held));
     const segment = await this.inspect();
-    if (segment.kind === "absent" || isUninitializedSegment(segment)) return await this.#checkShmWritable();
+    if (segment.kind === "absent" || isUninitializedSegment(segment)) return await this.checkShmWritable();
+    return await this.checkSegmentReplaceable(segment, readBinaryLayout);
+  }
+
+  /** Returns a refusal if epoch 0 cannot or must not replace this segment. */
+  async checkSegmentReplaceable(
+    segment: Exclude<SegmentState, { kind: "absent" }>,
+    readBinaryLayout?: () => Promise<string | undefined>,
+  ): Promise<Refusal | undefined> {
     const refuseSegment = (why: string) =>
       refusal(
         "segment_foreign",
@@ -231,7 +239,7 @@ export class SharedMemory implements SharedMemorySegment {
    * Checks that a segment can be created in /dev/shm. Otherwise Envoy would die without a useful message: of SIGBUS if
    * /dev/shm is full (1.40.0), or of SIGABRT if it cannot create the file.
    */
-  async #checkShmWritable(): Promise<Refusal | undefined> {
+  async checkShmWritable(): Promise<Refusal | undefined> {
     const directory = dirname(this.path);
     const probe = getTemporaryPath(`${directory}/epochd-room`);
     try {

@@ -83,7 +83,7 @@ export class FileReadyMarker implements ReadyMarker {
    * Removes a marker left by an earlier supervisor and calls `onRemoved` if there was one. Call it at startup. Returns
    * an error message if the marker cannot be removed or another running supervisor is refreshing it.
    */
-  removeStale(onRemoved: () => void = () => {}): Promise<string | undefined> {
+  removeStale(): Promise<string | undefined> {
     return this.#runQueuedAndReturnError(async () => {
       this.#assertFileOrMissing();
       const holder = this.#isPodLocal ? undefined : await this.#findRunningWriter();
@@ -93,7 +93,6 @@ export class FileReadyMarker implements ReadyMarker {
         );
       }
       await Deno.remove(this.path);
-      onRemoved();
     }, "remove the old");
   }
 

@@ -78,11 +78,6 @@ export class HttpConnection {
     return new HttpConnection(await Deno.connect({ transport: "unix", path }), host ?? "localhost");
   }
 
-  /** False once this side has closed the connection. A close by the server is only noticed during a request. */
-  get isOpen(): boolean {
-    return this.#isOpen;
-  }
-
   /** Whether the server has sent at least one byte on this connection. */
   get hasReceivedData(): boolean {
     return this.#hasReceivedData;

@@ -113,13 +113,6 @@ export class EnvoyStats implements Stats {
     return count === undefined ? undefined : { count, includesPredecessor: false };
   }
 
-  /** Whether Envoy's statistics count the open and the accepted connections of every listener. */
-  async hasCompleteConnectionStats(endpoint: EnvoyEndpoint): Promise<boolean> {
-    const stats = await this.fetchStats(endpoint, CONNECTION_STATS_URL);
-    return stats !== undefined &&
-      (await this.#findUncountedListeners(endpoint, stats, ["active", "total"]))?.length === 0;
-  }
-
   async queryTraffic(admin: AdminAddress, pid?: number): Promise<Traffic | undefined> {
     const endpoint = { admin, pid };
     const visibility = await this.queryVisibility(endpoint);

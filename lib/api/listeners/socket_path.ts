@@ -98,9 +98,8 @@ export function repointSymlink(location: SocketLocation, target: string): string
 /** A socket younger than this is never stale, because its owner may have bound it without listening yet. */
 const MIN_STALE_AGE_MS = 5_000;
 
-/** Removes the sockets of exited supervisors, which refuse connections, and returns their paths. */
-export async function removeStaleSockets(location: SocketLocation): Promise<readonly string[]> {
-  const removed: string[] = [];
+/** Removes the sockets of exited supervisors, which refuse connections. */
+export async function removeStaleSockets(location: SocketLocation): Promise<void> {
   for (const { name, isFile, isDirectory, isSymlink } of Deno.readDirSync(location.directory)) {
     if (isFile || isDirectory || isSymlink || !name.startsWith(`${location.stem}-`) || !name.endsWith(".sock")) {
       continue;
@@ -110,10 +109,8 @@ export async function removeStaleSockets(location: SocketLocation): Promise<read
     if (Date.now() - modifiedAtMs < MIN_STALE_AGE_MS || await mayAcceptConnections(path)) continue;
     try {
       Deno.removeSync(path);
-      removed.push(path);
     } catch { /* Another supervisor removed it first. */ }
   }
-  return removed;
 }
 
 async function mayAcceptConnections(path: string): Promise<boolean> {

@@ -45,7 +45,7 @@ async function bindSocketAndSymlink(
   const location = parseSocketLocation(path);
   const directoryProblem = checkSocketPath(path) ?? ensurePrivateSocketDirectory(location);
   if (directoryProblem !== undefined) return { problem: directoryProblem };
-  for (const stale of await removeStaleSockets(location)) log({ kind: "stale_socket_removed", path: stale });
+  await removeStaleSockets(location);
   for (let attempt = 0; attempt < NAME_ATTEMPTS; attempt++) {
     const socket = supervisorSocketPath(location, Deno.pid, attempt);
     let listener: Deno.Listener;

@@ -101,7 +101,7 @@ function buildSlotEntryForOwnerFile(b: StepBuilder, epoch: Epoch): OwnerSlot | u
   const { settled } = state.desiredSlot;
   const traffic = baselineTraffic(b, epoch);
   return {
-    name: slot.name,
+    name: slot,
     bootstrap,
     settled,
     ...buildRollbackFieldsForOwnerFile(state, b.settings),

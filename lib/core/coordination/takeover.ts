@@ -51,7 +51,7 @@ export function failTakeoverAndReturnToStandby(
   reportTakeoverFailed(b, takeover, reason);
   b.requestPhase({
     kind: "stand_by",
-    mayStartAtMs: b.settings.slot?.failover ? b.nowMs : Infinity,
+    mayStartAtMs: b.nowMs,
     refusal: reason,
     ...((isPeerStopping || handBack !== undefined) && { misses: handoff.tries + 1 }),
   });

@@ -40,13 +40,9 @@ export function listenerProblem(state: State, epoch: Epoch): ListenerProblem | u
 
 /** Holds back readiness of a newly LIVE epoch that gets its listeners by xDS, until it is known to have one. */
 export function delayReadinessUntilListeners(b: StepBuilder, epoch: Epoch): void {
-  if (mustAwaitXdsListeners(b, epoch)) {
+  if (epoch.plan.hasDynamicListeners) {
     b.set({ listenerHealth: { ...currentListenerHealth(b.state, epoch), listeners: "unasked" } });
   }
-}
-
-function mustAwaitXdsListeners(b: StepBuilder, { plan }: Epoch): boolean {
-  return plan.hasDynamicListeners === true && b.settings.readyWhen === "listeners";
 }
 
 /** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
@@ -59,8 +55,7 @@ export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, isList
   if (!alive || isListening === undefined) return;
   const listenerHealth = currentListenerHealth(b.state, epoch);
   if (!isListening && !listenerHealth.hasListened) return;
-  const isMeant = b.settings.readyWhen === "live" && lastKnownResources(b.state, epoch)?.last.listeners === 0;
-  const misses = isListening || isMeant ? 0 : listenerHealth.misses + 1;
+  const misses = isListening ? 0 : listenerHealth.misses + 1;
   // Envoy's listener count shows whether the control plane removed the listeners or another program closed them.
   if (misses === 1) queryLoadedResources(b, epoch);
   setListenerHealth(b, epoch, {
@@ -94,7 +89,7 @@ function updateListenerHealthFromStats(
   { listeners, subscriptions = [] }: Inventory,
 ): void {
   const isLdsPending = subscriptions.some(({ type, acceptedAtMs }) => type === "LDS" && acceptedAtMs === undefined);
-  const isAwaited = listeners === 0 && isLdsPending && mustAwaitXdsListeners(b, epoch);
+  const isAwaited = listeners === 0 && isLdsPending && epoch.plan.hasDynamicListeners;
   const listenerHealth = currentListenerHealth(b.state, epoch);
   const areBack = listeners > 0 && lastKnownResources(b.state, epoch)?.last.listeners === 0;
   setListenerHealth(b, epoch, {

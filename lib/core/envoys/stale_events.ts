@@ -38,8 +38,7 @@ function pendingRequestAttemptIds(phase: Phase): readonly number[] {
 }
 
 /**
- * Whether an event is still relevant. Late events from an Envoy or a request that is no longer tracked are counted and
- * ignored.
+ * Whether an event is still relevant. Late events from an Envoy or a request that is no longer tracked are ignored.
  */
 export function isEventStillRelevant(state: State, event: Event): boolean {
   if (!("attempt" in event)) return true;

@@ -43,8 +43,7 @@ export function decideRecovery(state: State, { onCrash }: Settings, nowMs: numbe
  */
 export function decideActionAfterCrash(state: State, settings: Settings, nowMs: number): CrashDecision {
   const { onCrash, crashWindowMs, crashBudget, slot } = settings;
-  const canFailOver = slot?.failover === true;
-  if (onCrash === "exit" && !canFailOver) return { kind: "exit" };
+  if (onCrash === "exit" && slot === undefined) return { kind: "exit" };
   const recent = state.crashesAtMs.filter((atMs) => nowMs - atMs < crashWindowMs);
   if (recent.length >= crashBudget) return { kind: "budget_used_up" };
   return { kind: onCrash === "restart" ? "restart" : "failover", crashesAtMs: [...recent, nowMs] };

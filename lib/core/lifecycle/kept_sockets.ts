@@ -6,18 +6,17 @@
  */
 
 import type { StartGoal } from "../model/envoys.ts";
-import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
 /** Requests or releases the copies if the phase has changed since `before`. */
 export function updateKeptSockets(b: StepBuilder, before: State): void {
-  const isWanted = mayStartNextEnvoy(b.state, b.settings);
-  if (isWanted !== mayStartNextEnvoy(before, b.settings)) b.addEffects({ kind: "keep_sockets", isWanted });
+  const isWanted = mayStartNextEnvoy(b.state);
+  if (isWanted !== mayStartNextEnvoy(before)) b.addEffects({ kind: "keep_sockets", isWanted });
 }
 
 /** Whether this supervisor may start an Envoy as soon as the serving one dies. Otherwise a copy would only do harm. */
-function mayStartNextEnvoy({ phase }: State, { slot }: Settings): boolean {
+function mayStartNextEnvoy({ phase }: State): boolean {
   switch (phase.kind) {
     case "starting":
     case "pausing":
@@ -30,7 +29,7 @@ function mayStartNextEnvoy({ phase }: State, { slot }: Settings): boolean {
     case "superseded":
       return phase.stop === undefined;
     case "standing_by":
-      return slot?.failover === true && phase.drained?.plan === undefined;
+      return phase.drained?.plan === undefined;
     case "stopping":
       return phase.step.kind === "awaiting_successor";
     case "idle":

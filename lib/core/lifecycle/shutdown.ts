@@ -326,7 +326,7 @@ function takeoverWaitMs(b: StepBuilder, phase: Stopping, seen: PeerObservation):
   if (seen.handoffUnderWay === true) return limitMs;
   if (!isAwaitingTakeover({ phase })) return 0;
   // The pod's standby container reads in owner.json that this one is stopping, and takes over unless it stops too.
-  if (slot !== undefined) return slot.failover ? SLOT_TAKEOVER_WAIT_MS : 0;
+  if (slot !== undefined) return SLOT_TAKEOVER_WAIT_MS;
   if (!isReplaceablePod(b.settings)) return 0;
   // The announcement of a pod that was deleted before its supervisor started stays behind, so it has to expire.
   const isAnnounced = (seen.announcementAgeMs ?? Infinity) < liveTimeoutMs;

@@ -260,11 +260,6 @@ export type Fact =
     readonly by: "admin" | "beat" | "sockets";
     readonly pod?: string;
   }
-  | {
-    readonly kind: "settings_adopted";
-    readonly concurrency: number;
-    readonly pod: string;
-  }
   /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
   | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
   | { readonly kind: "orphan_killed"; readonly epoch: number; readonly pid: number; readonly why: "not_live" | "stop" }
@@ -298,7 +293,6 @@ export type Fact =
   | { readonly kind: "publish_failed"; readonly problem: string }
   | { readonly kind: "publish_restored" }
   | { readonly kind: "logs_reopened"; readonly epochs: readonly number[] }
-  | { readonly kind: "stale_event"; readonly of: string; readonly attempt: number }
   | { readonly kind: "ended"; readonly exitCode: ExitCode; readonly reason: string };
 
 /**

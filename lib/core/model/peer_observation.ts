@@ -29,7 +29,7 @@ export interface OwnerSlot {
   /** The bootstrap that was rolled back, which a takeover must not apply. */
   readonly rolledBack?: RolledBackFile;
   /**
-   * The bootstrap snapshot that the standby container starts if the serving Envoy dies, even without failover. Present
+   * The bootstrap snapshot that the standby container starts if the serving Envoy dies. Present
    * as long as a crash would roll the takeover back.
    */
   readonly fallback?: string;

@@ -1,5 +1,4 @@
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import type { PodSlot } from "./pod_slot.ts";
 
 /**
  * The settings that the core's decisions depend on. Durations are in milliseconds.
@@ -7,11 +6,7 @@ import type { PodSlot } from "./pod_slot.ts";
  * Every setting in lib/settings/service_schema.ts, which documents them, appears here automatically in camel case.
  * Only the few that need converting are declared in this file.
  */
-export interface Settings
-  extends Omit<ServiceConfig, keyof ComputedSettings | ConvertedSettingName>, ComputedSettings {}
-
-/** Settings that the core sees only as a part of one of the `ComputedSettings`. */
-type ConvertedSettingName = "slotFailover";
+export interface Settings extends Omit<ServiceConfig, keyof ComputedSettings>, ComputedSettings {}
 
 /** Constants, and values that lib/config/core_settings.ts computes from one or more settings. */
 interface ComputedSettings {
@@ -28,11 +23,6 @@ interface ComputedSettings {
   readonly maxErrorIncrease: number;
   /** Whether the supervisor exits or waits for SIGTERM after a peer has taken over. */
   readonly whenSuperseded: "wait" | "exit";
-  /**
-   * Which of the pod's two Envoy containers (slots) this is, and whether it starts Envoy if the other one dies.
-   * Undefined if the pod has only one.
-   */
-  readonly slot?: { readonly name: PodSlot; readonly failover: boolean };
 }
 
 /** Whether this supervisor runs in a pod that Kubernetes replaces with another pod on the same node. */

@@ -195,7 +195,7 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   const isPeerServing = isServed && isUp && (b.settings.slot !== undefined || hasFreshHeartbeat(seen));
   const markerHeld = mayBeReady(b, phase) && isPeerServing && !isPeerReady(epoch, seen) && !isOverdue;
   if (!markerHeld && b.settings.slot !== undefined && phase.stop === undefined) {
-    return b.requestPhase(buildStandbyPhaseChange(b));
+    return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
   const verified = { verified: true, unexplainedExit: undefined, vanishedSinceMs: undefined };
   b.setPhase({ ...phase, ...verified, markerHeld, drainedAtMs });
@@ -236,15 +236,9 @@ function onSuccessorMissing(b: StepBuilder, phase: Superseded): void {
   b.report({ kind: "successor_vanished", epoch: phase.epoch.number + 1, wasLive: true });
   markSlotFileHandled(b);
   if (hasOwnPredecessor(b.state)) return reviveOwnDrainingEpoch(b, phase.epoch, vanishedSinceMs);
-  // If this container's own Envoy was the last to serve, restart it here, even if failover between the pod's containers
-  // is off.
-  if (b.settings.slot !== undefined && phase.verified) b.requestPhase(buildStandbyPhaseChange(b));
+  // If this container's own Envoy was the last to serve, restart it here.
+  if (b.settings.slot !== undefined && phase.verified) b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   else beginJoining(b, 0);
-}
-
-/** Returns the phase change that puts this container on standby. Without failover it never starts Envoy by itself. */
-function buildStandbyPhaseChange({ settings: { slot }, nowMs }: StepBuilder): PhaseChange {
-  return { kind: "stand_by", mayStartAtMs: slot?.failover ? nowMs : Infinity };
 }
 
 /** Whether a peer's owner.json says that it serves a later epoch and is Ready. */

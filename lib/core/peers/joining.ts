@@ -232,10 +232,7 @@ function adoptSettingsAndPreflight(b: StepBuilder, phase: Joining, seen: PeerObs
   const { identity } = seen;
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const concurrency = identity?.concurrency ?? owner?.concurrency;
-  if (concurrency !== undefined) {
-    b.report({ kind: "settings_adopted", concurrency, pod: owner?.pod ?? "unknown" });
-    b.addEffects({ kind: "adopt", concurrency });
-  }
+  if (concurrency !== undefined) b.addEffects({ kind: "adopt", concurrency });
   const { attempt } = phase;
   b.setPhase({ ...phase, adopted: concurrency, step: { kind: "preflight", beganAtMs: b.nowMs, seen } });
   const { hotRestartVersion } = identity ?? {};

@@ -8,7 +8,6 @@
 import type { Event, TriggerSource } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../model/peer_observation.ts";
-import type { Settings } from "../model/settings.ts";
 import {
   type StandbyCheck,
   type StandbyEntry,
@@ -40,9 +39,7 @@ import { refusalPolicy } from "../model/refusal_policy.ts";
 import { acceptingEpochs, listPredecessors } from "../envoys/running.ts";
 import { finishHandBack, learnRolledBackBootstrap } from "../probation/hand_back.ts";
 import { reviveOwnDrainingEpoch } from "../lifecycle/recovery.ts";
-
-/** The `--slot` settings: which of the pod's two Envoy containers this is, and whether failover is on. */
-type Slot = NonNullable<Settings["slot"]>;
+import type { PodSlot } from "../model/pod_slot.ts";
 
 /** Enters the `standing_by` phase. The second argument is omitted when the supervisor has just started. */
 export function enterStandingBy(b: StepBuilder, entry: Partial<StandbyEntry> = {}): void {
@@ -102,7 +99,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
       return recordStandbyPreflightResult(
         b,
         phase,
-        slot.name,
+        slot,
         event.kind === "preflight_refused" ? event.refusal : undefined,
       );
     default:
@@ -110,7 +107,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
   }
 }
 
-function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot, seen: PeerObservation): void {
+function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: PodSlot, seen: PeerObservation): void {
   const { owner, identity } = seen;
   // owner.json may describe an epoch that has exited.
   const published = owner !== undefined && acceptingEpochs(seen).some(({ number }) => number === owner.epoch)
@@ -118,7 +115,7 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
     : undefined;
   const epoch = identity?.epoch ?? published ?? phase.epoch;
   const hasFailed = phase.check.kind === "unable" && refusalPolicy(phase.check.refusal).decidedBy === "start";
-  const other = owner?.slot?.name !== slot.name && seen.sameBoot === true ? owner?.slot : undefined;
+  const other = owner?.slot?.name !== slot && seen.sameBoot === true ? owner?.slot : undefined;
   const now: StandingBy = {
     ...phase,
     misses: (other && owner?.isStopping) || other?.handBack ? phase.misses : 0,
@@ -127,13 +124,12 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
     hotRestartVersion: identity?.hotRestartVersion || (phase.isServed ? phase.hotRestartVersion : undefined),
     isServed: true,
     gapSinceMs: undefined,
-    // Until the pod's other container has published a LIVE epoch, this container is its fallback even without failover.
-    mayStartAtMs: slot.failover || seen.isOwnRecord ? b.nowMs + (hasFailed ? SLOT_PRECEDENCE_MS : 0) : Infinity,
+    mayStartAtMs: b.nowMs + (hasFailed ? SLOT_PRECEDENCE_MS : 0),
   };
   b.setPhase(now);
-  if (!phase.isServed) b.report({ kind: "standby_began", slot: slot.name, epoch });
+  if (!phase.isServed) b.report({ kind: "standby_began", slot, epoch });
   if (owner !== undefined && other !== undefined) finishHandBack(b, owner);
-  const cause = findTakeoverCause(b, now, slot, owner, other);
+  const cause = findTakeoverCause(b, now, owner, other);
   if (cause !== undefined) return beginTakeover(b, now, cause, seen);
   if (isStandbyPreflightDue(b, now.check) || needsPreflightForNewHotRestartVersion(phase, now.hotRestartVersion)) {
     beginStandbyPreflight(b, now);
@@ -144,7 +140,6 @@ function takeOverOrKeepStandingBy(b: StepBuilder, phase: StandingBy, slot: Slot,
 function findTakeoverCause(
   b: StepBuilder,
   { misses, sinceMs, check }: StandingBy,
-  slot: Slot,
   owner: Owner | undefined,
   other: OwnerSlot | undefined,
 ): TakeoverCause | undefined {
@@ -162,9 +157,7 @@ function findTakeoverCause(
   const change = { source: "slot", requests: [], force: false, isPeerStopping: false, traffic } as const;
   if (requested !== undefined) return { ...change, ...requested, source: "api", handBackTo };
   if (isRequestedBySlotFile(b, owner)) return { ...change, handBackTo };
-  return isStopping && mayTry && slot.failover && check.kind !== "unable"
-    ? { ...change, isPeerStopping: true }
-    : undefined;
+  return isStopping && mayTry && check.kind !== "unable" ? { ...change, isPeerStopping: true } : undefined;
 }
 
 /**
@@ -174,7 +167,7 @@ function findTakeoverCause(
 function startEnvoyFromStandbyWhenDue(
   b: StepBuilder,
   phase: StandingBy,
-  slot: Slot,
+  slot: PodSlot,
   seen: PeerObservation,
 ): void {
   const { owner, isStopRequested, epochs } = seen;
@@ -186,17 +179,17 @@ function startEnvoyFromStandbyWhenDue(
   if (isRequestedBySlotFile(b, owner)) {
     return beginTakeover(b, phase, { source: "slot", requests: [], force: false, isPeerStopping: false }, seen);
   }
-  const isFirst = containerPreferredToStartEnvoy(b.state.desiredSlot, owner) === slot.name;
-  const isRollback = owner?.slot?.fallback !== undefined && owner.slot.name !== slot.name &&
+  const isFirst = containerPreferredToStartEnvoy(b.state.desiredSlot, owner) === slot;
+  const isRollback = owner?.slot?.fallback !== undefined && owner.slot.name !== slot &&
     phase.check.kind !== "unable";
-  // Start Envoy after the delay even if failover is disabled, because kubelet may never start the other container.
+  // Start Envoy after the delay in any case, because kubelet may never start the other container.
   const mayStartAtMs = isRollback ? b.nowMs : phase.mayStartAtMs ?? b.nowMs + (isFirst ? 0 : SLOT_PRECEDENCE_MS);
   const gapSinceMs = phase.isServed ? b.nowMs : phase.gapSinceMs;
   b.setPhase({ ...phase, mayStartAtMs, gapSinceMs, isServed: false });
   // Do not start Envoy while the pod's other container is taking over by cold restart.
   if (isStopRequested || b.nowMs < mayStartAtMs) return;
   if (phase.isServed || phase.epoch !== undefined) {
-    b.report({ kind: "failover_began", slot: slot.name, epoch: phase.epoch });
+    b.report({ kind: "failover_began", slot, epoch: phase.epoch });
   }
   settleSlotRequestAfterOtherEnvoyDied(b, owner);
   cancelStandbyPreflight(b, phase);
@@ -227,7 +220,7 @@ function beginTakeover(
   const from = phase.epoch ?? 0;
   const takeover = { handoff, from, isPeerStopping, traffic, handBackTo, handBack };
   const to = asked.drained ? 0 : from + 1;
-  const slot = b.settings.slot?.name;
+  const slot = b.settings.slot;
   b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot, why: handBack?.why });
   if (asked.drained) beginTakeoverByColdRestart(b, phase, takeover, seen);
   else beginJoining(b, 0, { takeover });

@@ -115,7 +115,7 @@ export function buildRollbackFieldsForOwnerFile(
 /** Takes the record of a rolled-back bootstrap from owner.json, if the pod's other container has written that. */
 export function learnRolledBackBootstrap(b: StepBuilder, { owner }: PeerObservation): void {
   const { slot } = b.settings;
-  if (slot === undefined || owner?.slot === undefined || owner.slot.name === slot.name) return;
+  if (slot === undefined || owner?.slot === undefined || owner.slot.name === slot) return;
   adoptRolledBackBootstrap(b, owner.slot.rolledBack);
 }
 

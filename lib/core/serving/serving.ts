@@ -80,7 +80,7 @@ function onServingEpochExited(b: StepBuilder, { epoch }: Serving, exit: Exit): v
   const ownTakeover = number === epoch.number - 1 ? takeover : undefined;
   // After a hand-back, the other container has what was just rolled back.
   const isOtherProven = ownTakeover?.isPeerStopping === false && ownTakeover.handBack === undefined;
-  if (isCrashHandedBack(b) || (isOtherProven && b.settings.slot?.failover === true)) {
+  if (isCrashHandedBack(b) || isOtherProven) {
     return standByAfterCrash(b, epoch, exit, ownTakeover);
   }
   // Limit the attempts, or an epoch that dies soon after every LIVE would be restarted forever.
@@ -95,7 +95,7 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (hasPeerSuccessor(epoch, seen)) return b.requestPhase({ kind: "hand_over", epoch, stop: undefined });
   const { slot } = b.settings;
   if (seen.isStopRequested && slot !== undefined) {
-    return stopEnvoyForOtherContainerTakeover(b, epoch, slot.name);
+    return stopEnvoyForOtherContainerTakeover(b, epoch, slot);
   }
   abandonOverdueHandBack(b, seen);
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);

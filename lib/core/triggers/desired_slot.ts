@@ -42,7 +42,7 @@ export function queueTakeover(b: StepBuilder, { source, requests, force, drained
     !isStoppingForTakeover && phase.kind !== "standing_by" && phase.kind !== "handing_over" &&
     phase.kind !== "superseded"
   ) {
-    return drop(refusal("unchanged", `slot ${slot.name} is already serving, or is about to`));
+    return drop(refusal("unchanged", `slot ${slot} is already serving, or is about to`));
   }
   const before = desiredSlot.requested;
   b.report({ kind: "trigger_accepted", source, requests });
@@ -57,7 +57,7 @@ export function queueTakeover(b: StepBuilder, { source, requests, force, drained
 /** Whether the watched slot file asks this container to serve and no takeover has been attempted for that yet. */
 export function isRequestedBySlotFile(b: StepBuilder, owner: Owner | undefined): boolean {
   const { named, isPending } = b.state.desiredSlot;
-  if (named === undefined || named !== b.settings.slot?.name) return false;
+  if (named === undefined || named !== b.settings.slot) return false;
   // If owner.json still names this container, it is out of date: the pod's other container has not written it yet.
   return isPending ?? (owner?.slot?.name !== named && owner?.slot?.settled !== named);
 }

@@ -577,11 +577,6 @@ export const catalogue: LogDefinitions<Fact> = {
       `taking over from epoch ${fact.epoch}${fact.pod === undefined ? "" : ` of ${fact.pod}`}, ` +
       `found through its ${foundByText[fact.by]}`,
   },
-  settings_adopted: {
-    level: "info",
-    fields: { concurrency: "number", pod: "text" },
-    message: (fact) => `using settings compatible with the Envoy of ${fact.pod}: concurrency ${fact.concurrency}`,
-  },
   successor_attached: {
     level: "info",
     fields: { epoch: "number", to: "number" },
@@ -657,11 +652,6 @@ export const catalogue: LogDefinitions<Fact> = {
     level: "info",
     fields: { epochs: "list" },
     message: (fact) => `signalled epoch ${fact.epochs.join(", ")} to reopen its access logs`,
-  },
-  stale_event: {
-    level: "debug",
-    fields: { of: "text", attempt: "number" },
-    message: (fact) => `ignored a stale ${fact.of} result for attempt ${fact.attempt}, which is already over`,
   },
   ended: {
     level: (fact) => fact.exitCode === 0 ? "info" : "error",

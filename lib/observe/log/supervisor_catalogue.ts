@@ -278,11 +278,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     message: (fact) =>
       `cannot read from slot_file which of the pod's two Envoy containers should serve, keeping the previous value: ${fact.problem}`,
   },
-  stale_marker_removed: {
-    level: "info",
-    fields: { path: "path" },
-    message: (fact) => `removed the stale ready marker ${fact.path} left by an earlier run`,
-  },
   signal_received: {
     level: "info",
     fields: { signal: "text" },
@@ -306,11 +301,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { path: "path", problem: "text" },
     message: (fact) =>
       `the API cannot listen on ${fact.path} and is unavailable; Envoy traffic is not affected: ${fact.problem}`,
-  },
-  stale_socket_removed: {
-    level: "info",
-    fields: { path: "path" },
-    message: (fact) => `removed the stale API socket ${fact.path} left by an earlier supervisor`,
   },
   log_lines_dropped: {
     level: "warn",

@@ -147,7 +147,6 @@ export type SupervisorFact =
   | { readonly kind: "last_good_unavailable"; readonly path: string; readonly problem: string }
   | { readonly kind: "started_unapproved"; readonly service: string; readonly why: string }
   | { readonly kind: "slot_file_unusable"; readonly service: string; readonly problem: string }
-  | { readonly kind: "stale_marker_removed"; readonly path: string }
   | { readonly kind: "signal_received"; readonly signal: string }
   | { readonly kind: "api_listening"; readonly path: string }
   /**
@@ -162,7 +161,6 @@ export type SupervisorFact =
     readonly socket: string;
   }
   | { readonly kind: "api_failed"; readonly path: string; readonly problem: string }
-  | { readonly kind: "stale_socket_removed"; readonly path: string }
   | { readonly kind: "log_lines_dropped"; readonly lines: number }
   /** Sending to the service manager (NOTIFY_SOCKET) failed. */
   | { readonly kind: "notify_failed"; readonly problem: string }

@@ -123,11 +123,6 @@ export class Metrics {
       "service",
     ],
   );
-  readonly #late = this.#createCounter(
-    "epochd_stale_events_total",
-    "Asynchronous results ignored because their attempt was already over",
-    ["service"],
-  );
   readonly #hung = this.#createCounter("epochd_epoch_hangs_total", "Times the serving Envoy became unresponsive", [
     "service",
   ]);
@@ -242,8 +237,6 @@ export class Metrics {
         return this.#gap.observe({ service }, fact.durationMs / 1000);
       case "marker_failed":
         return this.#markers.inc({ service });
-      case "stale_event":
-        return this.#late.inc({ service });
       case "hand_back_requested":
         return void this.#handoffSources.set(`${service} ${fact.handoff}`, fact.source);
       case "handoff_began":
@@ -292,7 +285,7 @@ export class Metrics {
     for (const answer of ["exit", "restart", "revival", "budget_used_up", "rollback", "failover"]) {
       this.#deaths.inc({ service, answer }, 0);
     }
-    for (const counter of [this.#spawns, this.#markers, this.#late, this.#hung, this.#droppedPackets]) {
+    for (const counter of [this.#spawns, this.#markers, this.#hung, this.#droppedPackets]) {
       counter.inc({ service }, 0);
     }
     for (const each of [this.#live, this.#preflight, this.#handoff, this.#drain, this.#gap]) each.zero({ service });

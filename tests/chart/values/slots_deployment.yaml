@@ -5,4 +5,4 @@ envoy:
   image: { digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef" }
   slots:
     b: { tag: distroless-v1.39.3 }
-settings: { slot_failover: "off", max_draining_epochs: 1 }
+settings: { max_draining_epochs: 1 }

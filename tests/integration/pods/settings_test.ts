@@ -21,7 +21,6 @@ Deno.test("a new pod with a different --concurrency adopts the running Envoy's v
   const b = node.startPod("b", { concurrency: 3 });
   await b.waitForReady();
   assert.equal((await serverInfo({ port: node.adminPort })).concurrency, 1);
-  assert.deepEqual(b.eventsNamed("settings_adopted").map(({ concurrency, pod }) => [concurrency, pod]), [[1, "a"]]);
   assert.match(String(b.eventsNamed("concurrency_chosen")[0]?.msg), /--concurrency 1, .* instead of the configured 3/);
   // Without owner.json, the pod must get the concurrency from Envoy's admin.
   await using _ = await holdLock(`${node.stateDir}/epoch.lock`);

@@ -171,7 +171,7 @@ Deno.test("a takeover by a slot whose Envoy cannot run is refused and does not a
   await startContainer(node, "b2", { flags: file }).waitForLive(1);
 });
 
-Deno.test("the standby slot takes over when the serving container stops, unless --slot-failover is off", async () => {
+Deno.test("the standby slot takes over when the serving container stops", async () => {
   await using node = createNodeWithBootstrap();
   const a = startContainer(node, "a");
   const b = startContainer(node, "b");
@@ -182,17 +182,6 @@ Deno.test("the standby slot takes over when the serving container stops, unless 
   await b.waitForReady();
   assertNoFailures(await traffic.stop());
   assert.deepEqual(b.eventsNamed("failover_began"), []);
-  await using otherNode = createNodeWithBootstrap();
-  const off = ["--slot-failover", "off"];
-  const first = startContainer(otherNode, "a", { flags: off });
-  const second = startContainer(otherNode, "b", { flags: off });
-  await first.waitForLive(0);
-  await waitUntilStandbyContainerPassesPreflight(second);
-  await first.kill();
-  const third = startContainer(otherNode, "a3", { flags: off });
-  await third.waitForLive(0);
-  await third.waitForReady();
-  assert.deepEqual([second.eventsNamed("epoch_spawned"), (await second.status()).phase], [[], "standing_by"]);
 });
 
 Deno.test("the old slot serves again if the new slot's Envoy dies soon after a takeover", async () => {
@@ -263,9 +252,9 @@ Deno.test("a takeover whose clients get errors is handed back, and its bootstrap
   assert.equal((await fetchOnce({ port: node.listenPort }, { path: "/direct" })).status, 200);
 });
 
-Deno.test("a crash during a takeover's probation is rolled back to the other slot, even without failover", async () => {
+Deno.test("a crash during a takeover's probation is rolled back to the other slot", async () => {
   await using node = createNodeWithBootstrap();
-  const flags = ["--slot-failover", "off", "--rollback-on", "crash"];
+  const flags = ["--rollback-on", "crash"];
   const a = startContainer(node, "a", { version: "1.39.3", flags });
   await a.waitForLive(0);
   const b = startContainer(node, "b", { version: "1.40.2", flags });

@@ -161,7 +161,6 @@ Deno.test("the HTTP client turns any bytes into a response or a deliberate error
       } catch (error) {
         assert.doesNotMatch(String(error), /RangeError|TypeError|larger than/);
       }
-      assert.equal(connection.isOpen, false);
     }),
     fastCheckParameters(2_000),
   );

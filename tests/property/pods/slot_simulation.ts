@@ -25,7 +25,6 @@ export type SlotAction =
 
 export interface SlotScenario {
   readonly seed: number;
-  readonly failover: boolean;
   readonly rollbackOn: Settings["rollbackOn"];
   readonly draining: Draining;
   /** The pod's containers (slots) whose Envoys never become LIVE. */
@@ -66,7 +65,6 @@ export function slotScenario(
 ): fc.Arbitrary<SlotScenario> {
   return fc.record({
     seed: fc.nat(),
-    failover: fc.boolean(),
     rollbackOn: fc.constantFrom("never", "crash"),
     draining: anyDraining,
     stuck: slotsThatNeverBecomeLive,
@@ -94,7 +92,7 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   protected override nameOf({ settings, index }: Pod): string {
-    return `${settings.slot?.name}${index}`;
+    return `${settings.slot}${index}`;
   }
 
   /** Restarts the slot's container if it has exited, as kubelet would but without backoff. */
@@ -106,8 +104,8 @@ export class SlotSimulation extends NodeSimulation {
   }
 
   #startContainer(name: PodSlot): void {
-    const { failover, rollbackOn } = this.scenario;
-    const settings: Settings = { ...this.settings, rollbackOn, slot: { name, failover } };
+    const { rollbackOn } = this.scenario;
+    const settings: Settings = { ...this.settings, rollbackOn, slot: name };
     const container = new Pod(this.node, this.pods.length, settings, this.named);
     if (this.scenario.stuck.includes(name)) container.flaw = "stuck";
     this.pods.push(container);
@@ -156,7 +154,7 @@ export class SlotSimulation extends NodeSimulation {
   /** The pod's container (slot) whose Envoy accepts connections. */
   get serving(): PodSlot | undefined {
     const envoy = this.node.living.find(({ accepts }) => accepts);
-    return envoy && this.pods[envoy.pod]?.settings.slot?.name;
+    return envoy && this.pods[envoy.pod]?.settings.slot;
   }
 }
 

@@ -72,7 +72,7 @@ property(
   { runs: 80 },
   ([scenario, which]) => {
     const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "stop", slot: which } as const }];
-    const simulation = new SlotSimulation({ ...scenario, failover: true, actions });
+    const simulation = new SlotSimulation({ ...scenario, actions });
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assert.equal(simulation.gapMs, 0, simulation.formatTimeline());
@@ -83,17 +83,17 @@ property(
 
 property(
   "a drained takeover switches slots, and switches back if the new Envoy never becomes LIVE",
-  fc.tuple(slotScenario(gracefulActions), fc.boolean(), fc.boolean()),
+  fc.tuple(slotScenario(gracefulActions), fc.boolean()),
   { runs: 120 },
-  ([scenario, failover, isStuck]) => {
-    const before = new SlotSimulation({ ...scenario, failover });
+  ([scenario, isStuck]) => {
+    const before = new SlotSimulation(scenario);
     before.runFor(60_000);
     const which = before.serving === "a" ? "b" : "a";
     const actions = [...scenario.actions, {
       afterMs: 60_000,
       action: { kind: "takeover_drained", slot: which } as const,
     }];
-    const simulation = new SlotSimulation({ ...scenario, failover, actions });
+    const simulation = new SlotSimulation({ ...scenario, actions });
     if (isStuck) simulation.running.get(which)!.flaw = "stuck";
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
@@ -104,14 +104,14 @@ property(
 
 property(
   "a drained restart of the serving slot does not cause a failover",
-  fc.tuple(slotScenario(gracefulActions), fc.boolean()),
+  slotScenario(gracefulActions),
   { runs: 80 },
-  ([scenario, failover]) => {
-    const before = new SlotSimulation({ ...scenario, failover });
+  (scenario) => {
+    const before = new SlotSimulation(scenario);
     before.runFor(60_000);
     const which = before.serving!;
     const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "drained", slot: which } as const }];
-    const simulation = new SlotSimulation({ ...scenario, failover, actions });
+    const simulation = new SlotSimulation({ ...scenario, actions });
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
     assertSteadyState(simulation);
@@ -184,10 +184,10 @@ property(
 property("a failover inherits the sockets of the Envoy that died", slotScenario(gracefulActions), { runs: 30 }, (
   scenario,
 ) => {
-  const simulation = new SlotSimulation({ ...scenario, failover: true, actions: [] });
+  const simulation = new SlotSimulation({ ...scenario, actions: [] });
   simulation.runFor(5_000);
   const serving = simulation.running.get(simulation.serving!)!;
-  if (scenario.failover) serving.killSupervisor();
+  if (scenario.seed % 2 === 0) serving.killSupervisor();
   else serving.killNewestEnvoy();
   simulation.runFor(HOLD_MS - 500);
   assertNoViolations(simulation);

@@ -12,7 +12,7 @@ import type { SupervisorSimulation } from "./world.ts";
 
 export function formatTimeline(world: SupervisorSimulation): string[] {
   const lines = world.trace.flatMap(({ event, after, effects, facts }) => {
-    const factLines = facts.filter(({ kind }) => kind !== "stale_event").map(formatFact);
+    const factLines = facts.map(formatFact);
     const effectLines = effects.filter(({ kind }) => kind === "signal" || kind === "spawn").map((effect) =>
       JSON.stringify(effect)
     );

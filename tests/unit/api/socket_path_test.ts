@@ -7,6 +7,7 @@ import {
 } from "../../../lib/api/listeners/socket_path.ts";
 import { checkSocketPath, parseSocketLocation, supervisorSocketPath } from "../../../lib/config/api_socket.ts";
 import { type TempDir, tempDir } from "../../support/tempdir.ts";
+import { existsSync } from "node:fs";
 
 function readMode(path: string): number {
   return Deno.lstatSync(path).mode! & 0o7777;
@@ -119,7 +120,8 @@ Deno.test("only the stale sockets of exited supervisors are removed", async () =
   Deno.utimeSync(dir.at("api-4.sock"), 0, 0);
   try {
     const accepted = active.accept();
-    assert.deepEqual(await removeStaleSockets(paths), [dir.at("api-1.sock")]);
+    await removeStaleSockets(paths);
+    assert.equal(existsSync(dir.at("api-1.sock")), false);
     (await accepted).close();
     assert.deepEqual(listFileNames(dir), ["api-2.sock", "api-3.sock", "api-4.sock", "other-1.sock"]);
   } finally {

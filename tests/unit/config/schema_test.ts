@@ -40,7 +40,6 @@ Deno.test("the schema has the documented defaults", () => {
     crashBudget: 5,
     crashWindowMs: 600_000,
     onHang: "report",
-    readyWhen: "listeners",
     preDrainDelayMs: 0,
     onStop: "drain",
     onQuit: "crash",
@@ -71,12 +70,12 @@ Deno.test("the schema has the documented defaults", () => {
   assert.deepEqual(log, { format: "auto", level: "info" });
 });
 
-Deno.test("slot implies cross_pod, and the core's settings include the slot and its failover mode", () => {
+Deno.test("slot implies cross_pod, and the core's settings include the slot", () => {
   const settings = toCoreSettings(
     toServiceConfig(defaultServiceName, serviceSchema.parse({ ...minimalService, slot: "a" })),
     true,
   );
-  assert.deepEqual([settings.crossPod, settings.slot], [true, { name: "a", failover: true }]);
+  assert.deepEqual([settings.crossPod, settings.slot], [true, "a"]);
 });
 
 Deno.test("on_supervisor_death: serve implies cross_pod", () => {
@@ -106,7 +105,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     cross_pod: true,
     slot: "b",
     slot_file: "/run/slot",
-    slot_failover: "off",
     grace_period: "60s",
     when_superseded: "wait",
     on_supervisor_death: "serve",
@@ -129,7 +127,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     on_crash: "restart",
     crash_budget: "2 in 1m",
     on_hang: "kill",
-    ready_when: "live",
     probation: "30s",
     rollback_on: "errors",
     max_error_increase: "0.5%",
@@ -153,7 +150,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     crossPod: true,
     slot: "b",
     slotFile: "/run/slot",
-    slotFailover: "off",
     gracePeriodMs: 60_000,
     whenSuperseded: "wait",
     onSupervisorDeath: "serve",
@@ -176,7 +172,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     onCrash: "restart",
     crashBudget: { restarts: 2, windowMs: 60_000 },
     onHang: "kill",
-    readyWhen: "live",
     probationMs: 30_000,
     rollbackOn: "errors",
     maxErrorIncrease: { percent: 0.5 },

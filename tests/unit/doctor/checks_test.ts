@@ -38,14 +38,14 @@ function assertFinding(result: CheckResult, verdict: CheckResult["verdict"], tex
 
 Deno.test("doctor checks that /dev/shm is a writable tmpfs directory", async () => {
   await using host = createFakeMachine();
-  assertFinding(checkShmDir(host.service()), "ok", /dev\/shm is writable/);
+  assertFinding(await checkShmDir(host.service()), "ok", /dev\/shm is writable/);
   host.write("/proc/self/mountinfo", "31 23 0:28 / /dev/shm rw - ext4 disk rw\n");
-  assertFinding(checkShmDir(host.service()), "warn", /on ext4/);
+  assertFinding(await checkShmDir(host.service()), "warn", /on ext4/);
   assert.deepEqual([...Deno.readDirSync(host.dir.at("dev/shm"))], [], "the check must leave no files behind");
   Deno.removeSync(host.dir.at("dev/shm"));
-  assertFinding(checkShmDir(host.service()), "fail", /does not exist/);
+  assertFinding(await checkShmDir(host.service()), "fail", /cannot create a file in .*no such file/);
   host.write("/dev/shm", "");
-  assertFinding(checkShmDir(host.service()), "fail", /not a directory/);
+  assertFinding(await checkShmDir(host.service()), "fail", /not a directory/);
 });
 
 Deno.test("doctor fails if the serving epoch has rejected an xDS update", async () => {

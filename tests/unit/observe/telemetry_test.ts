@@ -24,13 +24,13 @@ Deno.test("metrics include events from before the first scrape, even those evict
   const telemetry = createTelemetryForFakeSupervisor(control);
   telemetry.countRequest({ route: "/v1/status", method: "GET", code: 200 });
   for (let i = 0; i < 600; i++) {
-    control.emit({ kind: "stale_event", of: "identity", attempt: i });
+    control.emit({ kind: "marker_failed", problem: String(i) });
     // The first subscriber is the object under test. The second is its metrics registry, which is loaded lazily.
     if (i === 550) await until("the metrics registry has subscribed", () => control.observers === 2);
   }
-  for (let i = 0; i < 900; i++) control.emit({ kind: "stale_event", of: "identity", attempt: i });
+  for (let i = 0; i < 900; i++) control.emit({ kind: "marker_failed", problem: String(i) });
   const { text } = await telemetry.metrics();
-  assert.match(text, /^epochd_stale_events_total\{service="edge"\} 1500$/m);
+  assert.match(text, /^epochd_marker_failures_total\{service="edge"\} 1500$/m);
   assert.match(text, /^epochd_api_requests_total\{route="\/v1\/status",method="GET",code="200"\} 1$/m);
   telemetry.close();
 });

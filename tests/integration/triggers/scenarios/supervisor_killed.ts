@@ -13,6 +13,7 @@ import { startBlackHole } from "../../../support/xds/xds.ts";
 import type { Scenario } from "../../faults/support/scenario.ts";
 import type { ScenarioFixture } from "../../faults/support/fixture.ts";
 import { startBlockedHandoff, startServingWithXds } from "../support/control_plane.ts";
+import { existsSync } from "node:fs";
 
 /** Kills epochd and waits for it to exit. Stop the traffic first, because its Envoys exit with it. */
 async function killEpochd(fixture: ScenarioFixture): Promise<void> {
@@ -50,12 +51,11 @@ export const scenarios: readonly Scenario[] = [
       const xds = { kind: "ads", port: blackHole.port, initialFetchTimeoutMs: 0 } as const;
       const { baseId } = first.epochd;
       const second = context.startEpochd({ directory, baseId, bootstrap: { xds } });
-      await second.waitForEvent("stale_marker_removed", undefined, 0);
       await second.waitForEvent("epoch_progress", undefined, 0);
       assert.equal(second.hasReadyMarker(), false);
       assert.equal(isAlive(envoy), false);
-      await second.waitForEvent("stale_socket_removed", (event) => event.path === sockets[0], 0);
       await second.waitForEvent("api_listening", undefined, 0);
+      assert.equal(existsSync(sockets[0]!), false);
       assert.equal((await second.fetchStatus()).ready, false);
       second.epochd.signal("SIGTERM");
       assert.equal((await within("epochd's exit", second.epochd.exit)).code, 0);
