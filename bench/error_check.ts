@@ -9,6 +9,8 @@ import { type Result, simulate, TRAFFIC_KINDS } from "./error_check/simulation.t
 
 const RUNS = Number(Deno.args[0] ?? 600);
 const BAD_RUNS = Math.ceil(RUNS / 6);
+/** No rollback in this many changes means a rate below 1 in 1,000, with 95 % confidence. */
+const HOSTILE_RUNS = 3_000;
 const RATES = [1, 10, 100, 1_000, 10_000];
 const RATE_HEADINGS = RATES.map((rate) => `${rate.toLocaleString("en")}/s`);
 
@@ -91,20 +93,34 @@ function reportOutages(): string {
 }
 
 function reportClientErrors(): string {
-  const scan = { startMs: 20_000, endMs: 25_000, errors: 0, scansPerSecond: 100 };
+  const hostile = (startMs: number, scansPerSecond: number) => ({
+    startMs,
+    endMs: Infinity,
+    errors: 0,
+    scansPerSecond,
+  });
   const faults = [
     ["steady", "the change refuses 20 %", { startMs: 0, endMs: Infinity, errors: 0.2 }],
+    ["steady", "the change refuses 80 %", { startMs: 0, endMs: Infinity, errors: 0.8 }],
     ["steady", "the change refuses 100 %", { startMs: 0, endMs: Infinity, errors: 1 }],
-    ["steady", "a scanner sends 100/s for 5 s", scan],
-    ["bursty", "a scanner sends 100/s for 5 s", scan],
+    ...["steady", "bursty"].flatMap((kind) =>
+      [20, 1_000].map((rate) => [kind, `a hostile client sends ${rate}/s`, hostile(0, rate)] as const)
+    ),
   ] as const;
   const rows = faults.map(([kind, cause, fault]) => [
     kind,
     cause,
     ...RATES.map((rate) => {
       const listeners = TRAFFIC_KINDS[kind]!(rate, 0);
-      const results = simulate({ listeners, predecessorMs: 60_000, fault, hasClientErrors: true }, BAD_RUNS);
-      return fault === scan ? formatPercent(count(results, "failed") / results.length) : formatDetection(results, 0);
+      if (fault.errors > 0) {
+        return formatDetection(
+          simulate({ listeners, predecessorMs: 60_000, fault, hasClientErrors: true }, BAD_RUNS),
+          0,
+        );
+      }
+      return `${
+        count(simulate({ listeners, fault, hasClientErrors: true }, HOSTILE_RUNS), "failed")
+      } of ${HOSTILE_RUNS}`;
     }),
   ]);
   return renderTable(["traffic", "cause of the 4xx", ...RATE_HEADINGS], rows);
@@ -143,9 +159,10 @@ ${reportOutages()}
 
 ## Errors that clients can cause
 
-4xx responses, failed handshakes and cancelled requests must rise by ten more percentage points, and successes must fall below
-the predecessor's quietest rate. A scanner still looks like a bad change if it fills a pause in the other traffic.
-The table has the time to detect a bad change, and the share of good changes that a scanner rolls back.
+3xx and 4xx responses, failed handshakes and resets count only in place of missing successes, and must replace more than half
+of the predecessor's quietest rate. A hostile client still looks like a bad change if it fills a pause in the other traffic.
+The table has the time to detect a bad change, and how many good changes a client rolls back that sends only 4xx for the whole
+probation. The simulated clients have no keep-alive connections, which delay the detection until they have moved.
 
 ${reportClientErrors()}
 `;

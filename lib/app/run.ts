@@ -35,6 +35,7 @@ import { connectToSystemd } from "./systemd_wiring.ts";
 import { createSelfUpgradeController, isAwaitingHandover } from "./upgrade_wiring.ts";
 import { describeError } from "../base/errors.ts";
 import { recordCrash, recordHandoff } from "../runtime/journal/history.ts";
+import type { JournalStore } from "../runtime/journal/journal.ts";
 
 /** Timeout for flushing the log and cleaning up at exit, in case stderr or a file system is blocked. */
 const FLUSH_TIMEOUT_MS = 1_000;
@@ -155,7 +156,10 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     log.supervisor({ kind: "start_refused", problem });
     return 2;
   }
-  const journal = runningServices.getJournal();
+  const journal: JournalStore = {
+    read: () => revisions.journal.read(),
+    update: (change) => revisions.journal.update(change),
+  };
   supervisor.subscribe((record) => recordCrash(journal, record));
   const observatory = new Telemetry({
     control: supervisor,

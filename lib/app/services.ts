@@ -8,7 +8,7 @@ import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 import { defaultServiceName } from "../settings/service_schema.ts";
-import { type Epoch, snapshotName } from "../core/model/epoch.ts";
+import { type Epoch, type Plan, snapshotName } from "../core/model/epoch.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
 import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
@@ -25,6 +25,8 @@ import type { Startup } from "../adapters/rollback/last_good_plan.ts";
 import { getBootstrapDigest } from "../runtime/rollback/revision.ts";
 import { JournalFile } from "../adapters/rollback/journal_file.ts";
 import { type JournalStore, listRevisions } from "../runtime/journal/journal.ts";
+import { refusalPolicy } from "../core/model/refusal_policy.ts";
+import { isReplaceablePod } from "../core/model/settings.ts";
 
 interface ServiceEntry {
   config: ServiceConfig;
@@ -92,7 +94,8 @@ export class Services implements RunningServices {
     this.#logFirstBootstrap(name, startup);
     this.#logFirstBinary(name, config.envoyPath, startup, shownDigest);
     const { rolledBack, first } = startup;
-    service.submit({ kind: "last_good_found", rolledBack, firstStart: { snapshot: first?.snapshot } });
+    const lastGood = await findLastGoodPlan(config, adapters, startup);
+    service.submit({ kind: "last_good_found", rolledBack, lastGood, firstStart: { snapshot: first?.snapshot } });
     if (adapters.gate !== undefined) {
       service.submit({ kind: "gate_found", record: await adapters.gate.loadAtStartup() });
     }
@@ -163,6 +166,8 @@ export class Services implements RunningServices {
     const unsubscribe = supervisor.subscribe(({ service: subject, fact }) => {
       if (subject !== name) return;
       if (fact.kind === "ended") return unsubscribe();
+      const isTransient = fact.kind === "preflight_refused" && refusalPolicy(fact.refusal).retry !== "never";
+      if (isTransient && service.newest === undefined) void adapters.lastGood.onTransientFailure();
       if (fact.kind !== "epoch_live") return;
       if (service.newest !== undefined) {
         void adapters.lastGood.onEpochLive(snapshotName(service.newest.plan));
@@ -347,4 +352,25 @@ export class Services implements RunningServices {
     this.log.supervisor({ kind: "concurrency_chosen", concurrency, why: "the number of CPUs available to epochd" });
     return concurrency;
   }
+}
+
+/**
+ * Returns the last good plan if the bootstrap file has other content, which has then not passed a probation. A new pod
+ * or slot gets none: it must fail with a bad bootstrap, and the old one keeps serving.
+ */
+async function findLastGoodPlan(
+  config: ServiceConfig,
+  { ports: { preflight } }: ServiceAdapters,
+  { differentLastGood: snapshot, rolledBack }: Startup,
+): Promise<Plan | undefined> {
+  if (snapshot === undefined || config.slot !== undefined || isReplaceablePod(toCoreSettings(config))) return undefined;
+  const request = {
+    depth: "full",
+    provenKeys: [],
+    joining: false,
+    snapshot,
+    binary: rolledBack.binary?.lastGood,
+  } as const;
+  const outcome = await preflight.run(request, new AbortController().signal);
+  return outcome.kind === "passed" ? outcome.plan : undefined;
 }

@@ -35,7 +35,7 @@ export function addConfigChangeOptions(command: Command, withPersist: boolean): 
   }
   return command.addOption(reasonOption()).option(
     "--force",
-    "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
+    "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation, and let reload apply a file that was rolled back",
   ).option(
     "--json",
     "print the result as JSON",

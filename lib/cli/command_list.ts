@@ -53,7 +53,7 @@ export async function addCommands(
     .addOption(new Option("--all", "restart all services in parallel").conflicts("service"))
     .option(
       "--force",
-      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
+      "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also apply a file that was rolled back, and skip the error check of the probation",
     )
     .option(
       "--drained",

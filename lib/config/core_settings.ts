@@ -16,7 +16,7 @@ export function isInPod(): boolean {
 
 /** Converts a service's configuration into the core's settings. Settings that are not named here pass through. */
 export function toCoreSettings(config: ServiceConfig, inPod = isInPod()): Settings {
-  const { crashBudget, slot } = config;
+  const { crashBudget } = config;
   return {
     ...config,
     debounceMaxMs: DEBOUNCE_MAX_MS,

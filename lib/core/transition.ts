@@ -122,7 +122,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     case "slot_named":
       return onSlotFileChanged(b, event.slot);
     case "last_good_found":
-      return b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
+      b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
+      return b.set({ lastGood: b.state.lastGood ?? event.lastGood });
     case "config_file":
       return onConfigFileState(b, event.state);
     case "gate_found":

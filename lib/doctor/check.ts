@@ -33,6 +33,8 @@ export interface CheckedService {
     readonly epochs: readonly EpochStatus[];
     readonly draining?: ServiceStatus["draining"];
     readonly loaded?: ServiceStatus["loaded"];
+    /** The files whose content was rolled back. */
+    readonly rolledBackFiles?: readonly string[];
   };
   readonly serving?: ServingEnvoy;
   /** Whether doctor runs in a Kubernetes pod. */

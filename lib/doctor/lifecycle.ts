@@ -8,6 +8,7 @@ import { formatDuration } from "../base/duration.ts";
 import { findTimingProblems, minGracePeriodMs, type TimingSettings } from "../config/rules/timing.ts";
 import { type CheckedService, type CheckResult, fail, ok, tryReadText, unknown, warn } from "./check.ts";
 import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
+import { HOW_TO_REAPPLY } from "../observe/format.ts";
 
 /**
  * Checks that the drain time, the parent shutdown time and the grace period are consistent, by the rules in lib/config.
@@ -59,4 +60,11 @@ export function checkEnvoyOutlivesSupervisorIfConfigured(
     );
   }
   return ok(`epoch ${serving.epoch} is a child of process ${parent} and outlives epochd`);
+}
+
+/** Warns if a file differs from what runs, because its content was rolled back. */
+export function checkRolledBackFiles({ supervisor }: CheckedService): readonly CheckResult[] {
+  return (supervisor?.rolledBackFiles ?? []).map((path) =>
+    warn(`${path} was rolled back, so no restart applies it`, HOW_TO_REAPPLY)
+  );
 }

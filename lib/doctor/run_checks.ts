@@ -16,7 +16,11 @@ import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
 import { checkRelayInstalled } from "./relay.ts";
-import { checkDrainAndShutdownTimeouts, checkEnvoyOutlivesSupervisorIfConfigured } from "./lifecycle.ts";
+import {
+  checkDrainAndShutdownTimeouts,
+  checkEnvoyOutlivesSupervisorIfConfigured,
+  checkRolledBackFiles,
+} from "./lifecycle.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
 
@@ -43,6 +47,7 @@ const checks: Readonly<Record<string, Check>> = {
   watch: checkFileWatches,
   listener_ports: checkListenerPortsAreFixed,
   named_files: checkReferencedFilesAreReloaded,
+  rolled_back: checkRolledBackFiles,
   state_dir: checkStateDir,
   ready_marker: checkReadyMarker,
 };

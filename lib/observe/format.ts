@@ -38,3 +38,11 @@ export function formatCount(count: number, singularNoun: string): string {
 export function sanitiseLine(text: string): string {
   return text.replaceAll(/[\p{Cc}\p{Bidi_Control}\u2028\u2029]+/gu, " ");
 }
+
+const FORCE = "`epochd restart --force`";
+/** The advice for a change that the user wants although its probation has failed. */
+export const HOW_TO_FORCE = `run ${FORCE}, which skips the error check`;
+/** The advice for a file whose content was rolled back. */
+export const HOW_TO_REAPPLY = `change the file, or run ${FORCE} to apply it again`;
+/** The advice for a change that has failed its probation and still serves. */
+export const HOW_TO_ROLL_BACK = "nothing was rolled back: run `epochd rollback` to undo the change";

@@ -72,3 +72,24 @@ Deno.test("an edit of epochd.yaml that failed on a full disk is applied once the
   disk.empty();
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
 });
+
+Deno.test("a rollback on a full disk is still in effect after epochd has restarted", { ignore }, async () => {
+  await using stack = new AsyncDisposableStack();
+  const disk = mountSmallFileSystem(stack, "256k")!;
+  const fixture = stack.use(createFixture());
+  const extraArguments = ["--state-dir", `${disk.path}/state`, "--rollback-on", "crash"];
+  const first = await fixture.start({ program: "dist", extraArguments });
+  fixture.editBootstrap({ generation: "second" });
+  const { pid } = await first.waitForEvent("epoch_live", ({ epoch }) => epoch === 1);
+  assert.equal((await first.command("history")).code, 0);
+  disk.fill();
+  Deno.kill(Number(pid), "SIGKILL");
+  await first.waitForEvent("probation_ended");
+  await until("the last good plan is LIVE again", () => findEvents(first, "epoch_live").length === 3);
+  first.signal("SIGTERM");
+  await first.exit;
+  disk.empty();
+  const next = await fixture.start({ program: "dist", extraArguments });
+  assert.equal(findEvents(next, "last_good_bootstrap_used").length, 1);
+  await waitUntilBootstrapGenerationIsServed(fixture.listener, "first");
+});

@@ -7,11 +7,15 @@ import { buildBaseline, recordTraffic } from "../../lib/core/probation/baseline.
 export interface Requests {
   readonly total: number;
   readonly failed: number;
+  /** The requests that have no response yet. */
+  readonly waiting?: number;
 }
 
 /** Returns the sample of an Envoy with one HTTP listener. */
-export function trafficOf({ total, failed }: Requests): Traffic {
-  return { counts: total === 0 ? [] : [{ scope: "stat_prefix ingress", signal: "responses", total, failed }] };
+export function trafficOf({ total, failed, waiting = 0 }: Requests): Traffic {
+  const count = { scope: "stat_prefix ingress", signal: "responses", total, failed } as const;
+  const unanswered = { ...count, signal: "unanswered", failed: 0, pending: waiting } as const;
+  return { counts: [...total === 0 ? [] : [count], ...waiting === 0 ? [] : [unanswered]] };
 }
 
 /** Returns the baseline of an epoch that has answered these requests within `durationMs`. */

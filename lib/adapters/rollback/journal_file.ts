@@ -6,9 +6,14 @@ import { replaceFile } from "../../base/sync_directory.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import type { Journal, JournalStore } from "../../runtime/journal/journal.ts";
 import { FileLock } from "../files/flock.ts";
+import { randomBytes } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 
 const MAX_FILE_BYTES = 33_554_432;
 const LOCK_TIMEOUT_MS = 2_000;
+const RETRY_MS = 5_000;
+/** The reserve has room for a copy of the journal and this much more, rounded up to a multiple of it. */
+const RESERVE_STEP_BYTES = 32_768;
 
 /** Checks the fields that a start, a rollback or the history depends on. */
 function isJournal(value: unknown): value is Journal {
@@ -53,18 +58,26 @@ function isJournal(value: unknown): value is Journal {
 /**
  * Stores the journal in `journal.json`, and replaces that atomically under `journal.lock`. It reads the file every time,
  * because other supervisors write it too. Use one instance for each directory, or they wait for each other's lock.
+ *
+ * A rollback must be recorded on a full disk too. `journal.reserve` occupies the space for that, and then becomes the
+ * journal. Freeing the space instead would give it to whatever has filled the disk.
  */
 export class JournalFile implements JournalStore {
   readonly #path: string;
+  readonly #reservePath: string;
   readonly #lock: FileLock;
   readonly #queue = new TaskQueue();
   /** The newest journal that this process has read or made. `text` is absent while it could not be written. */
   #known: { readonly journal: Journal; readonly text?: string } | undefined;
   #reportedProblem: string | undefined;
+  #retryTimer: number | undefined;
+  /** True while a change is unsaved that decides what the next supervisor starts. */
+  #mayUseReserve = false;
 
   /** @param onProblem Called when the file cannot be read or written, but not again for the same problem. */
   constructor(stateDir: string, private readonly onProblem: (problem: string) => void = () => {}) {
     this.#path = join(stateDir, "journal.json");
+    this.#reservePath = join(stateDir, "journal.reserve");
     this.#lock = new FileLock(join(stateDir, "journal.lock"));
   }
 
@@ -77,7 +90,13 @@ export class JournalFile implements JournalStore {
       // If the lock's holder hangs, write anyway: at worst its update is lost.
       await this.#lock.acquire(LOCK_TIMEOUT_MS).catch(() => false);
       try {
-        await this.#write(change(await this.#read()));
+        const before = await this.#read();
+        const journal = change(before);
+        this.#mayUseReserve ||= !isDeepStrictEqual([before.lastGood, before.configFile], [
+          journal.lastGood,
+          journal.configFile,
+        ]);
+        await this.#write(journal);
       } finally {
         this.#lock.release();
       }
@@ -87,13 +106,39 @@ export class JournalFile implements JournalStore {
   async #write(journal: Journal): Promise<void> {
     const text = `${JSON.stringify(journal)}\n`;
     if (text === this.#known?.text) return;
+    clearTimeout(this.#retryTimer);
     try {
-      await replaceFile(this.#path, text);
+      await replaceFile(this.#path, text).catch((error) =>
+        this.#mayUseReserve ? this.#writeIntoReserve(text).catch(() => Promise.reject(error)) : Promise.reject(error)
+      );
       this.#known = { journal, text };
-      this.#reportedProblem = undefined;
+      [this.#reportedProblem, this.#mayUseReserve] = [undefined, false];
     } catch (error) {
       this.#known = { journal };
       this.#report(`write ${this.#path}: ${describeError(error)}`);
+      Deno.unrefTimer(this.#retryTimer = Number(setTimeout(() => this.update((same) => same), RETRY_MS)));
+    }
+    // On a full disk this takes what is left, which is at least the space of the replaced journal.
+    await this.#fillReserve(text.length).catch(() => {});
+  }
+
+  /** Overwrites the reserve in place, which needs no new blocks. */
+  async #writeIntoReserve(text: string): Promise<void> {
+    if (!(await Deno.lstat(this.#reservePath)).isFile) throw new Error("is not a regular file");
+    using file = await Deno.open(this.#reservePath, { write: true });
+    const bytes = new TextEncoder().encode(text);
+    for (let done = 0; done < bytes.length;) done += await file.write(bytes.subarray(done));
+    await file.truncate(bytes.length);
+    await file.sync();
+    await Deno.rename(this.#reservePath, this.#path);
+  }
+
+  async #fillReserve(journalBytes: number): Promise<void> {
+    const { size, isFile } = await Deno.lstat(this.#reservePath).catch(() => ({ size: 0, isFile: true }));
+    const missing = (Math.ceil(journalBytes / RESERVE_STEP_BYTES) + 1) * RESERVE_STEP_BYTES - size;
+    // Zeros would take no space on a file system that compresses.
+    if (isFile && missing > 0) {
+      await Deno.writeFile(this.#reservePath, randomBytes(missing), { append: true, mode: 0o600 });
     }
   }
 

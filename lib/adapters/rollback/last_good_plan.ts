@@ -8,12 +8,13 @@
 import { basename } from "node:path";
 import { readAndHashFile } from "../../base/content.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
-import type { RolledBackFile, RolledBackFiles } from "../../core/model/probation.ts";
+import type { RolledBackFiles } from "../../core/model/probation.ts";
 import { chooseFirstBootstrap, type FirstStart } from "../../core/probation/first_start.ts";
 import type { LastGood, LastGoodStore } from "../../runtime/service/ports.ts";
 import type { SnapshotResult } from "../bootstrap/snapshots.ts";
 import type { LastGoodBinary } from "./last_good_binary.ts";
 import type { BinaryRecord, JournalStore, LastGoodRecord } from "../../runtime/journal/journal.ts";
+import { digestOfSnapshot } from "../../core/model/epoch.ts";
 
 const EMPTY_RECORD: LastGoodRecord = { rolledBack: {}, starts: 0 };
 
@@ -38,6 +39,8 @@ export interface Startup {
   readonly rolledBack: RolledBackFiles;
   /** Absent if there is no reason not to start the configured bootstrap. */
   readonly first?: FirstStart;
+  /** The snapshot of the last good bootstrap, if the first epoch runs a file with other content. */
+  readonly differentLastGood?: string;
   /** Why the fleet's bootstrap could not be copied to the state directory. */
   readonly problem?: string;
   /** Why the first epoch runs a binary that was rolled back. */
@@ -49,6 +52,7 @@ export class LastGoodPlan implements LastGoodStore {
   readonly #queue = new TaskQueue();
   /** The snapshot that was chosen at startup, until the first epoch is LIVE. */
   #chosen: string | undefined;
+  #startsBefore = 0;
 
   /** This container's rolled-back binary, with the digests of this process. */
   #rolledBackBinary: RolledBackFiles["binary"];
@@ -86,14 +90,17 @@ export class LastGoodPlan implements LastGoodStore {
 
   async #chooseBootstrap(record: LastGoodRecord, { bootstrapPath, gate, isCounted }: StartupOptions): Promise<Startup> {
     const { snapshot: own, starts, rolledBack: { bootstrap } } = record;
-    const isRolledBack = bootstrap !== undefined && await isUnchanged(bootstrap, bootstrapPath);
+    const isRolledBack = bootstrap !== undefined && await hasDigest(bootstrapPath, bootstrap.digest);
     const rolledBack = isRolledBack ? { bootstrap } : {};
     const needsApproved = gate !== undefined && !(gate.hasSlots && own !== undefined);
-    if (!isRolledBack && !needsApproved) return { rolledBack };
+    if (!isRolledBack && !needsApproved) {
+      const isGood = own === undefined || await hasDigest(bootstrapPath, digestOfSnapshot(own));
+      return { rolledBack, differentLastGood: isGood ? undefined : own };
+    }
     const taken = needsApproved ? await gate.snapshotFleetBootstrap?.() : undefined;
     const fleet = taken?.kind === "taken" ? basename(taken.path) : undefined;
     const first = chooseFirstBootstrap({ own, fleet, starts });
-    this.#chosen = first.snapshot;
+    [this.#chosen, this.#startsBefore] = [first.snapshot, starts];
     if (isCounted && (own ?? fleet) !== undefined) await this.#update({ starts: starts + 1 });
     return { rolledBack, first, problem: taken?.kind === "failed" ? taken.problem : undefined };
   }
@@ -104,6 +111,13 @@ export class LastGoodPlan implements LastGoodStore {
     this.#chosen = undefined;
     if (isChosen) await this.#update({ snapshot, starts: 0 });
     if (this.#rolledBackBinary !== undefined) await this.#update({}, (record) => record && { ...record, starts: 0 });
+  }
+
+  /** Takes back the count of this start, which has failed for a reason that is not in the files, such as a busy port. */
+  async onTransientFailure(): Promise<void> {
+    if (this.#chosen !== undefined) await this.#update({ starts: this.#startsBefore });
+    if (this.#rolledBackBinary === undefined) return;
+    await this.#update({}, (record) => record && { ...record, starts: Math.max(0, record.starts - 1) });
   }
 
   async save({ snapshot, binary: lastGood, rolledBack: { bootstrap, binary } }: LastGood): Promise<void> {
@@ -122,7 +136,7 @@ export class LastGoodPlan implements LastGoodStore {
   /** Waits for all writes. Resolves to the reason why the next supervisor would run a rolled-back binary, if any. */
   async flush(): Promise<string | undefined> {
     await this.#queue.flush();
-    await this.journal.read();
+    await this.journal.update((same) => same);
     return await this.binary.flush();
   }
 
@@ -138,7 +152,7 @@ export class LastGoodPlan implements LastGoodStore {
   }
 }
 
-async function isUnchanged({ digest }: RolledBackFile, path: string): Promise<boolean> {
+async function hasDigest(path: string, digest: string): Promise<boolean> {
   const content = await readAndHashFile(path);
   return content.kind === "read" && content.digest === digest;
 }

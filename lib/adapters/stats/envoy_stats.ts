@@ -130,7 +130,7 @@ export class EnvoyStats implements Stats {
     // Listeners that share a `stat_prefix` cannot be told apart, so they count as one.
     const listeners = [...byScope].map(([scope, sharing]) => ({
       addresses: sharing.flatMap((one) => one.addresses),
-      hasConnections: Boolean(gauges.get(`${scope}.downstream_cx_active`)),
+      connections: gauges.get(`${scope}.downstream_cx_active`),
     }));
     return {
       counts: countFailures(new Map([...counters, ...gauges]), { addresses, isHidden }),

@@ -55,8 +55,6 @@ const TLS_FAILURES = [
 const REJECTIONS = ["no_filter_chain_match", "downstream_listener_filter_error"];
 /** A connection is counted in one of these when its first byte arrives. */
 const CODECS = ["downstream_cx_http1_total", "downstream_cx_http2_total", "downstream_cx_http3_total"];
-/** UNKNOWN, DEADLINE_EXCEEDED, PERMISSION_DENIED, and UNIMPLEMENTED to UNAUTHENTICATED. The others are results. */
-const GRPC_ERRORS = [2, 4, 7, 12, 13, 14, 15, 16].map((status) => `grpc.${status}`);
 
 /** Despite its name, Envoy increments this when it sends the response headers. */
 const RESPONSES = "downstream_rq_completed";
@@ -101,12 +99,34 @@ function ofResponses(signal: Signal, owner: Owner, failure: string): Rule {
   };
 }
 
+/** Envoy itself responds to some malformed requests with 501, and counts each as a protocol error too. */
+function ofServerErrors(owner: Owner): Rule {
+  const rule = ofResponses("responses", owner, "downstream_rq_5xx");
+  const count: Rule["count"] = (read, context) => {
+    const { total, failed, pending } = rule.count(read, context);
+    const malformed = Math.min(failed, context.http("downstream_cx_protocol_error"));
+    return { total: total - malformed, failed: failed - malformed, pending };
+  };
+  return { ...rule, count };
+}
+
+/** Only the grpc_stats filter counts the statuses that an upstream sends. */
+function ofGrpcStatuses(signal: Signal, statuses: readonly number[]): Rule {
+  const count = (read: Read) => {
+    const [total, failed] = [read("grpc.total"), read(...statuses.map((status) => `grpc.${status}`))];
+    return { total, failed, pending: total > 0 ? read("upstream_rq_active") : 0 };
+  };
+  return { signal, owner: "cluster", needs: [], count };
+}
+
 /** Of several rules for one signal and the same requests, the first whose statistics are visible applies. */
 const RULES: readonly Rule[] = [
-  ofResponses("responses", "listener_http", "downstream_rq_5xx"),
-  ofResponses("responses", "http", "downstream_rq_5xx"),
+  ofServerErrors("listener_http"),
+  ofServerErrors("http"),
   ofResponses("client_errors", "listener_http", "downstream_rq_4xx"),
   ofResponses("client_errors", "http", "downstream_rq_4xx"),
+  ofResponses("redirects", "listener_http", "downstream_rq_3xx"),
+  ofResponses("redirects", "http", "downstream_rq_3xx"),
   {
     signal: "resets",
     owner: "http",
@@ -139,16 +159,10 @@ const RULES: readonly Rule[] = [
       return { total, failed, pending: total > 0 ? read("upstream_rq_active") : 0 };
     },
   },
-  {
-    // Only the grpc_stats filter counts the statuses that an upstream sends.
-    signal: "grpc_statuses",
-    owner: "cluster",
-    needs: [],
-    count: (read) => {
-      const total = read("grpc.total");
-      return { total, failed: read(...GRPC_ERRORS), pending: total > 0 ? read("upstream_rq_active") : 0 };
-    },
-  },
+  // UNKNOWN, INTERNAL, UNAVAILABLE and DATA_LOSS.
+  ofGrpcStatuses("grpc_statuses", [2, 13, 14, 15]),
+  // DEADLINE_EXCEEDED, PERMISSION_DENIED, UNIMPLEMENTED and UNAUTHENTICATED. The other statuses are results.
+  ofGrpcStatuses("grpc_rejections", [4, 7, 12, 16]),
   {
     signal: "unanswered",
     owner: "http",
@@ -191,7 +205,7 @@ const RULES: readonly Rule[] = [
     count: (read) => ({ total: read("found", "not_found_disallowed"), failed: read("not_found_disallowed") }),
   },
   {
-    signal: "denials",
+    signal: "connections",
     owner: "network_rbac",
     needs: [],
     count: (read) => ({ total: read("rbac.allowed", "rbac.denied"), failed: read("rbac.denied") }),

@@ -70,7 +70,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
     },
     history: async ({ request, query: { kind = "all" } }) => {
       const body = {
-        entries: listHistory(await context.revisions.readJournal(), kind, context.telemetry.listOpenHandoffs()),
+        entries: listHistory(await context.revisions.journal.read(), kind, context.telemetry.listOpenHandoffs()),
       };
       return addEtagOrRespondNotModified(request, digestJson(body), jsonResponse(body));
     },

@@ -104,6 +104,13 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
     const detail = "Idempotency-Key was already used for a different request: use a new key";
     return problemResponse({ status: 422, name: "idempotency_key_reused", detail, service, request: before.request });
   }
+  if (force && !takeover && before === undefined && Object.hasOwn(control.status().services, service)) {
+    const options = { source: "reload", who: identity.who, force, exceptService: service } as const;
+    const outcome = await context.configuration.reapplyRolledBackFile(options);
+    if (outcome?.kind === "refused") {
+      return problemResponse({ status: 409, name: outcome.refusal.name, detail: outcome.refusal.detail });
+    }
+  }
   const newest = control.getRecentFacts().at(-1)?.seq ?? 0;
   const oldest = control.getRecentFacts()[0]?.seq ?? 0;
   // Subscribe before triggering the restart, or the restart's first events would be missed.

@@ -28,6 +28,7 @@ import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { addRunOptions, getFlagValues, loadConfigFromFlags } from "../run_options.ts";
 import { type Colour, createPainter, type Terminal } from "../output/terminal.ts";
+import { listRolledBackFiles } from "../output/rolled_back_text.ts";
 
 interface Flags {
   readonly service?: string;
@@ -151,8 +152,7 @@ async function collectServiceCheckInputs(
     config: config.services[name]!,
     inPod: Deno.env.get("KUBERNETES_SERVICE_HOST") !== undefined,
     root: "",
-    supervisor: running &&
-      { pid: status!.pid, epochs: running.epochs, draining: running.draining, loaded: running.loaded },
+    supervisor: running && { ...running, pid: status!.pid, rolledBackFiles: listRolledBackFiles(status!, [name]) },
     serving,
   };
 }

@@ -7,6 +7,7 @@ import {
   toChangeRequest,
 } from "../change_options.ts";
 import type { Terminal } from "../output/terminal.ts";
+import { warnOfRolledBackFiles } from "../output/rolled_back_text.ts";
 
 type SetExitCode = (code: number) => void;
 
@@ -14,13 +15,10 @@ type SetExitCode = (code: number) => void;
 export function defineReloadCommand(command: Command, terminal: Terminal, setExitCode: SetExitCode): void {
   addConfigChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", reloadExamples)
     .action(async (flags: ChangeFlags) => {
-      setExitCode(
-        printConfigChangeResult(
-          await createClientWithAuditReason(flags).reload(toChangeRequest(flags)),
-          flags.json === true,
-          terminal,
-        ),
-      );
+      const client = createClientWithAuditReason(flags);
+      const response = await client.reload(toChangeRequest(flags));
+      if (response.kind === "ok" && !flags.force) await warnOfRolledBackFiles(client, terminal);
+      setExitCode(printConfigChangeResult(response, flags.json === true, terminal));
     });
 }
 

@@ -7,6 +7,7 @@ import { reportFailure } from "../output/failure.ts";
 import { type AcceptedRequest, waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
 import { explainQueuedRestart } from "../output/waiting_text.ts";
+import { warnOfRolledBackFiles } from "../output/rolled_back_text.ts";
 
 export interface RestartOptions {
   /** The text of --reason, for the audit log. */
@@ -36,6 +37,7 @@ export async function restartCommand(options: RestartOptions, terminal: Terminal
   const client = createApiClient(options.socket, { reason: options.reason });
   const services = await selectServices(client, options, terminal);
   if (typeof services === "number") return services;
+  if (!options.force) await warnOfRolledBackFiles(client, terminal, services);
   if (options.drained) {
     for (const service of services) {
       const refused = await printDrainedRestartImpact(client, service, options, terminal);

@@ -11,7 +11,15 @@ import {
 import type { ConnectionCount } from "../../observe/telemetry_source.ts";
 import { extractEnvoyReleaseNumber } from "../../core/model/epoch.ts";
 import { explainDrain } from "../../observe/draining_text.ts";
-import { formatBytes, formatCount, formatDuration, sanitiseLine, shortDigest } from "../../observe/format.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  HOW_TO_REAPPLY,
+  HOW_TO_ROLL_BACK,
+  sanitiseLine,
+  shortDigest,
+} from "../../observe/format.ts";
 import type { ConfigSummary } from "../../runtime/configuration/config_summary.ts";
 import type { SupervisorStatus } from "../../runtime/control.ts";
 import { formatTable } from "./table.ts";
@@ -38,7 +46,7 @@ function formatConfigDrift(config: ConfigSummary | undefined, paint: Paint): str
       `  ${field} is ${formatSettingValue(running)}, but ${formatSettingValue(file)} in the file`
     ) ?? [];
   const { path = "epochd.yaml", refused, isRolledBack } = config ?? {};
-  const remedy = isRolledBack ? ": it was rolled back; change the file, or run `epochd reload` to apply it again" : "";
+  const remedy = isRolledBack ? `: it was rolled back; ${HOW_TO_REAPPLY}` : "";
   return [
     ...(differences.length === 0
       ? []
@@ -91,7 +99,7 @@ function formatRefusal(refused: ServiceStatus["refused"][number], paint: Paint):
   if (rolledBackFile !== undefined) {
     const what = paint("yellow", `${sanitiseLine(rolledBackFile)} differs from what runs`);
     const why = refusal.name === "rolled_back" ? "on request" : `(${sanitiseLine(refusal.detail)})`;
-    return `${what}: it was rolled back ${why}; change the file, or run \`epochd restart\` to apply it again`;
+    return `${what}: it was rolled back ${why}; ${HOW_TO_REAPPLY}`;
   }
   const of = [
     ...(bootstrapDigest === undefined ? [] : [`bootstrap ${shortDigest(bootstrapDigest)}`]),
@@ -105,10 +113,11 @@ function formatProbation(status: ProbationStatus, paint: Paint): string {
   const { epoch, outcome, endsInMs = 0, why = "", agoMs = 0, rollback } = status;
   if (outcome === "running") return `epoch ${epoch} is on probation for another ${formatDuration(endsInMs)}`;
   const colour = ({ passed: "green", unknown: "yellow", failed: "red" } as const)[outcome];
-  const consequence = rollback &&
-    (rollback.kind === "done" ? `; rolled back in epoch ${rollback.epoch}` : "; rolling back");
+  const consequence = rollback === undefined
+    ? (outcome === "failed" ? `; ${HOW_TO_ROLL_BACK}` : "")
+    : (rollback.kind === "done" ? `; rolled back in epoch ${rollback.epoch}` : "; rolling back");
   const result = `${paint(colour, outcome)}, ${formatDuration(agoMs)} ago`;
-  return `probation of epoch ${epoch}: ${result}: ${sanitiseLine(why)}${consequence ?? ""}`;
+  return `probation of epoch ${epoch}: ${result}: ${sanitiseLine(why)}${consequence}`;
 }
 
 /** Describes whether this node holds a fleet lock, for how long and why. */

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { type Child, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
+import { type Child, digestInPlan, type Epoch, type Exit, formatExit } from "../model/epoch.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { StartGoal } from "../model/envoys.ts";
 import type { InitialisingChild, Replacing } from "../model/state.ts";
@@ -27,13 +27,13 @@ import {
   signalDrainingEpoch,
 } from "../drain/draining.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
-import { restartablePlans } from "../probation/last_good.ts";
+import { liftRollback, restartablePlans } from "../probation/last_good.ts";
 import { enterStopping, markServiceEnded } from "./shutdown.ts";
 import { decideActionAfterCrash, decideRecovery } from "./crash_policy.ts";
 import { failTakeoverAndReturnToStandby, standByAfterCrash } from "../coordination/takeover.ts";
 import { handBackAfterFailedProbation, isCrashHandedBack } from "../probation/hand_back.ts";
 import { failProbationAfterCrash } from "../probation/probation.ts";
-import { rollbackPlan } from "../probation/rollback.ts";
+import { finishRollback, rollbackPlan } from "../probation/rollback.ts";
 import { hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
 import { inheritKeptSockets } from "./kept_sockets.ts";
 
@@ -178,6 +178,15 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   const lastGood = rollbackPlan(b.state);
   if (goal.cause === "revival" && goal.plan !== undefined && lastGood !== undefined && goal.plan.key !== lastGood.key) {
     return replaceDeadEpoch(b, { number: goal.number, plan: goal.plan }, exit);
+  }
+  const failed = b.state.probation?.plan;
+  if (
+    failed !== undefined && lastGood !== undefined && goal.plan?.key === lastGood.key && failed.key !== lastGood.key
+  ) {
+    // Nothing serves, and the last good plan no longer starts. The plan that has failed its probation did.
+    finishRollback(b, undefined);
+    liftRollback(b, (subject, { digest }) => digest === digestInPlan(failed, subject));
+    return startEpochAfterSuccessorCleanup(b, { ...goal, plan: failed, drained: undefined });
   }
   const tries = goal.tries + 1;
   const mayRetry = goal.cause === "join" || (goal.cause === "revival" && listPredecessors(b.state).length > 0);

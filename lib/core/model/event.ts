@@ -176,9 +176,14 @@ export type EventData =
   | { readonly kind: "slot_named"; readonly slot: PodSlot | undefined }
   /**
    * The files that the previous supervisor or the pod's other Envoy container rolled back. Before `start`, also what
-   * the first epoch runs instead of the configured files.
+   * the first epoch runs instead of the configured files, or (`lastGood`) the plan that it is on probation against.
    */
-  | { readonly kind: "last_good_found"; readonly rolledBack: RolledBackFiles; readonly firstStart?: Substitutes }
+  | {
+    readonly kind: "last_good_found";
+    readonly rolledBack: RolledBackFiles;
+    readonly lastGood?: Plan;
+    readonly firstStart?: Substitutes;
+  }
   /** epochd.yaml was rolled back, or no longer is: because it has changed, or because the user has asked for it. */
   | { readonly kind: "config_file"; readonly state: "rolled_back" | "changed" | "reapplied" }
   /** The fleet lock as the previous supervisor saved it. Sent before `start` if the fleet has a gate. */

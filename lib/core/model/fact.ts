@@ -51,6 +51,8 @@ export type Fact =
     readonly requests: readonly string[];
     readonly refusal: Refusal;
   }
+  /** A restart keeps the content that serves, because the file's was rolled back. */
+  | { readonly kind: "rolled_back_file_ignored"; readonly path: string; readonly requests: readonly string[] }
   | { readonly kind: "content_changed"; readonly subject: WatchedFile; readonly digest: string }
   | { readonly kind: "content_unusable"; readonly subject: WatchedFile; readonly problem: string }
   | { readonly kind: "content_restored"; readonly subject: WatchedFile; readonly digest: string }
@@ -172,7 +174,7 @@ export type Fact =
   }
   | { readonly kind: "successor_unchecked"; readonly epoch: number; readonly why: string }
   /** `isRolledBack` is set if an automatic rollback follows. */
-  | ProbationResult & {
+  | Omit<ProbationResult, "areClientsWaiting"> & {
     readonly kind: "probation_ended";
     readonly epoch: number;
     readonly handoff?: number;

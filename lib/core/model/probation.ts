@@ -6,7 +6,7 @@
 
 import type { Plan } from "./epoch.ts";
 import type { Refusal } from "./refusal.ts";
-import type { ErrorCheck } from "./traffic.ts";
+import type { Baseline, ErrorCheck } from "./traffic.ts";
 
 /** A file that epochd can watch for changes. */
 export type WatchedFile = "bootstrap" | "binary";
@@ -18,6 +18,8 @@ export interface ProbationResult {
   readonly why: string;
   /** Set if the outcome is unknown only because another change or a stop came first. */
   readonly isCutShort?: true;
+  /** Set if the outcome is unknown because requests get no response. Such a plan does not become the last good one. */
+  readonly areClientsWaiting?: true;
 }
 
 /** The probation of the newest change. A finished one is kept for the status. */
@@ -31,14 +33,15 @@ export interface Probation {
   readonly needsColdRestart?: true;
   /** Set if the last good plan ran in the pod's other container: the file name of its bootstrap snapshot. */
   readonly handBackTo?: string;
+  /** The traffic that the epoch is compared with. */
+  readonly baseline?: Baseline;
   readonly step:
-    /** `errors` is absent unless `rollback_on` is `errors` and the change was not forced. */
+    /** `errors` is absent if the change was forced. */
     | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck }
     /** The probation has failed, and the last good plan does not serve yet. */
     | {
       readonly kind: "rolling_back";
       readonly why: string;
-      readonly errors?: ErrorCheck;
       readonly failedAtMs: number;
       readonly tries: number;
       readonly notBeforeMs: number;

@@ -237,7 +237,7 @@ export interface State extends TriggerState, ProbationState, DrainState, Recover
 }
 
 /** Owned by triggers/: the watched files, and the changes that are queued or were refused. */
-interface TriggerState {
+export interface TriggerState {
   readonly pending?: QueuedTriggers;
   /** The handoff that the `retry` timer will start again. */
   readonly retry?: { readonly when: "always" | "changed"; readonly tries: number; readonly isGated?: boolean };
@@ -261,7 +261,7 @@ interface TriggerState {
 }
 
 /** Owned by probation/: the probation of the newest change, and what a rollback needs. */
-interface ProbationState {
+export interface ProbationState {
   /** The newest plan whose probation is over and did not fail, or else the first one. Undefined until an epoch serves. */
   readonly lastGood?: Plan;
   readonly probation?: Probation;
@@ -277,7 +277,7 @@ interface ProbationState {
 }
 
 /** Owned by drain/: the Envoys that no longer serve. */
-interface DrainState {
+export interface DrainState {
   /** The draining epochs, newest first. */
   readonly draining: readonly DrainingEpoch[];
   /** When a shutdown terminates the draining epochs that it waits for. */
@@ -291,7 +291,7 @@ interface DrainState {
 }
 
 /** Owned by lifecycle/: what the next start after a crash needs. */
-interface RecoveryState {
+export interface RecoveryState {
   /** The times of recent restarts after a crash, for the crash budget. */
   readonly crashesAtMs: readonly number[];
   /** How many times the serving epoch has been restarted while older ones were draining. */
@@ -306,7 +306,7 @@ interface RecoveryState {
 }
 
 /** Owned by envoys/, serving/ and status/: what is known about the serving epoch. */
-interface ServingState {
+export interface ServingState {
   /** The serving epoch's listeners, clusters and xDS subscriptions at the last poll. */
   readonly inventory?: KnownInventory;
   /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
@@ -316,7 +316,7 @@ interface ServingState {
 }
 
 /** Owned by coordination/ and peers/: the relation to other supervisors. */
-interface PeerState {
+export interface PeerState {
   /** True while this supervisor holds handoff.lock. */
   readonly handoffLock: boolean;
   readonly publishProblem?: string;

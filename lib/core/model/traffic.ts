@@ -8,10 +8,12 @@
 export const SIGNALS = [
   "responses",
   "client_errors",
+  "redirects",
   "missing_clusters",
   "denials",
   "upstream_responses",
   "grpc_statuses",
+  "grpc_rejections",
   "resets",
   "unanswered",
   "cancellations",
@@ -45,8 +47,8 @@ export interface Count extends FailureCount {
 export interface Listener {
   /** As `127.0.0.1:80`, `[::]:80` or `unix:/run/envoy.sock`. */
   readonly addresses: readonly string[];
-  /** Whether clients are connected to it, in this epoch or in a draining one. */
-  readonly hasConnections?: boolean;
+  /** Its open connections, in this epoch and in draining ones. */
+  readonly connections?: number;
 }
 
 /** An epoch's own counters since its start, without those that it has merged from draining epochs. */
@@ -80,14 +82,19 @@ export interface BaselineCount extends Count {
   readonly leastSuccessesPerSecond: number;
 }
 
+/** The number of successes that the baseline must have, or predict, before their absence means anything. */
+export const EXPECTED_SUCCESSES = 10;
+
 /** The limit of counts and of listeners in a baseline, which is written to owner.json every second. */
 export const MAX_BASELINE_ENTRIES = 2_000;
 
 /** The predecessor's recent traffic, which a new epoch is compared with. It is published in owner.json. */
 export interface Baseline {
   readonly counts: readonly BaselineCount[];
-  /** The listeners that had traffic. */
+  /** The listeners that had successes. */
   readonly listeners: readonly Listener[];
+  /** The predecessor's drain time, over which Envoy closes more and more keep-alive connections. */
+  readonly drainTimeMs?: number;
 }
 
 /** The state of a sequential test. */
@@ -96,8 +103,6 @@ export interface SequentialTest {
   readonly evidence: readonly number[];
   /** The operations since the evidence was last zero. */
   readonly recent: FailureCount;
-  /** How many operations the predecessor would have finished successfully in that time, at its quietest. */
-  readonly usualSuccesses: number;
 }
 
 /** A count of the new epoch, summed over the samples, with its test. */

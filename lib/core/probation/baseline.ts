@@ -8,6 +8,7 @@ import {
   type Baseline,
   type BaselineCount,
   type Count,
+  EXPECTED_SUCCESSES,
   MAX_BASELINE_ENTRIES,
   type Traffic,
   type TrafficHistory,
@@ -15,11 +16,13 @@ import {
 } from "../model/traffic.ts";
 import {
   boundFailureShare,
+  countSuccessfulRequests,
   failureShare,
   indexCounts,
   keepPeakFailures,
   subtractCounts,
   sumCounts,
+  sumSignal,
   toCountKey,
 } from "./counts.ts";
 
@@ -76,14 +79,21 @@ export function buildBaseline({ last, intervals }: TrafficHistory): Baseline {
   for (const interval of intervals.toReversed()) ends.unshift(ends[0] ? mergeIntervals(interval, ends[0]) : interval);
   const periods = ends.flatMap(({ startMs, endMs, counts }) => counts.map((one) => toPeriod(one, endMs - startMs)));
   const counts = [...Map.groupBy(periods, toCountKey).values()].map(summarizePeriods);
-  const used = new Set(counts.map(({ listener }) => listener));
-  const listeners = last.listeners?.filter((one) => one.hasConnections || used.has(one.addresses[0])) ?? [];
+  const byListener = Map.groupBy(ends[0]?.counts ?? [], ({ listener }) => listener);
+  const listeners = last.listeners?.filter(({ addresses }) => hadSuccesses(byListener.get(addresses[0]) ?? [])) ?? [];
   return {
     // Failures come first, because a scope that is left out is expected to succeed.
     counts: counts.sort((one, other) => other.failed - one.failed || other.total - one.total)
       .slice(0, MAX_BASELINE_ENTRIES),
-    listeners: listeners.slice(0, MAX_BASELINE_ENTRIES).map(({ addresses }) => ({ addresses })),
+    listeners: listeners.slice(0, MAX_BASELINE_ENTRIES),
   };
+}
+
+/** Whether a listener is in use. An idle connection or a scanner does not show that. */
+function hadSuccesses(counts: readonly Count[]): boolean {
+  const [responses, connections] = [sumSignal(counts, "responses"), sumSignal(counts, "connections")];
+  const successes = responses.total > 0 ? countSuccessfulRequests(counts) : connections.total - connections.failed;
+  return successes >= EXPECTED_SUCCESSES;
 }
 
 /** One count during the last `durationMs`. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Count, FailureCount, Traffic } from "../model/traffic.ts";
+import type { Count, FailureCount, Signal, Traffic } from "../model/traffic.ts";
 
 /** Returns a key that is unique among the counts of one sample. */
 export function toCountKey({ signal, scope }: Count): string {
@@ -87,4 +87,20 @@ function isLoopback(address: string): boolean {
 
 function toPort(address: string): string {
   return address.slice(address.lastIndexOf(":"));
+}
+
+/** Adds up the counts of one signal. */
+export function sumSignal(counts: readonly Count[], signal: Signal): FailureCount {
+  return sumCounts(counts.filter((count) => count.signal === signal));
+}
+
+/** Estimates the successful requests. The signals overlap, and a failed gRPC call has the HTTP status 200. */
+export function countSuccessfulRequests(counts: readonly Count[]): number {
+  const failed = (...signals: Signal[]) => sumCounts(signals.map((signal) => sumSignal(counts, signal))).failed;
+  return sumSignal(counts, "responses").total - Math.max(
+    failed("responses", "client_errors"),
+    failed("missing_clusters", "denials", "upstream_responses"),
+    failed("grpc_statuses", "grpc_rejections"),
+    failed("resets"),
+  );
 }

@@ -24,16 +24,14 @@ const SAMPLE_CAP = { min: 1 / 8, max: 0.4 };
 export const NEW_TEST: SequentialTest = {
   evidence: ALTERNATIVES.map(() => 0),
   recent: { total: 0, failed: 0 },
-  usualSuccesses: 0,
 };
 
 /** What one sample shows about one scope. */
 export interface Observation extends FailureCount {
   /** The highest acceptable share of failures, above 0 and below 1. */
   readonly limit: number;
-  /** What Envoy has counted. The `total` above may be higher. */
+  /** What Envoy has counted. The numbers above are adjusted for harmless causes. */
   readonly counted: FailureCount;
-  readonly usualSuccesses: number;
 }
 
 /** Adds what a sample shows about the `intervalMs` since the previous one. */
@@ -51,7 +49,7 @@ export function updateTest(
   );
   if (evidence.every((one) => one === 0)) return NEW_TEST;
   const recent = sumCounts([test.recent, ...observations.map(({ counted }) => counted)]);
-  return { evidence, recent, usualSuccesses: test.usualSuccesses + sum((one) => one.usualSuccesses) };
+  return { evidence, recent };
 }
 
 function logLikelihoodRatio({ total, failed, limit }: Observation, alternative: number): number {

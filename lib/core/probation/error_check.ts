@@ -2,6 +2,9 @@
  * Decides whether the clients of a new epoch see more errors than those of its predecessor. Each signal of each
  * listener, stat prefix and cluster has its own sequential test, so a large healthy one cannot hide a small broken one.
  *
+ * A client can add failures, but it cannot take away other clients' successes. So a failure that any client can cause
+ * counts only in place of a success that is missing, and such a test fails once more than half of them are.
+ *
  * @module
  */
 
@@ -12,14 +15,15 @@ import {
   type CheckedCount,
   type Count,
   type ErrorCheck,
+  EXPECTED_SUCCESSES,
   type FailureCount,
-  type SequentialTest,
   type Signal,
   SIGNALS,
   type Traffic,
 } from "../model/traffic.ts";
 import {
   boundFailureShare,
+  countSuccessfulRequests,
   createAddressMatcher,
   failureShare,
   formatCount,
@@ -27,21 +31,23 @@ import {
   keepPeakFailures,
   subtractCounts,
   sumCounts,
+  sumSignal,
   toCountKey,
 } from "./counts.ts";
 import { measureEvidence, NEW_TEST, type Observation, updateTest } from "./cusum.ts";
 import { SIGNAL_RULES } from "./signals.ts";
+import type { ProbationResult } from "../model/probation.ts";
 
 /** How many standard deviations the predecessor's true share of failures may be above the measured one. */
 const BASELINE_Z = 3;
-/** What is added to the limit of a signal that clients alone can cause. */
-const CLIENTS_FAULT_MARGIN = 0.1;
+/** The share of the usual successes that must be replaced by failures which clients can cause. */
+const COLLAPSE_SHARE = 0.5;
+/** How many times the baseline's rate of such failures is still normal, as for a health checker that always fails. */
+const USUAL_FAILURES_FACTOR = 1.5;
 /** How long a listener must be missing. A single sample could race with an update from the control plane. */
 const MISSING_LISTENER_MS = 500;
 /** How many standard deviations above its limit a count must be to prevent a pass. 1.64 is 95 % confidence. */
 const DOUBT_Z = 1.64;
-/** The number of successes that the baseline must predict before their absence prevents a pass. */
-const EXPECTED_SUCCESSES = 10;
 /** The part of the expected successes below which a scope has lost its traffic, although a health check still works. */
 const REMAINING_SHARE = 0.1;
 /** How long samples, or the responses to pending requests, may be absent at the end of a probation that passes. */
@@ -64,13 +70,19 @@ export function addSample(check: ErrorCheck, sample: Traffic, nowMs: number, max
   const findBaseline = createBaselineLookup(check.baseline, traffic);
   const counts = indexCounts(check.counts);
   const observations = new Map<Signal, Observation[]>(SIGNALS.map((signal) => [signal, []]));
-  for (const added of subtractCounts(traffic, check.last?.traffic)) {
+  const interval = subtractCounts(traffic, check.last?.traffic);
+  for (const added of interval) {
     const { total = 0, failed = 0, peakPending = 0, activeAtMs = check.beganAtMs, test = NEW_TEST } =
       counts.get(toCountKey(added)) ?? {};
     const before = findBaseline(added);
-    const limit = computeLimit(added.signal, before, maxErrorIncrease);
+    const { canBeClientsFault } = SIGNAL_RULES[added.signal];
+    const limit = canBeClientsFault ? COLLAPSE_SHARE : computeLimit(before, maxErrorIncrease);
     const earlier = { ...added, total, failed, peakPending, activeAtMs, before, limit, test };
-    const observation = added.total > 0 && limit < 1 ? observe(earlier, added, nowMs) : undefined;
+    const observation = added.total === 0 || limit >= 1
+      ? undefined
+      : canBeClientsFault
+      ? observeLostSuccesses(check, earlier, added, interval, nowMs)
+      : observe(earlier, added, nowMs);
     if (observation !== undefined) observations.get(added.signal)!.push(observation);
     counts.set(toCountKey(added), {
       ...earlier,
@@ -118,12 +130,9 @@ function createBaselineLookup(
 }
 
 /** Returns the highest acceptable share of failures. With little or no baseline, a clear majority is too much. */
-function computeLimit(signal: Signal, before: FailureCount | undefined, maxErrorIncrease: number): number {
-  const { canBeClientsFault, canBeNormal } = SIGNAL_RULES[signal];
-  if (before === undefined) return canBeNormal ? 1 : 0.5 + maxErrorIncrease;
-  const plausible = boundFailureShare(before, BASELINE_Z) + (canBeClientsFault ? CLIENTS_FAULT_MARGIN : 0);
-  const halfOfSuccessesLost = (1 + failureShare(before)) / 2;
-  return (canBeNormal ? plausible : Math.min(plausible, halfOfSuccessesLost)) + maxErrorIncrease;
+function computeLimit(before: FailureCount | undefined, maxErrorIncrease: number): number {
+  if (before === undefined) return 0.5 + maxErrorIncrease;
+  return Math.min(boundFailureShare(before, BASELINE_Z), (1 + failureShare(before)) / 2) + maxErrorIncrease;
 }
 
 /** Raises the number of operations of one sample for the harmless reasons why its share of failures can be high. */
@@ -134,30 +143,44 @@ function observe({ before, limit, activeAtMs, peakPending }: CheckedCount, added
   const begun = added.total + Math.max(0, (added.pending ?? 0) - peakPending);
   // A health checker that has always failed is all that remains while the other clients pause.
   const total = Math.max(begun, Math.min(usualTotal, (usualFailed + 1) / limit) * elapsedMs / durationMs);
-  const usualSuccesses = (before?.leastSuccessesPerSecond ?? 0) * elapsedMs / 1_000;
-  return { total, failed: added.failed, limit, counted: added, usualSuccesses };
+  return { total, failed: added.failed, limit, counted: added };
 }
 
-function hasFailed(signal: Signal, test: SequentialTest): boolean {
-  if (measureEvidence(test) < 1) return false;
-  const { recent: { total, failed }, usualSuccesses } = test;
-  if (!SIGNAL_RULES[signal].canBeClientsFault || usualSuccesses === 0 || failed === total) return true;
-  // A scanner adds failures to the usual successes. A bad change replaces them.
-  return total - failed < usualSuccesses * (1 - CLIENTS_FAULT_MARGIN) - BASELINE_Z * Math.sqrt(usualSuccesses);
+/** Counts the failures of one sample only as far as they take the place of the usual successes. */
+function observeLostSuccesses(
+  { baseline, beganAtMs, last }: ErrorCheck,
+  { signal, listener, before, activeAtMs, peakPending }: CheckedCount,
+  added: Count,
+  interval: readonly Count[],
+  nowMs: number,
+): Observation | undefined {
+  const isRequests = (one: Count) => one.signal === "responses" && one.listener === (listener ?? one.listener);
+  const requests = SIGNAL_RULES[signal].isOfConnections ? baseline?.counts.filter(isRequests) ?? [] : [];
+  const usualRate = (requests.length > 0 ? requests : [before])
+    .reduce((sum, one) => sum + (one?.leastSuccessesPerSecond ?? 0), 0);
+  const successes = requests.length > 0
+    ? sumCounts(interval.filter(isRequests)).total
+    : added.total - added.failed + Math.max(0, (added.pending ?? 0) - peakPending);
+  const elapsedMs = nowMs - (requests.length > 0 ? last?.atMs ?? beganAtMs : activeAtMs);
+  const usualFailures = before === undefined ? 0 : before.failed * (nowMs - activeAtMs) / before.durationMs;
+  const missing = haveClientsMoved(baseline, listener, usualRate, nowMs - beganAtMs)
+    ? usualRate * elapsedMs / 1_000 - successes
+    : 0;
+  const failed = Math.max(0, Math.min(missing, added.failed - USUAL_FAILURES_FACTOR * usualFailures));
+  const total = successes + failed;
+  return total === 0 ? undefined : { total, failed, limit: COLLAPSE_SHARE, counted: added };
 }
 
 /**
- * Whether a listener's connections fail and its requests have stopped. Clients that had kept their connections made no
- * handshakes in the baseline, so the successful handshakes alone would not show a loss.
+ * Whether most keep-alive clients must have left the predecessor, which serves them until then. It closes a connection
+ * after a response, with a probability that rises from 0 to 1 during its drain time (`--drain-strategy gradual`).
  */
-function hasLockedOutClients({ signal, listener, test }: CheckedCount, check: ErrorCheck): boolean {
-  if (signal !== "connections" || listener === undefined || measureEvidence(test) < 1) return false;
-  const isResponses = (one: Count) => one.signal === "responses" && one.listener === listener;
-  const usualRate = (check.baseline?.counts ?? []).filter(isResponses)
-    .reduce((sum, one) => sum + one.leastSuccessesPerSecond, 0);
-  const expected = usualRate * (check.last!.atMs - check.beganAtMs) / 1_000;
-  return expected >= EXPECTED_SUCCESSES &&
-    sumCounts(check.counts.filter(isResponses)).total < expected * REMAINING_SHARE;
+function haveClientsMoved(baseline: Baseline | undefined, listener: string | undefined, rate: number, ms: number) {
+  const connections = (baseline?.listeners ?? []).filter(({ addresses: [first] }) => first === (listener ?? first))
+    .reduce((sum, one) => sum + (one.connections ?? 0), 0);
+  const expectedCloses = rate * ms / 1_000 * ms / (ms + 2 * (baseline?.drainTimeMs ?? 0));
+  // A single connection survives nine expected closes once in 8,000 times.
+  return connections === 0 || expectedCloses >= 2 * connections + 7;
 }
 
 /** Returns why the epoch has failed the check, in one line, or undefined if it has not so far. */
@@ -166,12 +189,10 @@ export function findFailure(check: ErrorCheck): string | undefined {
   const missing = describeMissingListener(check);
   if (missing !== undefined && last!.atMs - beganAtMs >= MISSING_LISTENER_MS) return missing;
   for (const signal of SIGNALS) {
-    const failed = counts.find((one) =>
-      one.signal === signal && (hasFailed(signal, one.test) || hasLockedOutClients(one, check))
-    );
+    const failed = counts.find((one) => one.signal === signal && measureEvidence(one.test) >= 1);
     if (failed !== undefined) return describeFailures(failed.scope, signal, failed.test.recent, failed.before);
     const test = combined[signal] ?? NEW_TEST;
-    if (!hasFailed(signal, test)) continue;
+    if (measureEvidence(test) < 1) continue;
     const scopes = counts.filter((one) => one.signal === signal);
     const where = scopes.length === 1 ? scopes[0]!.scope : "all listeners";
     return describeFailures(where, signal, test.recent, sumSignal(baseline?.counts ?? [], signal));
@@ -186,7 +207,7 @@ export function isFailureLikely({ counts, combined }: ErrorCheck): boolean {
 
 function describeMissingListener({ last, missingAddresses: [address] }: ErrorCheck): string | undefined {
   if (address === undefined || last?.traffic.listeners === undefined) return undefined;
-  return `listener ${address} had traffic and is gone; use --force if that is intended`;
+  return `listener ${address} had traffic and is gone`;
 }
 
 function describeFailures(scope: string, signal: Signal, now: FailureCount, before: FailureCount | undefined): string {
@@ -194,17 +215,12 @@ function describeFailures(scope: string, signal: Signal, now: FailureCount, befo
   return `${scope}: ${formatCount(now)} ${SIGNAL_RULES[signal].description}, ${comparison}`;
 }
 
-function sumSignal(counts: readonly Count[], signal: Signal): FailureCount {
-  return sumCounts(counts.filter((count) => count.signal === signal));
-}
-
 /** Returns the result of a check that has not failed by the end of the probation. A pass needs evidence of success. */
-export function concludeErrorCheck(
-  check: ErrorCheck,
-  nowMs: number,
-): { readonly outcome: "passed" | "unknown"; readonly why: string } {
+export function concludeErrorCheck(check: ErrorCheck, nowMs: number): ProbationResult {
+  const waiting = findHangingRequests(check);
+  if (waiting !== undefined) return { outcome: "unknown", why: waiting, areClientsWaiting: true };
   const doubt = findGapInMeasurement(check, nowMs) ?? describeMissingListener(check) ?? findExcessFailures(check) ??
-    findSilentScope(check) ?? findHangingRequests(check);
+    findSilentScope(check);
   if (doubt !== undefined) return { outcome: "unknown", why: doubt };
   const successes = [
     { count: countSuccessfulRequests(check.counts), of: sumSignal(check.counts, "responses"), unit: "requests" },
@@ -223,7 +239,9 @@ function findGapInMeasurement({ last }: ErrorCheck, nowMs: number): string | und
 
 /** Finds failures that are above their limit, but were too few or too brief to fail the sequential test. */
 function findExcessFailures({ counts }: ErrorCheck): string | undefined {
-  const found = counts.find((count) => boundFailureShare(count, -DOUBT_Z) > count.limit);
+  const found = counts.find((one) =>
+    !SIGNAL_RULES[one.signal].canBeClientsFault && boundFailureShare(one, -DOUBT_Z) > one.limit
+  );
   return found && `too few or too brief to decide: ${describeFailures(found.scope, found.signal, found, found.before)}`;
 }
 
@@ -256,7 +274,9 @@ function findHangingRequests({ counts, last, beganAtMs }: ErrorCheck): string | 
   for (const { scope, signal, total, pending = 0, activeAtMs, before } of counts) {
     if (signal !== "unanswered" || pending === 0) continue;
     const silentMs = nowMs - activeAtMs;
-    if (silentMs > MAX_SILENCE_MS && expectSuccesses(before, silentMs) >= EXPECTED_SUCCESSES) {
+    const isOverdue = expectSuccesses(before, silentMs) >= EXPECTED_SUCCESSES ||
+      sumSignal(counts, "responses").total === 0;
+    if (silentMs > MAX_SILENCE_MS && isOverdue) {
       return `${scope}: ${pending} requests are waiting, and none got a response for ${formatSeconds(silentMs)}`;
     }
     if (
@@ -272,17 +292,6 @@ function findHangingRequests({ counts, last, beganAtMs }: ErrorCheck): string | 
 /** Returns the number of successes that the baseline predicts within a time. */
 function expectSuccesses(before: BaselineCount | undefined, withinMs: number): number {
   return before === undefined ? 0 : (before.total - before.failed) * Math.min(1, withinMs / before.durationMs);
-}
-
-/** Estimates the successful requests. The signals overlap, and a failed gRPC call has the HTTP status 200. */
-function countSuccessfulRequests(counts: readonly Count[]): number {
-  const failed = (...signals: Signal[]) => sumCounts(signals.map((signal) => sumSignal(counts, signal))).failed;
-  return sumSignal(counts, "responses").total - Math.max(
-    failed("responses", "client_errors"),
-    failed("missing_clusters", "denials", "upstream_responses"),
-    failed("grpc_statuses"),
-    failed("resets"),
-  );
 }
 
 function countProxied(counts: readonly Count[]): number {

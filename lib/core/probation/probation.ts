@@ -16,7 +16,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import { currentServingEpoch } from "../envoys/running.ts";
 import { addSample, beginErrorCheck, concludeErrorCheck, findFailure } from "./error_check.ts";
 import { failHandBack } from "./hand_back.ts";
-import { setLastGood } from "./last_good.ts";
+import { restartablePlans, setLastGood } from "./last_good.ts";
 import {
   beginRollback,
   finishRollback,
@@ -77,7 +77,7 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
 
 function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change | undefined): void {
   const { probation: last } = b.state;
-  const { probationMs, rollbackOn } = b.settings;
+  const { probationMs } = b.settings;
   const unfinished = last?.step.kind === "ended" ? undefined : last?.step;
   if (last?.step.kind === "running") {
     endProbation(b, last, {
@@ -86,14 +86,16 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
       isCutShort: true,
     });
   }
-  // An epoch that is still on probation is no standard for its successor.
-  const baseline = unfinished?.errors?.baseline ?? change?.baseline;
+  // A plan that has not become the last good one is no standard for its successor, nor for its own restart.
+  const isUnproven = restartablePlans(b.state).length > 1;
+  const isNoStandard = unfinished !== undefined || (isUnproven && last?.plan.key === plan.key);
+  const baseline = (isNoStandard ? last?.baseline : undefined) ?? change?.baseline;
   const { id, requests = [], force = false, drained = false } = change?.handoff ?? {};
-  const errors = rollbackOn === "errors" && !force ? beginErrorCheck(baseline, b.nowMs) : undefined;
-  const needsColdRestart = drained || (unfinished !== undefined && last?.needsColdRestart) || undefined;
+  const errors = force ? undefined : beginErrorCheck(baseline, b.nowMs);
+  const needsColdRestart = drained || ((unfinished !== undefined || isUnproven) && last?.needsColdRestart) || undefined;
   const handBackTo = change?.handBackTo ?? (unfinished && last?.handBackTo);
   const step = { kind: "running", endsAtMs: b.nowMs + probationMs, errors } as const;
-  const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, step };
+  const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, baseline, step };
   b.set({ probation });
   b.setTimer("probation", probationMs);
   // The binary store no longer points to a binary that is being rolled back, so it must not pass in another plan.
@@ -109,7 +111,7 @@ export function checkErrors(b: StepBuilder, attempt: number, traffic: Traffic | 
   const errors = addSample(probation.step.errors, traffic, b.nowMs, b.settings.maxErrorIncrease);
   const why = findFailure(errors);
   if (why === undefined) b.set({ probation: { ...probation, step: { ...probation.step, errors } } });
-  else failProbation(b, probation, why, canRollBack(b));
+  else failProbation(b, probation, why, b.settings.rollbackOn === "errors" && canRollBack(b));
 }
 
 /**
@@ -141,35 +143,35 @@ function failProbation(b: StepBuilder, probation: Probation, why: string, isRoll
   if (isRolledBack) beginRollback(b, probation, why);
 }
 
-/** Ends a probation that has lasted its full time, and makes its plan the last good one. */
+/** Ends a probation that has lasted its full time, and makes its plan the last good one unless clients are waiting. */
 export function onProbationElapsed(b: StepBuilder): void {
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
   const result = concludeProbation(b, probation.step.errors);
   const isFirstStart = probation.handoff === undefined && probation.plan.key === b.state.lastGood?.key;
   endProbation(b, probation, result);
-  setLastGood(b, probation.plan);
+  if (!result.areClientsWaiting) setLastGood(b, probation.plan);
   const why = `the result of the probation is unknown: ${result.why}`;
   b.reportResult(result.outcome === "passed" ? { kind: "passed" } : { kind: "unknown", why, isFirstStart });
 }
 
-function concludeProbation({ state: { phase }, nowMs }: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
-  if ("health" in phase && phase.health.kind === "hung") return { outcome: "unknown", why: "Envoy is hung" };
-  if (errors !== undefined) return concludeErrorCheck(errors, nowMs);
-  return { outcome: "passed", why: "it did not crash; errors were not checked" };
-}
-
-/** Stops a running error check after `rollback_on` has been changed. A new `probation` applies to the next change. */
-export function stopDisabledErrorCheck(b: StepBuilder): void {
-  const { probation } = b.state;
-  if (probation?.step.kind !== "running" || b.settings.rollbackOn === "errors") return;
-  b.set({ probation: { ...probation, step: { ...probation.step, errors: undefined } } });
+function concludeProbation(b: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
+  const { phase } = b.state;
+  if ("health" in phase && phase.health.kind === "hung") {
+    return { outcome: "unknown", why: "Envoy is hung", areClientsWaiting: true };
+  }
+  if (errors === undefined) return { outcome: "passed", why: "it did not crash; errors were not checked" };
+  const result = concludeErrorCheck(errors, b.nowMs);
+  // Only a user who has asked for the error check wants a fleet to stop for lack of evidence.
+  if (result.outcome === "passed" || result.areClientsWaiting || b.settings.rollbackOn === "errors") return result;
+  return { outcome: "passed", why: `it did not crash; the error check is undecided: ${result.why}` };
 }
 
 /** Ends the probation once this supervisor no longer serves. */
 export function endProbationIfNotServing(b: StepBuilder): void {
   const { phase, probation, handBack } = b.state;
   const isErrorCheckCutShort = phase.kind === "stopping" && phase.after === undefined &&
+    b.settings.rollbackOn === "errors" &&
     probation?.step.kind === "running" && probation.step.errors !== undefined && probation.handoff !== undefined;
   if (isErrorCheckCutShort) b.reportResult({ kind: "unknown", why: "epochd stopped during the probation" });
   const isReplaced = phase.kind === "standing_by" || (phase.kind === "superseded" && phase.verified);
@@ -185,6 +187,7 @@ export function endProbationIfNotServing(b: StepBuilder): void {
 
 function endProbation(b: StepBuilder, probation: Probation, result: ProbationResult, isRolledBack = false): void {
   const { epoch, handoff, requests } = probation;
-  b.report({ kind: "probation_ended", epoch, handoff, requests, ...result, isRolledBack: isRolledBack || undefined });
+  const { areClientsWaiting: _, ...reported } = result;
+  b.report({ kind: "probation_ended", epoch, handoff, requests, ...reported, isRolledBack: isRolledBack || undefined });
   b.set({ probation: { ...probation, step: { kind: "ended", ...result, endedAtMs: b.nowMs } } });
 }

@@ -33,8 +33,7 @@ export function beginRollback(b: StepBuilder, probation: Probation, why: string)
   const { lastGood } = b.state;
   if (lastGood === undefined) return;
   const { plan } = probation;
-  const errors = probation.step.kind === "running" ? probation.step.errors : undefined;
-  const step = { kind: "rolling_back", why, errors, failedAtMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
+  const step = { kind: "rolling_back", why, failedAtMs: b.nowMs, tries: 0, notBeforeMs: b.nowMs } as const;
   b.set({ probation: { ...probation, step } });
   if (plan.isBinaryStored && plan.binaryDigest !== lastGood.binaryDigest) {
     rememberRefusal(b, refusal("probation_failed", why), plan, b.settings.retryLimit);

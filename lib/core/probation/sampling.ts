@@ -6,22 +6,21 @@
 
 import type { Epoch } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
-import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Baseline } from "../model/traffic.ts";
 import { buildBaseline, recordTraffic } from "./baseline.ts";
 import { isFailureLikely } from "./error_check.ts";
 
 /** The time between samples. During a handoff it is short, so that the baseline has the predecessor's last moments. */
-export const SAMPLE_INTERVAL_MS = { idle: 5_000, handoff: 100, probation: 250 } as const;
+export const SAMPLE_INTERVAL_MS = { idle: 5_000, idleWithoutRollback: 30_000, handoff: 100, probation: 250 } as const;
 /** A slow query is followed by a pause of this many times its duration, to leave Envoy's main thread time for others. */
 const PAUSE_FACTOR = 4;
 const MAX_PAUSE_MS = 1_000;
 const MIN_PAUSE_MS = 50;
 
-/** Schedules an immediate sample, if errors are checked. */
+/** Schedules an immediate sample. */
 export function scheduleTrafficSampleNow(b: StepBuilder): void {
-  if (b.settings.rollbackOn === "errors") b.setTimer("traffic", 0);
+  b.setTimer("traffic", 0);
 }
 
 /** Queries the serving epoch's traffic counters. */
@@ -38,22 +37,22 @@ export function onTrafficSample(
   const epoch = findSampledEpoch(b);
   if (epoch?.attempt !== attempt) return;
   if (traffic !== undefined) b.set({ traffic: recordTraffic(b.state.traffic, epoch, traffic, b.nowMs) });
-  b.setTimer("traffic", Math.round(choosePauseMs(b.state, b.nowMs - sentAtMs)));
+  b.setTimer("traffic", Math.round(choosePauseMs(b, b.nowMs - sentAtMs)));
 }
 
 /** Returns an epoch's recent traffic, or undefined if it has not been sampled. */
-export function baselineTraffic({ state: { traffic }, settings }: StepBuilder, epoch: Epoch): Baseline | undefined {
-  return settings.rollbackOn === "errors" && traffic?.attempt === epoch.attempt ? buildBaseline(traffic) : undefined;
+export function baselineTraffic({ state: { traffic } }: StepBuilder, { attempt, plan }: Epoch): Baseline | undefined {
+  return traffic?.attempt === attempt ? { ...buildBaseline(traffic), drainTimeMs: plan.drainTimeMs } : undefined;
 }
 
-function findSampledEpoch({ state: { phase }, settings }: StepBuilder): Epoch | undefined {
-  if (settings.rollbackOn !== "errors") return undefined;
+function findSampledEpoch({ state: { phase } }: StepBuilder): Epoch | undefined {
   return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
 }
 
-function choosePauseMs({ phase, probation }: State, queryMs: number): number {
+function choosePauseMs({ state: { phase, probation }, settings }: StepBuilder, queryMs: number): number {
   const check = probation?.step.kind === "running" ? probation.step.errors : undefined;
-  const activity = check !== undefined ? "probation" : phase.kind === "replacing" ? "handoff" : "idle";
+  const idle = settings.rollbackOn === "errors" ? "idle" : "idleWithoutRollback";
+  const activity = check !== undefined ? "probation" : phase.kind === "replacing" ? "handoff" : idle;
   const isUrgent = check !== undefined && isFailureLikely(check);
   const leastMs = isUrgent ? 0 : Math.min(PAUSE_FACTOR * queryMs, MAX_PAUSE_MS);
   return Math.max(SAMPLE_INTERVAL_MS[activity] - queryMs, leastMs, MIN_PAUSE_MS);

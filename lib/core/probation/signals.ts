@@ -10,37 +10,35 @@ import type { Signal } from "../model/traffic.ts";
 export interface SignalRules {
   /** Completes "3 of 200 ...". */
   readonly description: string;
-  /**
-   * Set if clients alone can cause such failures, as a scanner does. They then need a larger increase, and count only
-   * if they replace successes.
-   */
+  /** Set if any client can cause such failures at will. They then count only if they replace most successes. */
   readonly canBeClientsFault?: true;
-  /** Set if all operations can end like this in a healthy service, so that only a change from the baseline counts. */
-  readonly canBeNormal?: true;
+  /** Set if a connection is counted, and not its requests. Clients that keep their connections cause no success. */
+  readonly isOfConnections?: true;
 }
 
 /** The properties of each signal. */
 export const SIGNAL_RULES: Readonly<Record<Signal, SignalRules>> = {
   responses: { description: "responses were 5xx" },
   client_errors: { description: "responses were 4xx", canBeClientsFault: true },
+  redirects: { description: "responses were 3xx", canBeClientsFault: true },
   missing_clusters: { description: "requests were routed to an unknown cluster" },
-  denials: { description: "requests or connections were denied or had no route", canBeClientsFault: true },
+  denials: { description: "requests were denied or had no route", canBeClientsFault: true },
   upstream_responses: { description: "requests of clients failed upstream" },
   grpc_statuses: { description: "gRPC calls ended with an error status" },
-  resets: { description: "responses were cut off by Envoy" },
+  grpc_rejections: { description: "gRPC calls were rejected or timed out", canBeClientsFault: true },
+  // Envoy also resets a request that it has responded to before the end of its body.
+  resets: { description: "responses were cut off by Envoy", canBeClientsFault: true },
   unanswered: { description: "requests were given up before a response", canBeClientsFault: true },
-  // Clients end event streams and watches by leaving.
-  cancellations: { description: "requests were cancelled by the client", canBeClientsFault: true, canBeNormal: true },
+  cancellations: { description: "requests were cancelled by the client", canBeClientsFault: true },
   tcp_connections: { description: "TCP connections were routed to an unknown cluster" },
   tcp_upstreams: { description: "TCP connections reached no upstream" },
   connections: {
-    description: "connections failed at TLS, the PROXY protocol or the filter chain match",
+    description: "connections failed at TLS, the PROXY protocol, the filter chain match or RBAC",
     canBeClientsFault: true,
+    isOfConnections: true,
   },
-  // TCP health checks send no request.
   unused_connections: {
     description: "attempts were connections that closed without a valid request",
     canBeClientsFault: true,
-    canBeNormal: true,
   },
 };

@@ -7,7 +7,6 @@
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { WatchedFile } from "../model/event.ts";
 import { configuredPath, liftRollback } from "../probation/last_good.ts";
-import { stopDisabledErrorCheck } from "../probation/probation.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
 import { watchdogTickMs } from "../envoys/health.ts";
 import { clearQueuedTriggersWaitReason } from "../handoff/scheduling.ts";
@@ -30,7 +29,6 @@ export function onSettingsChanged(b: StepBuilder): void {
       b.setTimer("deadline", Math.max(0, step.child.spawnedAtMs + b.settings.liveTimeoutMs - b.nowMs));
     }
   }
-  stopDisabledErrorCheck(b);
   liftRollback(b, (subject, { path }) => path !== configuredPath(b.settings, subject));
   clearQueuedTriggersWaitReason(b);
 }

@@ -287,6 +287,11 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
     return dropRequests(b, source, requests, reason);
   }
   liftRollback(b, (subject) => asksToApply(trigger, subject));
+  if (source === "signal" || (source === "api" && !trigger.isSettingsChange)) {
+    for (const { path } of Object.values(b.state.rolledBack)) {
+      b.report({ kind: "rolled_back_file_ignored", path, requests });
+    }
+  }
   // A new request replaces a scheduled retry.
   if (trigger.source !== "retry") {
     b.set({ retry: undefined });
@@ -329,8 +334,8 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
 }
 
 /** Whether the user asks with this trigger for the current content of a file, even if that was rolled back. */
-function asksToApply({ source, isSettingsChange }: Trigger, subject: WatchedFile): boolean {
-  return source === "signal" || (source === "api" && !isSettingsChange) || (source === "push" && subject === "binary");
+function asksToApply({ source, force, isSettingsChange }: Trigger, subject: WatchedFile): boolean {
+  return (source === "api" && force && !isSettingsChange) || (source === "push" && subject === "binary");
 }
 
 function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number): QueuedTriggers {

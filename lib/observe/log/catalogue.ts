@@ -7,8 +7,9 @@
 
 import type { Fact } from "../../core/model/fact.ts";
 import type { LogDefinitions } from "./log_definition.ts";
-import { formatCount, formatDuration, shortDigest } from "../format.ts";
+import { formatCount, formatDuration, HOW_TO_FORCE, HOW_TO_REAPPLY, HOW_TO_ROLL_BACK, shortDigest } from "../format.ts";
 import { extractEnvoyReleaseNumber, formatExit } from "../../core/model/epoch.ts";
+import { ROLLED_BACK_ON_REQUEST } from "../../core/probation/rollback.ts";
 
 const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 
@@ -122,6 +123,11 @@ export const catalogue: LogDefinitions<Fact> = {
     level: (fact) => fact.refusal.name === "unchanged" ? "info" : "warn",
     fields: { source: "text", requests: "list", refusal: "refusal" },
     message: (fact) => `hot restart request (${sourceText[fact.source]}) dropped: ${fact.refusal.detail}`,
+  },
+  rolled_back_file_ignored: {
+    level: "warn",
+    fields: { path: "path", requests: "list" },
+    message: ({ path }) => `${path} was rolled back, so the restart does not apply it; ${HOW_TO_REAPPLY}`,
   },
   content_changed: {
     level: "info",
@@ -317,7 +323,13 @@ export const catalogue: LogDefinitions<Fact> = {
     message: ({ epoch, outcome, why, isCutShort, isRolledBack }) => {
       if (isCutShort) return `the probation of epoch ${epoch} ended early: ${why}`;
       if (outcome === "unknown") return `the result of the probation of epoch ${epoch} is unknown: ${why}`;
-      return `epoch ${epoch} ${outcome} its probation: ${why}${isRolledBack ? "; rolling back" : ""}`;
+      const isServing = outcome === "failed" && why !== ROLLED_BACK_ON_REQUEST.detail;
+      const next = isRolledBack
+        ? `; rolling back. To keep it, ${HOW_TO_FORCE}`
+        : isServing
+        ? `; ${HOW_TO_ROLL_BACK}`
+        : "";
+      return `epoch ${epoch} ${outcome} its probation: ${why}${next}`;
     },
   },
   segment_repaired: {

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { formatDuration, shortDigest } from "../format.ts";
+import { formatDuration, HOW_TO_REAPPLY, shortDigest } from "../format.ts";
 import type { LogDefinitions } from "./log_definition.ts";
 import type { SupervisorFact } from "./supervisor_fact.ts";
 
@@ -54,14 +54,15 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
   journal_failed: {
     level: "warn",
     fields: { problem: "text" },
-    message: ({ problem }) => `a start of epochd cannot know the history, or what was rolled back: ${problem}`,
+    message: ({ problem }) =>
+      `${problem}; without the journal, a start of epochd does not know the history or what was rolled back`,
   },
   config_file_rolled_back: {
     level: "warn",
     fields: { path: "text", problem: "text" },
     message: ({ path, problem }) =>
       problem === undefined
-        ? `${path} was rolled back, so the restored settings run; change the file, or run \`epochd reload\` to apply it`
+        ? `${path} was rolled back, so the restored settings run; ${HOW_TO_REAPPLY}`
         : `${path} was rolled back, but is applied because the restored settings are no longer valid: ${problem}`,
   },
   config_watch_changed: {

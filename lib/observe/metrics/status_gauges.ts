@@ -55,6 +55,16 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
   gauge("epochd_ready", "1 if the service is ready, otherwise 0", [], (metric) => {
     forEachService((service, { ready }) => metric.set({ service }, ready ? 1 : 0));
   });
+  gauge(
+    "epochd_failed_change_serving",
+    "1 while a change serves that has failed its probation, otherwise 0. `epochd rollback` undoes it",
+    [],
+    (metric) => {
+      forEachService((service, { probation }) =>
+        metric.set({ service }, probation?.outcome === "failed" && probation.rollback === undefined ? 1 : 0)
+      );
+    },
+  );
   gauge("epochd_phase", "1 for the service's current phase, 0 for the other phases", ["phase"], (metric) => {
     forEachService((service, { phase }) =>
       PHASES.forEach((one) => metric.set({ service, phase: one }, one === phase ? 1 : 0))

@@ -30,6 +30,8 @@ export interface ChangeOptions {
   readonly ifMatch?: (digest: string, services: Readonly<Record<string, string>>) => boolean;
   /** Hot restart even if a control plane is unreachable. */
   readonly force?: boolean;
+  /** A service that the caller restarts itself afterwards. */
+  readonly exceptService?: string;
   /** The reason that the caller gave, for the history and the log. */
   readonly reason?: string;
 }
@@ -116,7 +118,13 @@ export class Configuration {
 
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
   rereadFileAndRestartAllServices(options: ChangeOptions): Promise<ChangeOutcome> {
-    return this.#enqueueChange((running) => this.#readFile(running), options, true);
+    return this.#enqueueChange((running) => this.#readFile(running, options), options, true);
+  }
+
+  /** Applies the file again if its content was rolled back. Used for `epochd restart --force`. */
+  async reapplyRolledBackFile(options: ChangeOptions): Promise<ChangeOutcome | undefined> {
+    if (this.#file?.replacement === undefined) return undefined;
+    return await this.#enqueueChange((running) => this.#readFile(running, options), options, false);
   }
 
   /**
@@ -163,11 +171,18 @@ export class Configuration {
     return this.#enqueueChange(request, options, false);
   }
 
-  async #readFile({ document }: RunningConfig): Promise<RequestedConfig> {
+  async #readFile(
+    { document }: RunningConfig,
+    { force = false }: Partial<ChangeOptions> = {},
+  ): Promise<RequestedConfig> {
     const { configPath } = this.#origin;
     if (configPath === undefined) return { kind: "asked", sections: document };
     const read = await (await import("./config_file.ts")).readSections(configPath);
-    return read.kind === "refused" ? read : { kind: "asked", sections: read.sections, fileDigest: read.digest };
+    if (read.kind === "refused") return read;
+    const isRolledBack = read.digest === this.#file?.digest && this.#file.replacement !== undefined;
+    if (!isRolledBack || force) return { kind: "asked", sections: read.sections, fileDigest: read.digest };
+    this.options.log({ kind: "config_file_rolled_back", path: configPath });
+    return { kind: "asked", sections: document };
   }
 
   #enqueueChange(request: ConfigRequest, options: ChangeOptions, restartAll: boolean): Promise<ChangeOutcome> {
@@ -337,7 +352,8 @@ export class Configuration {
       }
       if (action !== "none") runningServices.updateSettings(name, service);
       if (isRestoreSource(options.source) || (!restartAll && action !== "hot_restart")) continue;
-      const { force = false, source } = options;
+      const { force = false, source, exceptService } = options;
+      if (name === exceptService) continue;
       const triggered = runningServices.trigger(name, toTriggerSource(source), {
         force,
         gated: needsFleetGateApproval(source),

@@ -16,7 +16,7 @@ import {
   type ServiceRevision,
   summariseChanges,
 } from "./revision.ts";
-import { getNextId, type Journal, type JournalStore, listRevisions, putEntries } from "../journal/journal.ts";
+import { getNextId, type JournalStore, listRevisions, putEntries } from "../journal/journal.ts";
 
 /** Why a revision is added. */
 export interface Cause extends Pick<Revision, "source" | "who" | "reason"> {
@@ -69,14 +69,15 @@ export class RevisionHistory {
 
   constructor(private readonly options: RevisionHistoryOptions) {}
 
-  /** Returns the journal, including the revisions that are still being written. */
-  readJournal(): Promise<Journal> {
-    return this.#queue.run(() => this.options.journal.read());
-  }
+  /** The journal behind the revisions that still wait for a binary's hash, so that IDs follow the order of events. */
+  readonly journal: JournalStore = {
+    read: () => this.#queue.run(() => this.options.journal.read()),
+    update: (change) => this.#queue.run(() => this.options.journal.update(change)),
+  };
 
   /** Returns the revisions, newest first. */
   async list(): Promise<readonly Revision[]> {
-    return listRevisions(await this.readJournal());
+    return listRevisions(await this.journal.read());
   }
 
   /** Returns what runs now. */
@@ -234,7 +235,7 @@ export class RevisionHistory {
         const revisions = cause.source === "probation" ? markEpochRolledBack(before, content, service!) : before;
         if (this.#belongsToNewest(revisions, cause, service)) return this.#extendNewest(revisions, content, service);
         this.#newest = { id, cause, atMs, services: new Set(service === undefined ? [] : [service]) };
-        return [buildRevision(id, cause, content, revisions[0]), ...revisions];
+        return [{ ...buildRevision(id, cause, content, revisions[0]), at: new Date(atMs).toISOString() }, ...revisions];
       });
     });
   }
@@ -266,13 +267,17 @@ function withServicesStillStarting(running: RevisionContent, newest: Revision | 
   return { ...running, services: { ...Object.fromEntries(earlier), ...running.services } };
 }
 
-function buildRevision(id: number, cause: Cause, content: RevisionContent, previous: Revision | undefined): Revision {
+function buildRevision(
+  id: number,
+  cause: Cause,
+  content: RevisionContent,
+  previous: Revision | undefined,
+): Omit<Revision, "at"> {
   const { source, who, reason, title } = cause;
   const parts = [...(title === undefined ? [] : [title]), ...(previous ? summariseChanges(previous, content) : [])];
   return {
     kind: "revision",
     id,
-    at: new Date().toISOString(),
     source,
     who,
     reason,

@@ -12,6 +12,7 @@ import { assertStreamCompletes, createFixture, type Fixture } from "../fixture.t
 import {
   addCluster,
   applyChange,
+  assertOutcome,
   assertRolledBack,
   type Clients,
   denyAllRequests,
@@ -64,6 +65,11 @@ Deno.test("a change that fails HTTP requests without a 5xx is rolled back", asyn
   await assertEachRolledBack(t, fixture, start, [
     ["RBAC admits no client", denyAllRequests, /were 4xx|were denied/],
     ["the cluster leads to another service", rewritePath("/status?code=404"), /were 4xx/],
+    [
+      "every request is redirected",
+      (b) => Object.assign(editRoute(b), { route: undefined, redirect: { path_redirect: "/" } }),
+      /were 3xx/,
+    ],
     ["a route timeout cuts every body", rewritePath("/stream?everyMs=1000", { timeout: "0.1s" }), /cut off|5xx/],
     ["the upstream does not respond and clients give up", rewritePath("/slow?ms=1000"), /given up|cancelled/],
     ["no filter chain matches", ({ static_resources: { listeners: [main] } }) => {
@@ -107,7 +113,7 @@ Deno.test("a healthy listener does not hide a broken one", async (t) => {
     await assertRolledBack(epochd, ended, new RegExp(`^listener 127.0.0.1:${smallPort}, stat_prefix main: `));
   });
   await t.step("the busy listener's port has a typo", async () => {
-    await small.waitFor(3);
+    await small.waitFor(5);
     const ended = await applyChange(fixture, epochd, { listenPort: typoPort });
     await assertRolledBack(
       epochd,
@@ -117,19 +123,16 @@ Deno.test("a healthy listener does not hide a broken one", async (t) => {
   });
 });
 
-Deno.test("the removal of a listener that has only a long-lived connection is rolled back", async () => {
+Deno.test("the removal of a listener that has only a long-lived connection passes", async () => {
   const [tcpProxyPort] = freePorts(1) as [number];
   const change = ({ static_resources: { listeners } }: Json) => listeners.at(-1).stat_prefix = "database";
   await using fixture = createFixture({ bootstrap: { tcpProxyPort, change } });
-  const epochd = await startWithErrorCheck(fixture, "10m");
+  const epochd = await startWithErrorCheck(fixture, "2s");
   const stream = holdStream({ target: { port: tcpProxyPort } });
   await stream.opened;
-  // The connection stays with epoch 0, so the next epoch counts nothing for it.
-  await epochd.command("restart", "--wait", "--force");
-  const since = epochd.log.nextEventIndex();
-  fixture.editBootstrap({ tcpProxyPort: undefined });
-  const ended = await epochd.waitForEvent("probation_ended", ({ epoch }) => epoch === 2, { since });
-  await assertRolledBack(epochd, ended, new RegExp(`^listener 127.0.0.1:${tcpProxyPort} had traffic and is gone`));
+  await using clients = startClients(`http://127.0.0.1:${fixture.listener.port}/`);
+  await clients.waitFor(40);
+  assertOutcome(await applyChange(fixture, epochd, { tcpProxyPort: undefined }), "passed", /requests succeeded/);
   await assertStreamCompletes(stream);
 });
 
@@ -159,7 +162,7 @@ Deno.test("a typo in the port of one of two listeners that share a listener stat
   await using fixture = createFixture({ bootstrap: { extraListenPorts: [otherPort], change } });
   const epochd = await startWithErrorCheck(fixture, "10m");
   await using clients = startClients(`http://127.0.0.1:${fixture.listener.port}/`);
-  await clients.waitFor(10);
+  await clients.waitFor(30);
   const ended = await applyChange(fixture, epochd, { listenPort: typoPort });
   await assertRolledBack(epochd, ended, new RegExp(`^listener 127.0.0.1:${fixture.listener.port} had traffic and is`));
 });

@@ -34,10 +34,12 @@ export function startClients(url: string, options: ClientOptions = {}): Clients 
   const send = async () => {
     const abort = new AbortController();
     const timer = setTimeout(() => abort.abort(), timeoutMs);
-    const isSuccess = await fetch(url, { client, headers, signal: abort.signal }).then(async (response) => {
-      await response.arrayBuffer();
-      return response.ok && !response.headers.has("grpc-status");
-    }).catch(() => false);
+    const isSuccess = await fetch(url, { client, headers, signal: abort.signal, redirect: "manual" }).then(
+      async (response) => {
+        await response.arrayBuffer();
+        return response.ok && !response.headers.has("grpc-status");
+      },
+    ).catch(() => false);
     clearTimeout(timer);
     counts[isSuccess ? "successes" : "failures"]++;
   };

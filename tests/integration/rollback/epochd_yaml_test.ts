@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { createConfigFixture } from "../config/config_fixture.ts";
 
-Deno.test("an edit of epochd.yaml stays rolled back after a restart, until a reload", async () => {
+Deno.test("an edit of epochd.yaml stays rolled back after a restart, and after a reload, until restart --force", async () => {
   await using fixture = createConfigFixture();
   const first = await fixture.start();
   const edited = fixture.readConfig().replace("parent_shutdown_time: 2s", "parent_shutdown_time: 3s");
@@ -15,8 +15,16 @@ Deno.test("an edit of epochd.yaml stays rolled back after a restart, until a rel
   const epochd = await fixture.start();
   const readSetting = async () => (await epochd.command("config", "get", "services.edge.parent_shutdown_time")).stdout;
   assert.deepEqual([await readSetting(), fixture.readConfig()], ["2s\n", edited]);
-  assert.match((await epochd.command("status")).stdout, /epochd\.yaml differs from what runs: .*`epochd reload`/);
-  assert.equal((await epochd.command("reload", "--wait")).code, 0);
+  assert.match(
+    (await epochd.command("status")).stdout,
+    /epochd\.yaml differs from what runs: .*`epochd restart --force`/,
+  );
+  const reloaded = await epochd.command("reload", "--wait");
+  assert.deepEqual([reloaded.code, await readSetting()], [0, "2s\n"]);
+  assert.match(reloaded.stderr, /epochd\.yaml was rolled back/);
+  const since = epochd.log.nextEventIndex();
+  assert.equal((await epochd.command("restart", "--service", "edge", "--force", "--wait")).code, 0);
+  assert.equal(epochd.log.events.slice(since).filter(({ event }) => event === "handoff_began").length, 1);
   assert.equal(await readSetting(), "3s\n");
   assert.doesNotMatch((await epochd.command("status")).stdout, /differs/);
 });

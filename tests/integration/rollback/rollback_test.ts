@@ -83,11 +83,11 @@ Deno.test("an edit of the bootstrap stays rolled back until the user asks for it
   await assertServes(fixture, epochd, "first");
   await run(epochd, ...setZone("b"));
   await assertServes(fixture, epochd, "first");
-  assert.match(await run(epochd, "status"), /envoy\.yaml differs from what runs: .*`epochd restart`/);
+  assert.match(await run(epochd, "status"), /envoy\.yaml differs from what runs: .*`epochd restart --force`/);
   assert.match(await run(epochd, "history", "--kind", "revision"), /^ID .*\n\d+ \* .* patch /);
   assert.equal(Deno.readTextFileSync(fixture.bootstrapPath), edited);
 
-  await run(epochd, "restart", "--wait");
+  await run(epochd, "restart", "--force", "--wait");
   await assertServes(fixture, epochd, "second");
   assert.doesNotMatch(await run(epochd, "status"), /differs/);
 });
@@ -97,7 +97,7 @@ Deno.test("rollbacks in a row undo edits whose file is invalid or missing, and a
   const epochd = await fixture.start(WATCHED);
   for (const generation of ["second", "third", "fourth"]) await editBootstrap(fixture, epochd, generation);
   Deno.writeTextFileSync(fixture.bootstrapPath, "x: [");
-  await run(epochd, "rollback");
+  await run(epochd, "rollback", "--wait");
   await run(epochd, "rollback", "--wait");
   await assertServes(fixture, epochd, "second");
   Deno.removeSync(fixture.bootstrapPath);

@@ -136,16 +136,49 @@ Deno.test("a health checker that always failed does not fail a change during whi
   assert.match(check(before, (s) => traffic([count(2 * s, 2 * s)]), { seconds: 60 }), /^unknown/);
 });
 
-Deno.test("4xx responses fail if they replace successes, and not if a scanner adds them", () => {
-  const before: Script = (s) => withSignal("client_errors", 100 * s, 0);
-  assert.match(check(before, (s) => withSignal("client_errors", 100 * s, 30 * s)), /^failed .* were 4xx/);
-  const scans = (s: number) => 40 * elapsed(s, 5, 10);
-  assert.match(check(before, (s) => withSignal("client_errors", 100 * s + scans(s), scans(s))), /^passed/);
+Deno.test("a failure that a client can cause counts only if it replaces most successes", () => {
+  const signals = ["client_errors", "redirects", "denials", "grpc_rejections", "resets", "cancellations"] as const;
+  for (const signal of signals) {
+    const before: Script = (s) => withSignal(signal, 100 * s, 0);
+    assert.match(check(before, (s) => withSignal(signal, 100 * s, 100 * s)), /^failed at 1 s/, signal);
+    assert.match(check(before, (s) => withSignal(signal, 100 * s, 80 * s)), /^failed/, signal);
+    assert.match(check(before, (s) => withSignal(signal, 100 * s, 30 * s)), /^passed/, signal);
+    assert.match(check(before, (s) => withSignal(signal, 1_100 * s, 1_000 * s)), /^passed/, signal);
+  }
+});
+
+Deno.test("a listener that has always redirected passes, and fails if it responds with 404 instead", () => {
+  const serving = (redirects: number, missing: number): Script => (s) =>
+    traffic([
+      ...withSignal("redirects", 100 * s, redirects * s).counts,
+      count(100 * s, missing * s, { signal: "client_errors" }),
+    ]);
+  assert.match(check(serving(100, 0), serving(100, 0)), /^passed/);
+  assert.match(check(serving(100, 0), serving(0, 100)), /^failed .* were 4xx/);
+});
+
+Deno.test("requests for a missing path on an unused listener fail no change, nor keep that listener", () => {
+  const scanned = (s: number) =>
+    [count(20 * s, 0), count(20 * s, 20 * s, { signal: "client_errors" })]
+      .map((one) => ({ ...one, scope: "unused", listener: "[::]:81" }));
+  const both: Script = (s) => traffic([count(100 * s, 0), ...scanned(s)], [ADDRESS, "[::]:81"]);
+  assert.match(check(healthy, both), /^passed/);
+  assert.match(check(both, healthy), /^passed/);
+});
+
+Deno.test("a hostile client does not fail a change while keep-alive clients still use the predecessor", () => {
+  const before: Script = (s) => ({
+    ...withSignal("client_errors", 100 * s, 0),
+    listeners: [{ addresses: [ADDRESS], connections: 300 }],
+  });
+  const moving: Script = (s) => withSignal("client_errors", 100 * elapsed(s, 4) + 50 * s, 50 * s);
+  assert.match(check(before, moving), /^passed/);
+  assert.match(check(before, (s) => withSignal("client_errors", 100 * s, 100 * s)), /^failed at 7 s/);
 });
 
 Deno.test("a scanner does not fail a change while other clients are as quiet as they have been before", () => {
   const before: Script = (s) => withSignal("client_errors", 20 * s + 400 * elapsed(s, 5, 20), 0);
-  assert.match(check(before, (s) => withSignal("client_errors", 120 * s, 100 * s)), /^unknown/);
+  assert.match(check(before, (s) => withSignal("client_errors", 120 * s, 100 * s)), /^passed/);
   assert.match(check(before, (s) => withSignal("client_errors", 120 * s, 119 * s)), /^failed at 1.* s/);
 });
 
@@ -226,7 +259,7 @@ Deno.test("failed handshakes next to a health check fail if the requests stop, a
   const serving = (requests: number, failures: number): Script => (s) =>
     traffic([count(requests * s, 0), count((failures + 1) * s, failures * s, { signal: "connections" })]);
   assert.match(check(serving(100, 0), serving(1, 100)), /^failed at 1(\.\d+)? s: .* connections failed/);
-  assert.doesNotMatch(check(serving(100, 0), serving(100, 100)), /^failed at 1(\.\d+)? s/);
+  assert.match(check(serving(100, 0), serving(100, 100)), /^passed/);
 });
 
 Deno.test("requests that begin to hang prevent a pass", () => {

@@ -75,7 +75,7 @@ const CASES: readonly (readonly [name: string, counters: readonly string[], expe
     under("cluster.up.grpc", "a.S.Get.total", "a.S.Get.5", "a.S.Put.total", "a.S.Put.14"),
     ["grpc_statuses of cluster up: 10 of 20"],
   ],
-  ["network RBAC counts", ["db.rbac.denied"], ["denials of network filter db: 10 of 10"]],
+  ["network RBAC counts", ["db.rbac.denied"], ["connections of network filter db: 10 of 10"]],
   [
     "a TCP proxy without a healthy upstream fails",
     ["tcp.db.downstream_cx_total", "cluster.up.upstream_cx_none_healthy"],
