@@ -7,7 +7,7 @@ import { runNeverClosingTcpClient, runTcpClient, runUdpClient, runWebSocketClien
 import { runKeepAliveClient, runNewConnectionClient, runTlsClient } from "./clients/http1.ts";
 import { runGrpcStreamingClient, runHttp2Client } from "./clients/http2.ts";
 import { http3SkipReason, runHttp3Clients } from "./clients/http3.ts";
-import { runDownloadClient, runUploadClient } from "./clients/streams.ts";
+import { runDownloadClient, runSlowReader, runUploadClient } from "./clients/streams.ts";
 import { type ClientContext, type Endpoints, now, type RunState } from "./request_loop.ts";
 import { type Protocol, PROTOCOL_NAMES } from "./protocols.ts";
 import { type Counts, Tally } from "./results/tally.ts";
@@ -39,6 +39,7 @@ const CLIENTS: Readonly<Record<Protocol, (context: ClientContext) => Promise<voi
   "grpc": runGrpcStreamingClient,
   "websocket": runWebSocketClient,
   "download": runDownloadClient,
+  "slow-reader": runSlowReader,
   "upload": runUploadClient,
   "tcp": runTcpClient,
   "tls": runTlsClient,

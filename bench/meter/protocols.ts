@@ -11,6 +11,7 @@ export const PROTOCOLS = {
   "grpc": { title: "gRPC server streaming", unit: "streams" },
   "websocket": { title: "WebSocket", unit: "messages" },
   "download": { title: "long chunked download", unit: "downloads" },
+  "slow-reader": { title: "slow HTTP/2 reader", unit: "downloads" },
   "upload": { title: "slow upload", unit: "uploads" },
   "tcp": { title: "raw TCP (tcp_proxy)", unit: "messages" },
   "tls": { title: "TLS, HTTP/1.1 keep-alive", unit: "requests" },

@@ -49,6 +49,7 @@ import type { Preflight, WatchedContent } from "../runtime/service/ports.ts";
 import { type StaticAddress, toListenerUrl } from "../adapters/bootstrap/static_addresses.ts";
 import { AdminSuccessorCheck } from "../adapters/successor/successor_check.ts";
 import type { JournalStore } from "../runtime/journal/journal.ts";
+import { readRuntimeOverrides } from "../adapters/successor/admin_state.ts";
 
 export interface ServiceAdapters {
   readonly ports: ServicePorts;
@@ -199,6 +200,7 @@ export function createServiceAdapters(
         return (isJoinMissed ? await segment.checkSegmentOwnedByThisUser() : undefined) ?? obstacle;
       },
       checkJoin: () => segment.checkSegmentOwnedByThisUser(),
+      checkInheritable: (listeners) => relays.keptSockets.checkInheritable(listeners),
       checkHandoff: () => segment.checkSegmentNotDeleted(),
       checkBindable: (addresses, executable) =>
         checkAddressesBindable(addresses.filter((address) => !isInherited(address)), {
@@ -303,7 +305,13 @@ export function createServiceAdapters(
     binaryStore: slots,
     preflightForBinary: (executable) => createGeneration(config, executable).preflight,
     findBinary: (sha256, path) => finder.findBySha256(sha256, path),
-    countConnections: ({ admin, pid }, draining) => queryActiveAndDrainingConnections(stats, { admin, pid }, draining),
+    async countConnections(epoch, draining) {
+      const [counts, overrides] = await Promise.all([
+        queryActiveAndDrainingConnections(stats, epoch, draining),
+        readRuntimeOverrides(admin, epoch, epoch.plan.adminLayer),
+      ]);
+      return counts && { ...counts, ...(overrides?.size && { runtimeOverrides: [...overrides.keys()] }) };
+    },
     stats,
     closeBinaries: () => binaries.hashPendingBinaries(),
     shownDigest: (digest) => binaries.getSha256IfHashed(digest),

@@ -12,7 +12,7 @@ export function explainDrain({ connections, busyConnections, sharesUdp, isTermin
   if (isTerminating) return "being terminated";
   if (sharesUdp) return "shares UDP sockets until its deadline";
   if (connections === undefined) return "has not reported its connections";
-  if (connections === 0) return "empty, about to exit";
+  if (connections === 0) return "empty; exits soon, or after drain_time if it buffers telemetry";
   if (busyConnections === 0) return "only idle HTTP connections, closed after drain_time";
   return `${formatCount(busyConnections ?? connections, "connection")} in use`;
 }

@@ -104,8 +104,8 @@ export class Telemetry implements TelemetrySource {
     const found = await Promise.all(services.map(async ([name, { draining: epochs }]) => {
       const connectionCount = await this.options.connectionCount(name).catch(() => undefined);
       if (connectionCount === undefined) return [];
-      const { active, draining } = connectionCount;
-      return [[name, { active, ...(epochs.length > 0 && draining !== undefined ? { draining } : {}) }] as const];
+      const { draining, ...others } = connectionCount;
+      return [[name, { ...others, ...(epochs.length > 0 && draining !== undefined ? { draining } : {}) }] as const];
     }));
     return Object.fromEntries(found.flat());
   }

@@ -22,6 +22,8 @@ export interface ConnectionCount {
    * the number is unknown.
    */
   readonly draining?: number;
+  /** The keys that were set with POST /runtime_modify, if any. They are read from Envoy together with the counts. */
+  readonly runtimeOverrides?: readonly string[];
 }
 
 /** A client's scrape, with the parameters of Envoy's /stats/prometheus that epochd passes on. */

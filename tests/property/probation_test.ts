@@ -106,7 +106,9 @@ traceProperty("a failed probation is rolled back exactly when `rollback_on` says
     if (result?.outcome !== "failed" || result.why === "rolled back on request") continue;
     if (probation?.step.kind !== "running") continue;
     const { key, isBinaryStored = false, binaryDigest } = probation!.plan;
-    const isWanted = settings.rollbackOn !== "never" || (isBinaryStored && binaryDigest !== lastGood?.binaryDigest);
+    const isWanted = /^epoch \d+ died/.test(result.why)
+      ? settings.rollbackOn !== "never" || (isBinaryStored && binaryDigest !== lastGood?.binaryDigest)
+      : settings.rollbackOn === "errors";
     assert.equal(result.isRolledBack ?? false, isWanted && key !== lastGood?.key, result.why);
   }
 });

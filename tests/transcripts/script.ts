@@ -35,6 +35,7 @@ export function launchPlanFromName(name: string): Plan {
     ...(binary.startsWith("s") ? { binaryPath: `/store/${binary}`, isBinaryStored: true } : { binaryPath: "/envoy" }),
     admin: { kind: "tcp", host: "127.0.0.1", port: 9901 },
     // In a transcript, the bootstrap named "xds" has a control plane, and the one named "lds" has dynamic listeners.
+    ...(bootstrap === "traced" ? { buffersTelemetry: true } : {}),
     ...(bootstrap === "lds" ? { hasDynamicListeners: true } : {}),
   };
 }

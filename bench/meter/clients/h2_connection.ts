@@ -5,6 +5,7 @@
  * @module
  */
 import { HttpFailure } from "../../../tests/support/traffic/http_client.ts";
+import { pause } from "../../../tests/support/until.ts";
 import { TIMEOUT_MS, UnprocessedRequestError, withTimeout } from "../request_loop.ts";
 
 const DATA = 0;
@@ -20,6 +21,7 @@ const ACK = 1;
 const REFUSED_STREAM = 7;
 /** The HPACK static table encoding of `:status: 200`, which is the first field of a successful response. */
 const STATUS_200 = 0x88;
+const LARGE_WINDOW_BYTES = 4 * 2 ** 20;
 const encoder = new TextEncoder();
 
 export interface H2Request {
@@ -49,9 +51,10 @@ export class H2Connection {
   #nextId = 1;
   #closeReason: HttpFailure | undefined;
 
-  private constructor(private readonly conn: Deno.Conn) {}
+  private constructor(private readonly conn: Deno.Conn, private readonly readBytesPerSecond: number) {}
 
-  static async open(hostname: string, port: number): Promise<H2Connection> {
+  /** @param readBytesPerSecond Makes this a slow reader with large windows, whose unread bytes wait in the kernel. */
+  static async open(hostname: string, port: number, readBytesPerSecond = Infinity): Promise<H2Connection> {
     const opening = Deno.connect({ hostname, port });
     const conn = await withTimeout(
       "connect",
@@ -60,10 +63,17 @@ export class H2Connection {
       () => opening.then((late) => late.close(), () => {}),
     );
     conn.setNoDelay(true);
-    const connection = new H2Connection(conn);
+    const connection = new H2Connection(conn, readBytesPerSecond);
     // Set SETTINGS_HEADER_TABLE_SIZE to 0, so that the server cannot encode the status as a dynamic table entry.
     const noTable = Uint8Array.of(0, 1, 0, 0, 0, 0);
     connection.#enqueueWrite(encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), encodeFrame(SETTINGS, 0, 0, noTable));
+    if (readBytesPerSecond !== Infinity) {
+      const initialWindow = concatBytes([Uint8Array.of(0, 4), encodeUint32(LARGE_WINDOW_BYTES)]);
+      connection.#enqueueWrite(
+        encodeFrame(SETTINGS, 0, 0, initialWindow),
+        encodeFrame(WINDOW_UPDATE, 0, 0, encodeUint32(LARGE_WINDOW_BYTES)),
+      );
+    }
     connection.#readFramesUntilClosed().catch((error) => connection.#closeWith(HttpFailure.from(error, "read")));
     return connection;
   }
@@ -121,9 +131,12 @@ export class H2Connection {
   async #readFramesUntilClosed(): Promise<void> {
     let buffer = new Uint8Array(0);
     const scratch = new Uint8Array(16_384);
+    let nextReadAtMs = performance.now();
     while (true) {
+      if (nextReadAtMs > performance.now()) await pause(nextReadAtMs - performance.now());
       const count = await this.conn.read(scratch);
       if (count === null) return this.#closeWith(new HttpFailure("closed_early", "the server closed the connection"));
+      nextReadAtMs += 1_000 * count / this.readBytesPerSecond;
       buffer = concatBytes([buffer, scratch.subarray(0, count)]);
       while (buffer.length >= 9) {
         const length = buffer[0]! * 65_536 + buffer[1]! * 256 + buffer[2]!;

@@ -1,15 +1,18 @@
 /**
- * Deliberately slow clients of the drop meter: long chunked downloads and slow uploads.
+ * Deliberately slow clients of the drop meter: long chunked downloads, slow readers and slow uploads. Each checks that
+ * every byte arrives.
  *
  * @module
  */
 import { holdStream } from "../../../tests/support/traffic/held_stream.ts";
 import { HttpConnection, HttpFailure } from "../../../tests/support/traffic/http_client.ts";
 import { type ClientContext, errorToLostRequest, now, sleep } from "../request_loop.ts";
+import { H2Connection } from "./h2_connection.ts";
 
 const PIECE_MS = 100;
 const PIECE = new Uint8Array(1_000);
 const STALL_MS = 5_000;
+const SLOW_READ_BYTES_PER_MS = 250;
 
 export function runDownloadClient(context: ClientContext): Promise<void> {
   const { endpoints, tally, runState, sessionMs } = context;
@@ -29,6 +32,34 @@ export function runDownloadClient(context: ClientContext): Promise<void> {
     runState.signal.removeEventListener("abort", stream.abandon);
     if (outcome.kind === "broken") throw new HttpFailure(outcome.failure, outcome.detail);
     return outcome.kind;
+  });
+}
+
+/** Downloads a body that Envoy sends at once, so that the request has ended for Envoy long before it has been read. */
+export function runSlowReader(context: ClientContext): Promise<void> {
+  const { endpoints, tally, runState, sessionMs } = context;
+  const wanted = Math.round(sessionMs * SLOW_READ_BYTES_PER_MS);
+  return runStreamsUntilStopped(context, async (sentAtMs) => {
+    const connection = await H2Connection.open(endpoints.hostname, endpoints.http, 1_000 * SLOW_READ_BYTES_PER_MS);
+    const close = () => connection.close();
+    runState.signal.addEventListener("abort", close);
+    let [received, lastMs] = [0, sentAtMs];
+    const onData = (piece: Uint8Array) => {
+      received += piece.length;
+      tally.recordChunk(now() - lastMs, now());
+      lastMs = now();
+    };
+    try {
+      await connection.request({ path: `/bytes?count=${wanted}`, authority: "meter", onData, stallMs: STALL_MS });
+      if (received !== wanted) throw new HttpFailure("malformed", `${wanted - received} of ${wanted} bytes were lost`);
+      return "complete";
+    } catch (error) {
+      if (runState.signal.aborted) return "abandoned";
+      throw error;
+    } finally {
+      runState.signal.removeEventListener("abort", close);
+      close();
+    }
   });
 }
 

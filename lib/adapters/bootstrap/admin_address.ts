@@ -41,7 +41,8 @@ function hasIpv6Loopback(): boolean {
 export function buildPrivateAdminArgs(userArgs: readonly string[], plan: Plan, path: string): readonly string[] {
   const dropped = plan.derivedBootstrapPath === undefined ? [ADDRESS_PATH_FLAG] : [ADDRESS_PATH_FLAG, "--config-yaml"];
   const kept = groupArgsIntoFlags(userArgs).flatMap(({ flag, items }) => dropped.includes(flag) ? [] : items);
-  return mergeAdminAddressIntoArgs(kept, { pipe: { path, mode: 0o600 } });
+  // Without the exemption, clients that fill Envoy's global connection limit would lock epochd out.
+  return mergeAdminAddressIntoArgs(kept, { pipe: { path, mode: 0o600 } }, { ignore_global_conn_limit: true });
 }
 
 /**

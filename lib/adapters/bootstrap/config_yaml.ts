@@ -13,10 +13,15 @@ import { parseBootstrapYaml } from "./bootstrap_yaml.ts";
 const YAML_PREAMBLE = /^(?:\s+|[#%].*|---(?=\s))*/;
 
 /** Returns Envoy's arguments with `address` merged into `admin.address`. */
-export function mergeAdminAddressIntoArgs(args: readonly string[], address: JsonObject): readonly string[] {
+export function mergeAdminAddressIntoArgs(
+  args: readonly string[],
+  address: JsonObject,
+  more: JsonObject = {},
+): readonly string[] {
   return editConfigYamlField(args, "admin", (value) => {
-    const admin = asJsonObject(value);
-    return { ...admin, address: mergeAddresses([admin?.address, address]) };
+    // Envoy refuses a field that is given in both of its spellings.
+    const { ignoreGlobalConnLimit: _, ...admin } = asJsonObject(value) ?? {};
+    return { ...admin, address: mergeAddresses([admin.address, address]), ...more };
   });
 }
 

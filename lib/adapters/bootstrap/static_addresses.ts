@@ -55,26 +55,55 @@ export function findStaticAddresses(trees: readonly JsonObject[]): readonly Stat
   ];
 }
 
-/** Lists the TCP and unix addresses of the static listeners, except those that Envoy chooses or resolves itself. */
+/** Lists the addresses of the static listeners, except those that Envoy chooses or resolves itself. */
 export function findStaticListeners(trees: readonly JsonObject[]): readonly StaticListener[] {
   return listStaticListeners(trees).filter(bindsToPort).flatMap((listener) => {
     const isInbound = isProtoEnum(getProtoField(listener, "traffic_direction"), "INBOUND", 1);
-    return asObjectList(
-      [listener, ...asObjectList(getProtoField(listener, "additional_addresses"))].map((one) => one.address),
-    )
-      .flatMap((address) => parseSocketAddress(address, { reusePort: false, isAnywhere: false }))
-      .flatMap((socket) => toListenerUrl(socket) ?? [])
-      .map((url) => ({ url, isInbound }));
+    return [listener, ...asObjectList(getProtoField(listener, "additional_addresses"))].flatMap((one) => {
+      const address = asJsonObject(one.address) ?? {};
+      const [socket] = parseSocketAddress(address, { reusePort: false, isAnywhere: false });
+      const url = socket && toListenerUrl(socket);
+      if (socket === undefined || url === undefined) return [];
+      // An additional address wraps its options in another message, and then ignores those of the listener.
+      const own = one === listener ? undefined : asJsonObject(getProtoField(one, "socket_options"));
+      const options = asObjectList(getProtoField(own ?? listener, "socket_options")).map(toSocketOption);
+      const backlog = getProtoField(listener, "tcp_backlog_size");
+      const common = { url, isInbound, options, backlog: backlog === undefined ? undefined : Number(backlog) };
+      if (socket.kind === "unix") {
+        return { ...common, mode: Number(asJsonObject(address.pipe)?.mode ?? 0) || undefined, fixed: {} };
+      }
+      const fixed = {
+        ipv4_compat: socket.takesIpv4 && socket.host.includes(":"),
+        enable_reuse_port: getProtoBool(listener, "enable_reuse_port") !== false,
+        enable_mptcp: getProtoBool(listener, "enable_mptcp") === true,
+      };
+      return { ...common, options: [...listImpliedOptions(listener, one), ...options], fixed };
+    });
   });
 }
 
-/** Returns the URL with which Envoy's hot restart protocol names a stream socket, or undefined for any other address. */
+/** Returns the socket options that Envoy sets for other fields of a listener, with Linux's numbers. */
+function listImpliedOptions(listener: JsonObject, address: JsonObject): readonly SocketOption[] {
+  const given = asJsonObject(getProtoField(address, "tcp_keepalive") ?? getProtoField(listener, "tcp_keepalive"));
+  // A zero in any of its fields disables keepalive.
+  const keepalive = Object.values(given ?? {}).some((value) => Number(value) === 0) ? undefined : given;
+  const options: readonly (readonly [level: number, name: number, value: unknown])[] = [
+    [0, 15, getProtoBool(listener, "freebind") || undefined],
+    [0, 19, getProtoBool(listener, "transparent") || undefined],
+    [6, 23, getProtoField(listener, "tcp_fast_open_queue_length")],
+    [1, 9, keepalive && true],
+    [6, 4, getProtoField(keepalive, "keepalive_time")],
+    [6, 5, getProtoField(keepalive, "keepalive_interval")],
+    [6, 6, getProtoField(keepalive, "keepalive_probes")],
+  ];
+  return options.flatMap(([level, name, value]) => value === undefined ? [] : { level, name, value: Number(value) });
+}
+
+/** Returns the URL with which Envoy's hot restart protocol names a socket, or undefined if its host is a name. */
 export function toListenerUrl(socket: StaticAddress["socket"]): string | undefined {
   if (socket.kind === "unix") return `unix://${socket.path}`;
   // Envoy crashes on a URL that it cannot parse.
-  return socket.protocol === "tcp" && isNumericHost(socket.host)
-    ? `tcp://${formatHostPort(socket.host, socket.port)}`
-    : undefined;
+  return isNumericHost(socket.host) ? `${socket.protocol}://${formatHostPort(socket.host, socket.port)}` : undefined;
 }
 
 /**
@@ -87,7 +116,8 @@ export function findAdminListener(trees: readonly JsonObject[]): AdminListener |
   const address = findAdminAddress(trees);
   if (address === undefined) return "none";
   const options = trees.flatMap((tree) => asObjectList(getProtoField(asJsonObject(tree.admin), "socket_options")))
-    .flatMap(parseSocketOption);
+    // Envoy sets only the options for the state before the bind on its admin socket.
+    .filter(({ state }) => isProtoEnum(state ?? 0, "STATE_PREBIND", 0)).map(toSocketOption);
   const [pipe, socket] = [asJsonObject(address.pipe), asJsonObject(address.socket_address)];
   if (typeof pipe?.path === "string") {
     const [path, mode] = [pipe.path, Number(pipe.mode ?? 0)];
@@ -117,12 +147,10 @@ function isIntegerUpTo(value: number, max: number): boolean {
   return Number.isInteger(value) && value >= 0 && value <= max;
 }
 
-/** Envoy sets only the options for the state before the bind on its admin socket. */
-function parseSocketOption(option: JsonObject): readonly SocketOption[] {
-  if (!isProtoEnum(option.state ?? 0, "STATE_PREBIND", 0)) return [];
+function toSocketOption(option: JsonObject): SocketOption {
   const bytes = getProtoField(option, "buf_value");
   const value = typeof bytes === "string" ? bytes : Number(getProtoField(option, "int_value") ?? 0);
-  return [{ level: Number(option.level ?? 0), name: Number(option.name ?? 0), value }];
+  return { level: Number(option.level ?? 0), name: Number(option.name ?? 0), value };
 }
 
 function listStaticListeners(trees: readonly JsonObject[]): readonly JsonObject[] {

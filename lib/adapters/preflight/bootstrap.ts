@@ -17,7 +17,7 @@ import {
 import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
 import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
-import { asJsonObject, getProtoField, type JsonObject } from "../../base/proto_json.ts";
+import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
 
 /** What epochd needs to know about the sockets of a bootstrap. */
 export interface BootstrapSockets {
@@ -26,6 +26,10 @@ export interface BootstrapSockets {
   readonly listeners: readonly StaticListener[];
   /** Whether listeners come from LDS. */
   readonly hasDynamicListeners: boolean;
+  /** Whether it has a tracer, or an access log that is not a file. */
+  readonly hasTelemetry: boolean;
+  /** See `Plan.adminLayer`. */
+  readonly adminLayer: number | undefined;
   /** The addresses that Envoy binds at startup. */
   readonly addresses: readonly StaticAddress[];
 }
@@ -63,11 +67,35 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
     hasAdminSocketOptions: hasAdminSocketOptions(trees),
     listeners: findStaticListeners(trees),
     addresses: findStaticAddresses(trees),
+    hasTelemetry: hasTelemetry(trees),
+    adminLayer: findAdminLayer(trees),
     hasDynamicListeners: trees.some((tree) => {
       const dynamic = asJsonObject(getProtoField(tree, "dynamic_resources"));
       return Boolean(getProtoField(dynamic, "lds_config") ?? getProtoField(dynamic, "lds_resources_locator"));
     }),
   };
+}
+
+/** Envoy's access loggers are `envoy.extensions.access_loggers.NAME`, and its tracers `envoy.config.trace` or `tracers`. */
+const BATCHING_EXTENSION =
+  /\benvoy\.(extensions\.(access_loggers\.(?!file\.|stream\.|filters\.)|tracers\.)|config\.trace\.)/;
+
+function hasTelemetry(tree: unknown, seen = new Set<unknown>()): boolean {
+  if (checkAndMarkVisited(tree, seen)) return false;
+  return Object.entries(tree as object).some(([key, value]) =>
+    typeof value === "string"
+      ? /^(@type|type_?url)$/i.test(key) && BATCHING_EXTENSION.test(value)
+      : typeof value === "object" && value !== null && hasTelemetry(value, seen)
+  );
+}
+
+/** Envoy adds an admin layer if the bootstrap has no layers at all. */
+function findAdminLayer(trees: readonly JsonObject[]): number | undefined {
+  const layers = trees.flatMap((tree) => asObjectList(asJsonObject(getProtoField(tree, "layered_runtime"))?.layers));
+  const index = layers.length === 0
+    ? 0
+    : layers.findIndex((layer) => getProtoField(layer, "admin_layer") !== undefined);
+  return index < 0 ? undefined : index;
 }
 
 /** Whether epochd can parse a value of `--config-yaml`, and so can replace the admin address in it. */

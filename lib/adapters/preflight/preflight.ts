@@ -23,6 +23,7 @@ import { checkBinaryHeader } from "../processes/child_process.ts";
 import type { StaticAddress } from "../bootstrap/static_addresses.ts";
 import type { Snapshots } from "../bootstrap/snapshots.ts";
 import { toConnectableAddress } from "../bootstrap/admin_address.ts";
+import type { StaticListener } from "../../core/model/sockets.ts";
 
 /** The inputs and dependencies of `EnvoyPreflight`. */
 export interface EnvoyPreflightOptions {
@@ -57,6 +58,8 @@ export interface EnvoyPreflightOptions {
   readonly fingerprint?: (path: string) => Promise<string | undefined>;
   /** Returns a refusal if no hot restart from the running Envoy is possible (`SharedMemory.checkSegmentNotDeleted`). */
   readonly checkHandoff?: () => Promise<Refusal | undefined>;
+  /** Returns a refusal if the serving epoch's listen sockets cannot be given the properties of these listeners. */
+  readonly checkInheritable?: (listeners: readonly StaticListener[]) => Refusal | undefined;
   /**
    * Returns a refusal if epoch 0 must not start now (`SharedMemory.checkBaseIdFreeForEpochZero`). Called only for a
    * first start.
@@ -201,10 +204,16 @@ export class EnvoyPreflight implements Preflight {
       ...(derived && { derivedBootstrapPath: derived.path }),
       ...this.#planSockets(content),
       ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
+      ...(content.hasDynamicListeners || content.hasTelemetry ? { buffersTelemetry: true } : {}),
+      adminLayer: content.adminLayer,
     };
     if (request.joining || request.hotRestartVersion !== undefined) {
       const missing = await this.options.checkHandoff?.();
       if (missing !== undefined) return toRefusedOutcome(missing);
+      const fixed = request.hotRestartVersion === undefined
+        ? undefined
+        : this.options.checkInheritable?.(content.listeners);
+      if (fixed !== undefined) return refuse(fixed);
     }
     if (request.joining) {
       const problem = await this.options.checkJoin?.();

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 import { isDatagramSocketBound, MAX_SOCKET_NAME_BYTES } from "../system/unix_socket_names.ts";
@@ -74,6 +75,8 @@ export class EpochDirectories {
     Deno.mkdirSync(this.root, { recursive: true, mode: 0o700 });
     if (!this.#isTrusted(this.root)) throw new Error(`${this.root} is not a private directory of this user`);
     const path = join(this.root, `${number}-${isForeign ? FOREIGN : crypto.randomUUID().slice(0, 4)}`);
+    // The suffix is short, because the path of a socket is limited, and aborted successors share a number.
+    if (!isForeign && existsSync(path)) return this.create(number);
     Deno.mkdirSync(path, { mode: 0o700 });
     return toDirectory(path, number, isForeign);
   }

@@ -1,6 +1,6 @@
 /**
  * Holds copies of the serving epoch's static listen sockets, so that connections queue between its crash and the next
- * Envoy (docs/adr/0028-kept-sockets.md).
+ * Envoy (docs/adr/0028-kept-sockets.md), and so that their options can be restored after a handoff.
  *
  * A connection to a socket that nobody accepts on hangs. So a copy is closed soon after the serving Envoy has closed its
  * own, and at the latest {@link HOLD_MS} after that Envoy has died.
@@ -18,6 +18,8 @@ import { readOpenFileLimit } from "../../base/open_file_limit.ts";
 import { libc } from "../system/libc.ts";
 import { type EpochDirectories, type EpochDirectory, hasRelay, isDraining } from "./epoch_directories.ts";
 import { requestListenSocket } from "./relay_client.ts";
+import { checkInheritable, restoreProperties } from "../sockets/inherited_properties.ts";
+import type { Refusal } from "../../core/model/refusal.ts";
 
 /** How long connections may queue without a serving Envoy. After that, a load balancer is better off with a refusal. */
 const HOLD_MS = 5_000;
@@ -26,7 +28,16 @@ const POLL_MS = 500;
 const LIST_FILE = "listeners.json";
 const LIST_SCHEMA = z.object({
   workers: z.number(),
-  listeners: z.array(z.object({ url: z.string(), isInbound: z.boolean() })),
+  listeners: z.array(
+    z.object({
+      url: z.string(),
+      isInbound: z.boolean(),
+      options: z.array(z.object({ level: z.int(), name: z.int(), value: z.union([z.number(), z.string()]) })),
+      backlog: z.optional(z.number()),
+      mode: z.optional(z.number()),
+      fixed: z.record(z.string(), z.boolean()),
+    }),
+  ),
 });
 
 /** The static listeners of an epoch. Each of its workers has a socket for each of them. */
@@ -43,6 +54,8 @@ interface ServingEpoch extends ListenerList {
 export class KeptSockets {
   /** By URL, in the order of the workers. */
   readonly #copies = new Map<string, readonly number[]>();
+  /** By URL: the listeners of all Envoys that have had the socket since its properties were last restored. */
+  readonly #users = new Map<string, readonly StaticListener[]>();
   /** The epoch that the copies are from. `unfetched` lists the URLs whose sockets it has not been asked for yet. */
   #source: ServingEpoch & { readonly unfetched: Set<string>; readonly abort: AbortController } | undefined;
   /** The last epoch that this supervisor has committed. */
@@ -72,12 +85,18 @@ export class KeptSockets {
     return this.#copies.has(url);
   }
 
+  /** Returns a refusal if the serving epoch's sockets cannot get the properties of these listeners. */
+  checkInheritable(listeners: readonly StaticListener[]): Refusal | undefined {
+    return checkInheritable(this.#source?.listeners ?? [], listeners);
+  }
+
   /**
    * Chooses the copies for a new Envoy. If no epoch accepts connections, it closes those that this Envoy will not take.
    *
    * @param parent Its predecessor, if that still accepts connections.
    */
   lend(directory: EpochDirectory, { workers, listeners }: ListenerList, parent: EpochDirectory | undefined): void {
+    this.#addUsers(listeners);
     if (directory.number === 0 || (parent !== undefined && parent.path !== this.#source?.directory.path)) {
       return this.#release();
     }
@@ -90,13 +109,36 @@ export class KeptSockets {
     return this.#borrower?.directory.path === path ? [...this.#copies.values()].flat() : [];
   }
 
+  /** Undoes what an Envoy that was not committed has set on the serving epoch's sockets. */
+  takeBack({ path }: EpochDirectory): void {
+    if (this.#borrower !== undefined && this.#borrower.directory.path !== path) return;
+    // A paused socket must not listen again.
+    if (this.#borrower?.isPaused) return;
+    this.#borrower = undefined;
+    this.#source?.listeners.forEach((listener) => this.#restore(listener));
+  }
+
   /** Follows an epoch of this supervisor that has just been committed, and lists its listeners for the others. */
   commit(directory: EpochDirectory, list: ListenerList): void {
     this.#own = { directory, ...list };
     // The pause may have come just after Envoy had started to listen.
     if (this.#borrower?.isPaused) this.#listTcpCopies().forEach(resumeListening);
     this.#borrower = undefined;
+    list.listeners.forEach((listener) => this.#restore(listener));
     this.#poll();
+  }
+
+  #addUsers(listeners: readonly StaticListener[]): void {
+    for (const one of listeners) this.#users.set(one.url, [...new Set([...this.#users.get(one.url) ?? [], one])]);
+  }
+
+  /** Does nothing while a starting Envoy has the socket too, or before the socket has been fetched. */
+  #restore(listener: StaticListener): void {
+    const { url } = listener;
+    const fds = this.#copies.get(url);
+    if (fds === undefined || this.#borrower !== undefined) return;
+    restoreProperties(fds, listener, this.#users.get(url)?.filter((one) => one !== listener) ?? []);
+    this.#users.set(url, [listener]);
   }
 
   #poll(): void {
@@ -154,7 +196,12 @@ export class KeptSockets {
   #follow(serving: ServingEpoch): void {
     const { workers, listeners } = serving;
     // Leave most descriptors for everything else. Spawning a relay needs each copy twice.
-    const affordable = listeners.slice(0, Math.floor(readOpenFileLimit() / 4 / workers));
+    const affordable = listeners.filter(({ url }) => !url.startsWith("udp:")).slice(
+      0,
+      Math.floor(readOpenFileLimit() / 4 / workers),
+    );
+    for (const url of this.#users.keys()) if (!affordable.some((one) => one.url === url)) this.#users.delete(url);
+    this.#addUsers(affordable);
     this.#keepOnly({ workers, listeners: affordable });
     // Fetch even the inherited ones again. An Envoy without `enable_reuse_port` takes only the first worker's socket,
     // and the others would swallow their share of the connections.
@@ -184,6 +231,7 @@ export class KeptSockets {
     };
     for (const url of unfetched) {
       this.#replace(url, await fetchSockets(url, workers));
+      this.#restore(listeners.find((one) => one.url === url)!);
       unfetched.delete(url);
     }
     // Only /drain_listeners closes a static listener: either the inbound ones, or all. So one of each kind is enough.

@@ -127,6 +127,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     const atExit = cleanup.move();
     void process.exit.then(() => {
       this.#own.delete(directory.path);
+      if (!envoy.isCommitted && !isAborted(directory)) this.keptSockets.takeBack(directory);
       exited.abort();
       atExit.dispose();
     });
@@ -160,7 +161,9 @@ export class Relays implements DrainingEpochs, Handoffs {
 
   abort(pid: number): void {
     const directory = this.#findOwn(pid)?.directory;
-    if (directory !== undefined) this.#drain(directory, "aborted");
+    if (directory === undefined) return;
+    this.#drain(directory, "aborted");
+    this.keptSockets.takeBack(directory);
   }
 
   drainOrphan(epoch: number): void {
@@ -263,11 +266,15 @@ export class Relays implements DrainingEpochs, Handoffs {
     if (usage.connections === 0 && isAdminBusy && drainingForMs < ADMIN_REQUEST_GRACE_MS) {
       return { ...usage, connections: 1, busyConnections: 1 };
     }
-    const own = this.#own.get(directory.path);
-    if (usage.connections > 0 || own === undefined || countsPendingSockets(stats)) return usage;
-    // Only the kernel can tell whether a client is still waiting in a listener filter.
-    const sockets = await readAcceptedSockets(own.process.pid, getPrivateAdmin(directory));
-    return sockets === undefined ? usage : { ...usage, connections: sockets.count, busyConnections: sockets.count };
+    if (usage.busyConnections > 0) return usage;
+    // Only the kernel knows its queues, and whether a client is still waiting in a listener filter.
+    const pid = this.#own.get(directory.path)?.process.pid ??
+      (header.hasSupervisor ? 0 : findPidWithSocketPath(directory.socketPath));
+    const sockets = await readAcceptedSockets(pid, getPrivateAdmin(directory));
+    if (sockets === undefined) return { ...usage, busyConnections: usage.connections };
+    const uncounted = usage.connections > 0 || countsPendingSockets(stats) ? 0 : sockets.count;
+    const busyConnections = Math.max(uncounted, sockets.withQueuedBytes);
+    return { ...usage, connections: Math.max(usage.connections, busyConnections), busyConnections };
   }
 
   #prepareSockets(request: EnvoyRequest, cleanup: DisposableStack) {
@@ -369,7 +376,8 @@ export class Relays implements DrainingEpochs, Handoffs {
 
 /** Counts connections in the kernel. A Stats request would take counter deltas that this Envoy still flushes itself. */
 async function queryAborted({ directory, process: { pid } }: OwnEnvoy): Promise<ObservedEpoch> {
-  const { count } = await readAcceptedSockets(pid, getPrivateAdmin(directory)) ?? {};
+  const sockets = await readAcceptedSockets(pid, getPrivateAdmin(directory));
+  const count = sockets && Math.max(sockets.count, sockets.withQueuedBytes);
   const usage = count === undefined
     ? undefined
     : { connections: count, busyConnections: count, droppedUdpPackets: 0, hasSupervisor: true };

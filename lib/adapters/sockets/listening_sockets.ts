@@ -84,6 +84,8 @@ function findHeldSocket(fdDir: string, sockets: readonly { readonly inode: strin
 export interface AcceptedSockets {
   /** Accepted TCP and unix sockets in any state. Admin connections are excluded, because a scraper keeps one open. */
   readonly count: number;
+  /** The TCP sockets, to clients or upstreams, with unsent or unread bytes. Their peers get a reset if Envoy exits. */
+  readonly withQueuedBytes: number;
   /** Whether the process has an unconnected UDP socket, which may be a QUIC listener. */
   readonly hasUdpSocket: boolean;
   /**
@@ -127,6 +129,9 @@ export async function readAcceptedSockets(
     return {
       // The kernel can repeat a row if the table changes while it is being read.
       count: new Set([...accepted, ...streams].map(({ inode }) => inode)).size,
+      withQueuedBytes: rows.filter(({ inode, state, hasQueuedBytes }) =>
+        hasQueuedBytes && state !== LISTEN && own.has(inode)
+      ).length,
       hasUdpSocket: udp.some(({ inode }) => own.has(inode)),
       hasJustClosedOne: [tcp, tcp6].some((table) => hasRecentTimeWait(table, ownPorts)),
     };
@@ -139,6 +144,7 @@ interface Row {
   readonly state: string;
   readonly port: number;
   readonly inode: string;
+  readonly hasQueuedBytes: boolean;
 }
 
 const LISTEN = "0A";
@@ -170,9 +176,10 @@ function listSocketInodes(fdDir: string): ReadonlySet<string> {
 function parseTcpRows(table: string): readonly Row[] {
   return table.split("\n").slice(1).flatMap((line) => {
     if (TIME_WAIT_ROW.test(line)) return [];
-    const [, local, , state, , , , , , inode] = line.trim().split(/\s+/);
+    const [, local, , state, queues = "", , , , , inode] = line.trim().split(/\s+/);
     if (local === undefined || state === undefined || inode === undefined) return [];
-    return [{ state, inode, port: Number.parseInt(local.slice(local.lastIndexOf(":") + 1), 16) }];
+    const port = Number.parseInt(local.slice(local.lastIndexOf(":") + 1), 16);
+    return [{ state, inode, port, hasQueuedBytes: /[^0:]/.test(queues) }];
   });
 }
 

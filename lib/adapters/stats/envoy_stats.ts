@@ -90,7 +90,7 @@ export class EnvoyStats implements Stats {
     const sockets = await this.#readSockets(endpoint, uncounted);
     if (sockets === undefined) return isComplete ? counted : undefined;
     return {
-      active: Math.max(counted.active, sockets.count),
+      active: Math.max(counted.active, sockets.count, sockets.withQueuedBytes),
       total: counted.total,
       ...(!isComplete && sockets.hasJustClosedOne ? { hasJustClosedOne: true } : {}),
     };

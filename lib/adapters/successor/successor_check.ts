@@ -5,6 +5,7 @@ import type { EnvoyAdmin } from "../envoy/admin.ts";
 import { AdminReader } from "./admin_reader.ts";
 import { readLoadedResources } from "./loaded_resources.ts";
 import { readResourceOrigins } from "./resource_origins.ts";
+import { carryAdminState } from "./admin_state.ts";
 
 /** The interval at which both Envoys are read again while a difference may still go away. */
 const POLL_MS = 100;
@@ -20,6 +21,10 @@ export class AdminSuccessorCheck implements SuccessorCheck {
     if (missing.length > 0) return { kind: "incomplete", missing };
     if (before.problem !== undefined) return { kind: "unknown", why: `the predecessor: ${before.problem}` };
     return after.problem === undefined ? { kind: "complete" } : { kind: "unknown", why: after.problem };
+  }
+
+  carryAdminState(predecessor: EnvoyEndpoint, successor: EnvoyEndpoint, adminLayer: number | undefined) {
+    return carryAdminState(this.admin, predecessor, successor, adminLayer);
   }
 }
 

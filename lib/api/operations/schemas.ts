@@ -375,9 +375,17 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       config: config.optional(),
       connections: z.record(
         z.string(),
-        z.looseObject({ active: count, draining: count.optional() } satisfies Shape<ConnectionCount>),
+        z.looseObject(
+          {
+            active: count,
+            draining: count.optional(),
+            runtimeOverrides: z.array(z.string()).optional(),
+          } satisfies Shape<ConnectionCount>,
+        ),
       ).optional()
-        .describe("with connections=true, each service's total connections and those of its draining epoch"),
+        .describe(
+          "with connections=true, each service's total connections and those of its draining epochs, and the keys set with /runtime_modify",
+        ),
       executable: z.string().optional().describe("path of the supervisor's executable"),
       upgrade: z.looseObject(
         {

@@ -72,6 +72,7 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
     epoch_progress: "initialising",
     successor_incomplete: "LIVE",
     successor_unchecked: "LIVE",
+    admin_state_carried: "LIVE",
     epoch_live: "LIVE",
     drained_restart: "draining",
     drain_began: "draining",

@@ -75,6 +75,10 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
     lines.push(`  ${formatFleetLock(service.gate, paint)}`);
   }
+  const overrides = connectionCount?.runtimeOverrides?.join(", ");
+  if (overrides !== undefined) {
+    lines.push(`  ${paint("yellow", "set with /runtime_modify")}: ${sanitiseLine(overrides)}`);
+  }
   if (service.loaded !== undefined) {
     lines.push(...formatLoadedResources(service.loaded, paint).map((line) => `  ${line}`));
   }

@@ -123,8 +123,9 @@ function terminateIfDue(b: StepBuilder, entry: DrainingEpoch): void {
   }
   const of = { epoch, drainedMs: b.nowMs - sinceMs, isAborted };
   const why = entry.cutReason ?? findExceededLimit(b, entry);
-  if (isEmpty(b, entry)) b.report({ kind: "predecessor_empty", ...of, idleConnections: usage?.connections ?? 0 });
-  else if (why !== undefined) b.report({ kind: "drain_cut", ...of, why, connections: usage?.connections });
+  if (isEmpty(b, entry) && (why !== undefined || !isLingering(b, entry))) {
+    b.report({ kind: "predecessor_empty", ...of, idleConnections: usage?.connections ?? 0 });
+  } else if (why !== undefined) b.report({ kind: "drain_cut", ...of, why, connections: usage?.connections });
   else return;
   // An epoch that was paused with SIGSTOP handles SIGTERM only once it continues.
   for (const signal of ["SIGTERM", "SIGCONT"] as const) signalDrainingEpoch(b, entry, signal);
@@ -135,6 +136,16 @@ function isEmpty(b: StepBuilder, entry: DrainingEpoch): boolean {
   const { quietSinceMs, sharesUdp, process } = entry;
   const isResponsible = process !== undefined || (entry.isOrphan === true && enforcesLimits(b.state));
   return isResponsible && !sharesUdp && quietSinceMs !== undefined && b.nowMs - quietSinceMs >= EMPTY_FOR_MS;
+}
+
+/**
+ * Whether a predecessor has no connections in use, and stays for a further `drain_time` only so that its tracers and
+ * access logs send what they have buffered.
+ */
+export function isLingering(b: StepBuilder, { process, quietSinceMs, sharesUdp, isAborted }: DrainingEpoch): boolean {
+  const { plan } = process ?? currentServingEpoch(b.state) ?? {};
+  if (!plan?.buffersTelemetry || quietSinceMs === undefined || sharesUdp || isAborted) return false;
+  return b.nowMs - quietSinceMs < EMPTY_FOR_MS + (plan.drainTimeMs ?? b.settings.drainTimeMs);
 }
 
 function findExceededLimit(b: StepBuilder, entry: DrainingEpoch): CutReason | undefined {
@@ -148,10 +159,15 @@ function findExceededLimit(b: StepBuilder, entry: DrainingEpoch): CutReason | un
   const marginMs = entry.sharesUdp || (entry.process === undefined && !entry.isOrphan) ? KILL_AFTER_MS : 0;
   if (nowMs >= drainDeadlineMs(state, entry) + marginMs) return entry.isAborted ? "abort" : "deadline";
   // Aborted successors have a limit of their own, because a failed change must not cut the streams of a predecessor.
-  const newer = state.draining.slice(0, state.draining.findIndex((one) => isSameEnvoy(one, entry)))
-    .filter((one) => one.isAborted === entry.isAborted && !isBeingTerminated(one));
+  const rivals = state.draining.filter((one) => one.isAborted === entry.isAborted && !isBeingTerminated(one));
+  const rank = sortByPriority(b, rivals).findIndex((one) => isSameEnvoy(one, entry));
   const limit = entry.sharesUdp ? 1 : settings.maxDrainingEpochs;
-  return currentServingEpoch(state) !== undefined && newer.length >= limit ? "limit" : undefined;
+  return currentServingEpoch(state) !== undefined && rank >= limit ? "limit" : undefined;
+}
+
+/** Sorts draining epochs in the order in which they are kept at a limit: newest first, but the lingering ones last. */
+export function sortByPriority(b: StepBuilder, entries: readonly DrainingEpoch[]): readonly DrainingEpoch[] {
+  return entries.toSorted((one, other) => Number(isLingering(b, one)) - Number(isLingering(b, other)));
 }
 
 function listPollTimesMs(b: StepBuilder, entry: DrainingEpoch): readonly number[] {

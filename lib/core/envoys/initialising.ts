@@ -14,6 +14,7 @@ import type { InitialisingChild, Phase } from "../model/state.ts";
 import { MAX_STATS_FLUSH_MS, POLL_FAST_FOR_MS, POLL_FAST_MS, POLL_SLOW_MS } from "../model/timing.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
+import { inheritAdminState } from "./listener_health.ts";
 
 /** How many of the missing resources a refusal names. */
 const MAX_NAMED = 5;
@@ -48,8 +49,12 @@ export function trackChildProgress(b: StepBuilder, seen: InitialisingChild, even
       return { kind: "going", seen: { ...seen, deadlineAtMs: b.nowMs } };
     case "identity":
       return isBeingChecked ? { kind: "nothing" } : onAdminResponse(b, seen, event.sentAtMs, event.response);
-    case "successor_checked":
-      return isBeingChecked ? onChecked(b, seen, lastResponse, event.result) : { kind: "nothing" };
+    case "successor_checked": {
+      if (!isBeingChecked) return { kind: "nothing" };
+      const progress = onChecked(b, seen, lastResponse, event.result);
+      if (progress.kind === "live" && event.adminState) inheritAdminState(b, progress.epoch, event.adminState);
+      return progress;
+    }
     default:
       return { kind: "nothing" };
   }
@@ -67,7 +72,13 @@ function onAdminResponse(
   if (identity?.state === "LIVE") {
     if (predecessor === undefined) return commit(b, child, identity);
     const { attempt, admin } = child;
-    b.addEffects({ kind: "check_successor", attempt, admin, predecessor: predecessor.admin });
+    b.addEffects({
+      kind: "check_successor",
+      attempt,
+      admin,
+      predecessor: predecessor.admin,
+      carriesOver: predecessor.carriesOver,
+    });
     return { kind: "going", seen: { ...seen, lastResponse: identity, liveAs: toEpoch(b, child, identity) } };
   }
   if (deadlineAtMs !== undefined) {

@@ -7,7 +7,7 @@
  */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
-import type { Inventory, ProcessCheckResult } from "../model/event.ts";
+import type { AdminState, Inventory, ProcessCheckResult } from "../model/event.ts";
 import { lastKnownResources, queryLoadedResources, storeResourcesAndCheckIfXdsRejectionsCleared } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -119,4 +119,10 @@ function setListenerHealth(b: StepBuilder, epoch: Epoch, listenerHealth: Listene
   // Do not report the listeners as restored when the epoch gets its very first one.
   const isFirst = before === "listeners_unasked" || before === "listeners_awaited";
   if (!isFirst) b.report({ kind: "epoch_restored", epoch: epoch.number });
+}
+
+/** Reports what a committed epoch has taken over from its predecessor's admin. It is not Ready if that was not. */
+export function inheritAdminState(b: StepBuilder, epoch: Epoch, { hasFailedHealth, carried, lost }: AdminState): void {
+  if (carried.length + lost.length > 0) b.report({ kind: "admin_state_carried", epoch: epoch.number, carried, lost });
+  if (hasFailedHealth) b.set({ listenerHealth: { ...currentListenerHealth(b.state, epoch), hasFailedHealth } });
 }

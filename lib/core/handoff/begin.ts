@@ -14,7 +14,7 @@ import { spawnChild } from "../envoys/initialising.ts";
 import { queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
 import { restartablePlans, substitutesForRolledBackFiles } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
-import { cutDrainingEpoch, pollDrainingEpochs } from "../drain/draining.ts";
+import { cutDrainingEpoch, pollDrainingEpochs, sortByPriority } from "../drain/draining.ts";
 import { beginHandBack } from "../probation/hand_back.ts";
 
 /** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
@@ -73,7 +73,7 @@ export function lockAndSpawnSuccessor(b: StepBuilder, plan: Plan, predecessorRes
   const { phase } = b.state;
   if (phase.kind !== "replacing" || !("attempt" in phase.step)) return;
   const { attempt } = phase.step;
-  const oldest = b.state.draining.findLast(({ process }) => process !== undefined);
+  const oldest = sortByPriority(b, b.state.draining).findLast(({ process }) => process !== undefined);
   if (b.state.isMemoryShort && oldest !== undefined) {
     if (phase.step.kind === "freeing_memory") {
       if (oldest.cutReason === undefined) cutDrainingEpoch(b, oldest, "memory");
@@ -105,5 +105,6 @@ export function spawnSuccessor(
 ): void {
   const { number, admin } = phase.from;
   const step = spawnChild(b, { attempt, number: number + 1, plan }, { number, process: phase.from });
-  b.setPhase({ ...phase, step: { ...step, before, predecessor: { admin, isForced: phase.handoff.force } } });
+  const predecessor = { admin, isForced: phase.handoff.force, carriesOver: { adminLayer: phase.from.plan.adminLayer } };
+  b.setPhase({ ...phase, step: { ...step, before, predecessor } });
 }

@@ -8,7 +8,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
 import { beginHandoff } from "./begin.ts";
-import { drainTimeEndMs, remainingPredecessors } from "../drain/draining.ts";
+import { drainTimeEndMs, isLingering, remainingPredecessors, sortByPriority } from "../drain/draining.ts";
 import { mayStartChange, needsFleetLock } from "../gate/approval.ts";
 import {
   dequeueTriggers,
@@ -66,12 +66,15 @@ function takeDueUdpRecovery(b: StepBuilder, { epoch: { attempt, plan }, health }
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */
 function timeUntilRoomToDrainMs(b: StepBuilder): number {
-  const draining = remainingPredecessors(b.state);
+  const draining = sortByPriority(b, remainingPredecessors(b.state));
   const oldestOwn = b.state.isMemoryShort ? draining.findLast(({ process }) => process !== undefined) : undefined;
   const displaced = draining.filter((entry, index) =>
     entry.sharesUdp || entry === oldestOwn || index >= b.settings.maxDrainingEpochs - 1
   );
-  return Math.max(0, ...displaced.map((entry) => drainTimeEndMs(b, entry) - b.nowMs));
+  return Math.max(
+    0,
+    ...displaced.filter((entry) => !isLingering(b, entry)).map((entry) => drainTimeEndMs(b, entry) - b.nowMs),
+  );
 }
 
 function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {

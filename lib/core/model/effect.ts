@@ -60,6 +60,8 @@ export type Effect =
     readonly attempt: number;
     readonly admin: AdminAddress;
     readonly predecessor: AdminAddress;
+    /** Set if the predecessor is this supervisor's, whose admin state the successor then gets. See `Plan.adminLayer`. */
+    readonly carriesOver?: { readonly adminLayer?: number };
   }
   /** Make a LIVE Envoy the serving one: it gets the admin address, and its predecessor, if any, starts to drain. */
   | { readonly kind: "commit"; readonly attempt: number }

@@ -88,6 +88,8 @@ export interface CheckedPredecessor {
   readonly admin: AdminAddress;
   /** True if the handoff is committed whatever the successor lacks. */
   readonly isForced: boolean;
+  /** Absent for a peer's epoch, whose health check a stop may have failed on purpose. */
+  readonly carriesOver?: { readonly adminLayer?: number };
 }
 
 /** A restart without a handoff. It lasts from the drain of `from` until epoch 0 of `plan` is LIVE. */

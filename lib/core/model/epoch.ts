@@ -36,6 +36,10 @@ export interface Plan {
   readonly sockets?: PlanSockets;
   /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
+  /** Set if Envoy may have a tracer or an access log that sends in batches. It drops the last batch when it exits. */
+  readonly buffersTelemetry?: true;
+  /** The index of the runtime layer that holds the values of POST /runtime_modify, if there is one. */
+  readonly adminLayer?: number;
   /**
    * A fingerprint with which two supervisors can tell that they run the same Envoy configuration. Absent if that
    * depends on more than the bootstrap and binary.

@@ -117,6 +117,15 @@ export type SuccessorCheckResult =
   /** The successor's admin did not respond. */
   | { readonly kind: "unresponsive"; readonly detail: string };
 
+/** What an operator had set through the predecessor's admin. The lists hold runtime keys and `/healthcheck/fail`. */
+export interface AdminState {
+  readonly kind: "carried";
+  readonly hasFailedHealth: boolean;
+  readonly carried: readonly string[];
+  /** What the successor has refused, for example because it has no admin layer. */
+  readonly lost: readonly string[];
+}
+
 /** Downstream connection counts over all listeners except the admin listener. */
 export interface Connections {
   readonly active: number;
@@ -228,7 +237,12 @@ export type EventData =
     readonly admin: AdminAddress;
     readonly publicAdmin: AdminAddress;
   }
-  | { readonly kind: "successor_checked"; readonly attempt: number; readonly result: SuccessorCheckResult }
+  | {
+    readonly kind: "successor_checked";
+    readonly attempt: number;
+    readonly result: SuccessorCheckResult;
+    readonly adminState?: AdminState;
+  }
   /** This supervisor now holds copies of the static listeners' sockets of `epoch`, or none. */
   | { readonly kind: "sockets_kept"; readonly epoch: number | undefined }
   | { readonly kind: "spawn_failed"; readonly attempt: number; readonly refusal: Refusal }

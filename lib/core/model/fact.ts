@@ -172,6 +172,13 @@ export type Fact =
     readonly missing: readonly string[];
     readonly isAborted: boolean;
   }
+  /** The lists hold runtime keys and `/healthcheck/fail`. */
+  | {
+    readonly kind: "admin_state_carried";
+    readonly epoch: number;
+    readonly carried: readonly string[];
+    readonly lost: readonly string[];
+  }
   | { readonly kind: "successor_unchecked"; readonly epoch: number; readonly why: string }
   /** `isRolledBack` is set if an automatic rollback follows. */
   | Omit<ProbationResult, "areClientsWaiting"> & {

@@ -27,6 +27,7 @@ export type RefusalName =
   | "gate_closed"
   | "handoff_elsewhere"
   | "hot_restart_version_differs"
+  | "socket_not_inheritable"
   | "internal_error"
   | "live_timeout"
   | "no_other_slot"

@@ -50,6 +50,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   bootstrap_missing: FAILED,
   bootstrap_unreadable: FAILED,
   hot_restart_version_differs: FAILED,
+  socket_not_inheritable: FAILED,
   probation_failed: FAILED,
   resource_invalid: FAILED,
   rolled_back: FAILED,

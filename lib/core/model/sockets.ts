@@ -27,17 +27,25 @@ export type AdminListener =
     readonly options: readonly SocketOption[];
   };
 
-/** One of `admin.socket_options`. A `value` that is a string holds bytes in base64. */
+/** One of `socket_options`. A `value` that is a string holds bytes in base64. */
 export interface SocketOption {
   readonly level: number;
   readonly name: number;
   readonly value: number | string;
 }
 
-/** One TCP or unix address of a static listener. */
+/** One address of a static listener. */
 export interface StaticListener {
-  /** As in Envoy's PassListenSocket request: `tcp://[::]:443` or `unix:///run/envoy.sock`. */
+  /** As in Envoy's PassListenSocket request: `tcp://[::]:443`, `udp://[::]:443` or `unix:///run/envoy.sock`. */
   readonly url: string;
   /** Whether `/drain_listeners?inboundonly` closes it. */
   readonly isInbound: boolean;
+  /** `socket_options`, and the options that other fields stand for. Of two for the same name, the later one applies. */
+  readonly options: readonly SocketOption[];
+  /** `tcp_backlog_size`. */
+  readonly backlog?: number;
+  /** The `mode` of a pipe. */
+  readonly mode?: number;
+  /** The fields that take effect only when the socket is created, by name. */
+  readonly fixed: Readonly<Record<string, boolean>>;
 }

@@ -7,7 +7,7 @@
 
 import { digestInPlan, type Plan, snapshotName } from "../model/epoch.ts";
 import type { Probation, RollbackTarget, RolledBackFile, WatchedFile } from "../model/probation.ts";
-import { refusal } from "../model/refusal.ts";
+import { type Refusal, refusal } from "../model/refusal.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { backoffMs, ROLLBACK_TRIES } from "../model/timing.ts";
@@ -18,7 +18,7 @@ import type { HandoffRequest } from "../model/envoys.ts";
 import { rememberRefusal } from "../envoys/refused_content.ts";
 
 /** The reason for what `epochd rollback` undoes. */
-export const ROLLED_BACK_ON_REQUEST = refusal("rolled_back", "rolled back on request");
+export const ROLLED_BACK_ON_REQUEST: Refusal = refusal("rolled_back", "rolled back on request");
 
 /** Whether the plan on probation differs from the last good one. It does not after a plain SIGHUP. */
 export function isRollbackPossible({ probation, lastGood }: State): boolean {

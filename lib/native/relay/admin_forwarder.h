@@ -74,6 +74,21 @@ static bool is_admin_link_idle(const struct admin_link *link) {
   return link->has_response_ended && now_ms() - link->active_at_ms >= ADMIN_IDLE_MS;
 }
 
+static void close_admin_link(struct admin_link *link) {
+  close(link->fds[CLIENT]);
+  close(link->fds[ENVOY]);
+  *link = admin_links[--admin_link_count];
+}
+
+/* Makes room for a new client, so that silent connections cannot lock out a health checker. */
+static void close_longest_idle_admin_link(void) {
+  struct admin_link *oldest = admin_links;
+  for (size_t i = 1; i < admin_link_count; i++) {
+    if (admin_links[i].active_at_ms < oldest->active_at_ms) oldest = &admin_links[i];
+  }
+  close_admin_link(oldest);
+}
+
 /* Connects to Envoy before it accepts, so that a client stays queued as long as Envoy cannot take it. */
 static void accept_admin_client(void) {
   int envoy = connect_to_admin();
@@ -88,6 +103,7 @@ static void accept_admin_client(void) {
   setsockopt(client, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   /* Otherwise an out-of-band byte makes a unix socket permanently readable. */
   setsockopt(client, SOL_SOCKET, SO_OOBINLINE, &on, sizeof on);
+  if (admin_link_count > 0 && admin_link_count >= max_admin_links) close_longest_idle_admin_link();
   int64_t now = now_ms();
   admin_links[admin_link_count++] =
       (struct admin_link){.fds = {[CLIENT] = client, [ENVOY] = envoy}, .opened_at_ms = now, .active_at_ms = now};
@@ -135,7 +151,7 @@ static bool pump_admin_link(struct admin_link *link, enum side from) {
 /* Fills in the listener and then two entries for each link, and returns their number. */
 static size_t watch_admin_sockets(struct pollfd *watched, bool is_serving) {
   if (now_ms() >= admin_retry_at_ms) admin_retry_at_ms = 0;
-  bool accepts = is_serving && admin_retry_at_ms == 0 && admin_link_count < max_admin_links;
+  bool accepts = is_serving && admin_retry_at_ms == 0;
   watched[0] = (struct pollfd){accepts ? admin_listener : -1, POLLIN, 0};
   for (size_t i = 0; i < admin_link_count; i++) {
     const struct admin_link *link = &admin_links[i];
@@ -158,8 +174,6 @@ static void serve_admin_links(const struct pollfd *watched) {
     bool is_ready = (watched[1 + 2 * i].revents | watched[2 + 2 * i].revents) != 0;
     if (is_ready && pump_admin_link(link, CLIENT) && pump_admin_link(link, ENVOY)) continue;
     if (!is_ready && !(journal->is_draining && is_admin_link_idle(link))) continue;
-    close(link->fds[CLIENT]);
-    close(link->fds[ENVOY]);
-    *link = admin_links[--admin_link_count];
+    close_admin_link(link);
   }
 }

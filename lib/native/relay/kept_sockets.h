@@ -46,15 +46,37 @@ static void add_kept_socket(int fd) {
   format_socket_url(fd, kept_sockets[kept_socket_count++].url);
 }
 
+/* Copies the URL of a PassListenSocket request into a zeroed buffer. Returns the rest of the request, or NULL. */
+static const uint8_t *read_socket_url(const uint8_t *request, size_t size, char *url) {
+  const uint8_t *at = request + LENGTH_BYTES, *end = request + size;
+  if (enter_field(&at, end) != REQUEST_FIELD || enter_field(&at, end) != PASS_LISTEN_SOCKET) return NULL;
+  if (end - at < 2 || at[0] != 0x0A || at[1] >= MAX_URL_BYTES || end - at < 2 + at[1]) return NULL;
+  memcpy(url, at + 2, at[1]);
+  return at + 2 + at[1];
+}
+
+/* Whether a PassListenSocket request names a unix socket whose file no longer leads to it. Envoy must then bind a new one. */
+static bool is_unreachable_pipe(const uint8_t *request, size_t size) {
+  char url[MAX_URL_BYTES] = {0}, path[2 * MAX_URL_BYTES];
+  if (read_socket_url(request, size, url) == NULL || strncmp(url, "unix://", 7) != 0 || url[7] == '@') return false;
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  int length = url[7] == '/' ? snprintf(path, sizeof path, "%s", url + 7)
+                             : snprintf(path, sizeof path, "/proc/%d/cwd/%s", (int)envoy_pid, url + 7);
+  if ((size_t)length >= sizeof address.sun_path) return false;
+  memcpy(address.sun_path, path, (size_t)length);
+  /* A datagram socket gets EPROTOTYPE from a stream socket that is in use, and Envoy sees no connection. */
+  int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
+  bool is_unreachable = connect(fd, (struct sockaddr *)&address, sizeof address) != 0 && (errno == ENOENT || errno == ECONNREFUSED);
+  close_fd(&fd);
+  return is_unreachable;
+}
+
 /* Returns a new descriptor for the socket that a PassListenSocket request names, or -1 if none is kept. */
 static int copy_kept_socket(const uint8_t *request, size_t size) {
-  const uint8_t *at = request + LENGTH_BYTES, *end = request + size;
-  if (enter_field(&at, end) != REQUEST_FIELD || enter_field(&at, end) != PASS_LISTEN_SOCKET) return -1;
-  if (end - at < 2 || at[0] != 0x0A || at[1] >= MAX_URL_BYTES || end - at < 2 + at[1]) return -1;
   char url[MAX_URL_BYTES] = {0};
-  memcpy(url, at + 2, at[1]);
+  const uint8_t *at = read_socket_url(request, size, url), *end = request + size;
+  if (at == NULL) return -1;
   normalize_url(url);
-  at += 2 + at[1];
   size_t worker = 0;
   if (at < end && *at == 0x10) {
     int shift = 0;

@@ -494,6 +494,8 @@ static void handle_request(bool is_supplied) {
   } else if (type == SHUTDOWN_ADMIN || type == TEST_CONNECTION || (journal->is_live && has_reply(type))) {
     /* The predecessor keeps its admin until the commit, and a LIVE Envoy must not wait for it. */
     answer_without_parent(type);
+  } else if (upstream < 0 && is_unreachable_pipe(journal->request, size)) {
+    answer_without_parent(type);
   } else if (type == PASS_LISTEN_SOCKET && upstream < 0 && (reply_fd = copy_kept_socket(journal->request, size)) >= 0) {
     queue_reply(SOCKET_REPLY, sizeof SOCKET_REPLY);
   } else {

@@ -303,6 +303,16 @@ export const catalogue: LogDefinitions<Fact> = {
         isAborted ? "aborting the handoff" : "committing the handoff anyway"
       }`,
   },
+  admin_state_carried: {
+    level: ({ lost }) => lost.length > 0 ? "warn" : "info",
+    fields: { epoch: "number", carried: "list", lost: "list" },
+    message: ({ epoch, carried, lost }) =>
+      lost.length === 0
+        ? `epoch ${epoch} keeps what was set through the admin: ${carried.join(", ")}`
+        : `epoch ${epoch} has lost what was set through the admin: ${
+          lost.join(", ")
+        }; does its layered_runtime have an admin_layer?`,
+  },
   successor_unchecked: {
     level: "warn",
     fields: { epoch: "number", why: "text" },
@@ -536,7 +546,7 @@ export const catalogue: LogDefinitions<Fact> = {
       `the drain request to epoch ${fact.epoch} failed, so its clients are not asked to disconnect: ${fact.detail}`,
   },
   drain_ended: {
-    level: "info",
+    level: ({ connections }) => connections === 0 ? "info" : "warn",
     fields: { epoch: "number", connections: "number", why: "text" },
     message: (fact) =>
       `drain of epoch ${fact.epoch} finished (${drainEndText[fact.why]}) with ${

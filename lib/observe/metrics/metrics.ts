@@ -231,6 +231,9 @@ export class Metrics {
       case "drain_cut":
         if (fact.connections === undefined) return this.#uncountedCuts.inc({ service, reason: fact.why });
         return this.#cutConnections.inc({ service, reason: fact.why }, fact.connections);
+      case "drain_ended":
+        if (fact.connections === undefined) return this.#uncountedCuts.inc({ service, reason: "stop" });
+        return this.#cutConnections.inc({ service, reason: "stop" }, fact.connections);
       case "udp_packets_dropped":
         return this.#droppedPackets.inc({ service }, fact.packets);
       case "service_gap":

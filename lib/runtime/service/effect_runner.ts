@@ -1,5 +1,5 @@
 import type { Effect } from "../../core/model/effect.ts";
-import type { EventData, SuccessorCheckResult } from "../../core/model/event.ts";
+import type { EventData } from "../../core/model/event.ts";
 import { refusal } from "../../core/model/refusal.ts";
 import type {
   Admin,
@@ -295,18 +295,28 @@ export class EffectRunner {
     promise.then((value) => this.submit(toEvent(value)), (error) => this.onBug(effectName, error));
   }
 
-  #checkSuccessor({ attempt, admin, predecessor }: Extract<Effect, { kind: "check_successor" }>): void {
+  #checkSuccessor({ attempt, admin, predecessor, carriesOver }: Extract<Effect, { kind: "check_successor" }>): void {
     const pid = this.#getEnvoyPid(attempt);
     if (pid === undefined) return;
     const { handoffs, successorCheck } = this.ports;
-    const checked = Promise.all([
-      successorCheck.compare({ admin: predecessor, pid: this.#findPidOfAdmin(predecessor) }, { admin, pid }),
-      handoffs.waitForWorkers(pid),
-    ]).then(([result]) => result, (error): SuccessorCheckResult => {
+    const [before, after] = [{ admin: predecessor, pid: this.#findPidOfAdmin(predecessor) }, { admin, pid }];
+    const check = async () => {
+      const [result] = await Promise.all([successorCheck.compare(before, after), handoffs.waitForWorkers(pid)]);
+      if (carriesOver === undefined || result.kind === "unresponsive") return { result };
+      const carried = await successorCheck.carryAdminState(before, after, carriesOver.adminLayer);
+      return carried.kind === "carried" ? { result, adminState: carried } : { result: carried };
+    };
+    const checked = check().catch((error) => {
       this.onBug("check_successor", error);
-      return { kind: "unknown", why: "the check threw an exception, see the bug event in the log" };
+      return {
+        result: { kind: "unknown", why: "the check threw an exception, see the bug event in the log" },
+      } as const;
     });
-    this.#submitResultAsEvent("check_successor", checked, (result) => ({ kind: "successor_checked", attempt, result }));
+    this.#submitResultAsEvent(
+      "check_successor",
+      checked,
+      (outcome) => ({ kind: "successor_checked", attempt, ...outcome }),
+    );
   }
 
   #findPidOfAdmin(admin: AdminAddress): number | undefined {

@@ -7,6 +7,7 @@
 
 import type { AdminAddress, Exit, Plan } from "../../core/model/epoch.ts";
 import type {
+  AdminState,
   Connections,
   Content,
   IdentityResult,
@@ -186,6 +187,12 @@ export interface EnvoyEndpoint {
 /** Compares a LIVE successor with its predecessor, which still accepts connections. */
 export interface SuccessorCheck {
   compare(predecessor: EnvoyEndpoint, successor: EnvoyEndpoint): Promise<SuccessorCheckResult>;
+  /** Gives the successor what an operator has set through the predecessor's admin. See `Plan.adminLayer`. */
+  carryAdminState(
+    predecessor: EnvoyEndpoint,
+    successor: EnvoyEndpoint,
+    adminLayer: number | undefined,
+  ): Promise<AdminState | Extract<SuccessorCheckResult, { kind: "unresponsive" }>>;
 }
 
 /** Decides which Envoy accepts connections. `pid` is that of an Envoy of this supervisor. */

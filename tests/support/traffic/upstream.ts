@@ -18,6 +18,7 @@ export interface Upstream extends AsyncDisposable {
  * - `/` returns a short body.
  * - `/stream?chunks=100&everyMs=50&name=x` streams "chunk 0", "chunk 1" and so on.
  *   `endStreamAfterNextChunk` can finish it early.
+ * - `/bytes?count=1000` returns a body of that size at once.
  * - `/slow?ms=500` responds after a delay.
  * - `/upload` returns the size of the request body.
  * - `/status?code=503` responds with that status.
@@ -35,6 +36,8 @@ export function startUpstream(port: number, hostname = "127.0.0.1"): Upstream {
         return new Response(
           chunkStream(number("chunks", 100), number("everyMs", 50), url.searchParams.get("name") ?? "", streams),
         );
+      case "/bytes":
+        return new Response(new Uint8Array(number("count", 1_000)));
       case "/slow":
         return pause(number("ms", 500)).then(() => new Response("slow\n"));
       case "/upload":

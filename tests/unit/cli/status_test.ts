@@ -97,7 +97,7 @@ Deno.test("the status text lists each draining epoch with its age, connections, 
   epoch 5                         20 s  0            14 MiB  in 14m40s  shares UDP sockets until its deadline
   epoch 4                         20 s  3            14 MiB  in 14m40s  2 connections in use
   epoch 3                         20 s  3            14 MiB  in 14m40s  only idle HTTP connections, closed after drain_time
-  epoch 2                         20 s  0            14 MiB  in 14m40s  empty, about to exit
+  epoch 2                         20 s  0            14 MiB  in 14m40s  empty; exits soon, or after drain_time if it buffers telemetry
   epoch 1 (another supervisor's)  20 s  -            -       in 14m40s  has not reported its connections
   epoch 0                         20 s  1            14 MiB  in 14m40s  being terminated
   UDP listeners: only one epoch can drain, and it runs until its deadline
@@ -252,6 +252,6 @@ Deno.test("status says that a rolled-back file differs from what runs, and how t
   const refusal = { name: "probation_failed", detail: "9 of 90" } as const;
   assert.equal(
     findStatusLine({ refused: [{ refusal, bootstrapDigest: "b1", rolledBackFile: "/envoy.yaml" }] }, "differs"),
-    "/envoy.yaml differs from what runs: it was rolled back (9 of 90); change the file, or run `epochd restart` to apply it again",
+    "/envoy.yaml differs from what runs: it was rolled back (9 of 90); change the file, or run `epochd restart --force` to apply it again",
   );
 });

@@ -223,7 +223,7 @@ Deno.test("a rollback writes an epochd.yaml that epochd wrote last, also after a
   assert.equal(restarted.readYaml(), original);
 });
 
-Deno.test("an epochd.yaml that was edited by hand stays as it is, and is not applied until a reload", async () => {
+Deno.test("an epochd.yaml that was edited by hand stays as it is, and is applied again only by force", async () => {
   await using dir = tempDir();
   const fixture = await createConfigFixture({ dir });
   await editFile(fixture, "drain_time: 10s", "drain_time: 20s");
@@ -235,6 +235,8 @@ Deno.test("an epochd.yaml that was edited by hand stays as it is, and is not app
   }
   assert.equal(fixture.readYaml(), edited);
   await restarted.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" });
+  assert.equal(getEdgeSetting(restarted, "drain_time"), "10s");
+  await restarted.configuration.reapplyRolledBackFile({ who: "root", source: "reload" });
   for (const one of [restarted, await createConfigFixture({ dir, text: () => edited })]) {
     assert.deepEqual([getEdgeSetting(one, "drain_time"), one.configuration.summary().isRolledBack], ["20s", undefined]);
   }

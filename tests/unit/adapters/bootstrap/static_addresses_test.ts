@@ -70,16 +70,16 @@ Deno.test("the static listeners are the TCP and unix addresses of the file and o
   const trees = [{ static_resources: { listeners: [edge] } }, {
     staticResources: { listeners: { address: { pipe: { path: "@l" } } } },
   }];
-  deepStrictEqual(findStaticListeners(trees), [
-    { url: "tcp://[::]:443", isInbound: true },
-    { url: "tcp://10.0.0.1:80", isInbound: true },
-    { url: "unix://@l", isInbound: false },
+  const options = [{ level: 6, name: 1, value: 0 }];
+  deepStrictEqual(findStaticListeners(trees).map(({ url, isInbound, options }) => ({ url, isInbound, options })), [
+    { url: "tcp://[::]:443", isInbound: true, options },
+    { url: "tcp://10.0.0.1:80", isInbound: true, options },
+    { url: "unix://@l", isInbound: false, options: [] },
   ]);
 });
 
 Deno.test("a listener whose socket cannot be requested by its address is not a static listener", () => {
   const listeners = [
-    makeSocketAddress("127.0.0.1", 53, { protocol: "UDP" }),
     makeSocketAddress("127.0.0.1", 0),
     makeSocketAddress("localhost", 80),
     makeSocketAddress("127.0.0.1", 80, { network_namespace_filepath: "/run/netns/a" }),

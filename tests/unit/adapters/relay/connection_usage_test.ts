@@ -24,6 +24,16 @@ const CASES: Record<string, [number, Record<string, number>, number, number]> = 
   "with hidden statistics every connection is busy": [2, {}, 2, 2],
   "with a hidden request gauge every connection is busy": [2, { "http.a.downstream_cx_active": 2 }, 2, 2],
   "gauges that exceed Envoy's own count are not trusted": [1, http("a", 2, 0), 1, 1],
+  "bytes for an upstream count although their client has gone": [0, { "tcp.a.upstream_flush_active": 1 }, 1, 1],
+  "a pooled connection to an internal listener does not count": [
+    1,
+    {
+      "listener.envoy_internal_a.downstream_cx_active": 1,
+      "listener.envoy_internal_a.worker_0.downstream_cx_active": 1,
+    },
+    0,
+    0,
+  ],
   "a socket in a listener filter is a busy connection": [0, { "listener.a.downstream_pre_cx_active": 1 }, 1, 1],
 };
 
