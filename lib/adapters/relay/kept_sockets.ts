@@ -20,6 +20,7 @@ import { type EpochDirectories, type EpochDirectory, hasRelay, isDraining } from
 import { requestListenSocket } from "./relay_client.ts";
 import { checkInheritable, restoreProperties } from "../sockets/inherited_properties.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
+import { trackSharedSockets } from "../sockets/listening_sockets.ts";
 
 /** How long connections may queue without a serving Envoy. After that, a load balancer is better off with a refusal. */
 const HOLD_MS = 5_000;
@@ -59,7 +60,9 @@ export class KeptSockets {
   /** The epoch that the copies are from. `unfetched` lists the URLs whose sockets it has not been asked for yet. */
   #source: ServingEpoch & { readonly unfetched: Set<string>; readonly abort: AbortController } | undefined;
   /** The last epoch that this supervisor has committed. */
-  #own: ServingEpoch | undefined;
+  #own: ServingEpoch & { readonly pid: number } | undefined;
+  /** Whether that epoch still listens on the copies, so that a poll has nothing to do. Absent until they are fetched. */
+  #isOwnListening: (() => boolean) | undefined;
   /** The starting Envoy that has been given the copies. */
   #borrower: { readonly directory: EpochDirectory; isPaused: boolean } | undefined;
   #unservedSinceMs: number | undefined;
@@ -119,8 +122,9 @@ export class KeptSockets {
   }
 
   /** Follows an epoch of this supervisor that has just been committed, and lists its listeners for the others. */
-  commit(directory: EpochDirectory, list: ListenerList): void {
-    this.#own = { directory, ...list };
+  commit(directory: EpochDirectory, list: ListenerList, pid: number): void {
+    this.#own = { directory, pid, ...list };
+    this.#isOwnListening = undefined;
     // The pause may have come just after Envoy had started to listen.
     if (this.#borrower?.isPaused) this.#listTcpCopies().forEach(resumeListening);
     this.#borrower = undefined;
@@ -143,13 +147,14 @@ export class KeptSockets {
 
   #poll(): void {
     try {
-      if (this.#timer !== undefined) this.#followServingEpoch();
+      if (this.#timer !== undefined && !this.#isOwnListening?.()) this.#followServingEpoch();
     } catch {
       // This process is out of file descriptors. The copies stay as they are until the next poll.
     }
   }
 
   #followServingEpoch(): void {
+    this.#isOwnListening = undefined;
     const running = this.directories.listRunning();
     const accepting = running.flatMap(({ directory, drainingForMs }) => drainingForMs === undefined && directory || []);
     const serving = accepting.values().map((directory) => this.#readList(directory)).find((one) => one !== undefined);
@@ -235,12 +240,17 @@ export class KeptSockets {
       unfetched.delete(url);
     }
     // Only /drain_listeners closes a static listener: either the inbound ones, or all. So one of each kind is enough.
+    const samples: number[] = [];
     for (const group of Map.groupBy(listeners, ({ isInbound }) => isInbound).values()) {
       const sample = group.find(({ url }) => this.#copies.has(url));
       const fds = sample && await fetchSockets(sample.url, 1);
       fds?.forEach(closeDescriptor);
       if (fds?.length === 0) { for (const { url } of group) this.#replace(url, []); }
+      samples.push(...sample && this.#copies.get(sample.url)?.slice(0, 1) || []);
     }
+    const own = this.#own;
+    const isListed = own?.directory.path === directory.path && existsSync(join(directory.path, LIST_FILE));
+    if (isListed && samples.length > 0) this.#isOwnListening = trackSharedSockets(own.pid, samples);
   }
 
   #keepOnly({ workers, listeners }: ListenerList): void {
@@ -256,6 +266,7 @@ export class KeptSockets {
   }
 
   #release(): void {
+    this.#isOwnListening = undefined;
     this.#source?.abort.abort();
     this.#source = this.#borrower = undefined;
     this.#keepOnly({ workers: 0, listeners: [] });

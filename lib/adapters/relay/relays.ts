@@ -151,7 +151,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     const pinned = pinSocketFile(getPrivateAdmin(directory).path);
     void process.exit.then(() => pinned[Symbol.dispose]());
     // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.
-    this.keptSockets.commit(directory, toListenerList(request));
+    this.keptSockets.commit(directory, toListenerList(request), pid);
     if (parent !== undefined) this.#drain(parent, "draining");
     sendRelayCommand(directory, "commit");
     const onProblem = (problem: string) => this.options.onFailure(directory.number, problem);

@@ -80,6 +80,20 @@ function findHeldSocket(fdDir: string, sockets: readonly { readonly inode: strin
   return undefined;
 }
 
+/**
+ * Returns a cheap test of whether a process still has these sockets of ours open. It is false if /proc does not show that.
+ */
+export function trackSharedSockets(pid: number, fds: readonly number[]): () => boolean {
+  try {
+    const held = fds.map((fd) =>
+      findHeldSocket(`/proc/${pid}/fd`, [{ inode: readDescriptorLink(`/proc/self/fd/${fd}`).replace(/\D/g, "") }])
+    );
+    return () => held.every((one) => one !== undefined && readDescriptorLink(one.path) === one.target);
+  } catch {
+    return () => false;
+  }
+}
+
 /** The downstream connections of an Envoy process, as the kernel shows them. */
 export interface AcceptedSockets {
   /** Accepted TCP and unix sockets in any state. Admin connections are excluded, because a scraper keeps one open. */
