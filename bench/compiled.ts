@@ -3,7 +3,7 @@ import { type Epochd, startEpochd } from "../tests/support/epochd.ts";
 import type { TempDir } from "../tests/support/tempdir.ts";
 
 /** Starts the epochd that most benchmarks measure: compiled, with short drain times, and watching the Envoy binary. */
-export function startCompiledEpochd(directory: TempDir, bootstrapPath: string): Epochd {
+export function startCompiledEpochd(directory: TempDir, bootstrapPath: string, flags: readonly string[] = []): Epochd {
   return startEpochd({
     envoyPath: envoyPath(),
     bootstrapPath,
@@ -11,6 +11,6 @@ export function startCompiledEpochd(directory: TempDir, bootstrapPath: string): 
     program: "dist",
     drainTimeMs: 1_000,
     parentShutdownTimeMs: 2_000,
-    extraArguments: ["--watch-binary"],
+    extraArguments: ["--watch-binary", ...flags],
   });
 }

@@ -31,6 +31,9 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   // Draining epochs and the relay
   "integration/draining/generations_test.ts": ["Envoy 1.40.2: ten changes"],
   "integration/draining/emptiness_test.ts": ["Envoy 1.40.2: streams and TCP proxy connections"],
+  "integration/draining/unsent_test.ts": ["a slow upstream gets the whole upload"],
+  "integration/inherited_sockets_test.ts": ["a socket option can be removed"],
+  "integration/admin_state_test.ts": ["a failed health check and runtime overrides"],
   "integration/draining/limits_test.ts": ["an epoch is cut at parent_shutdown_time"],
   "integration/draining/stats_test.ts": ["Envoy 1.40.2: a sink counts each request once"],
   "integration/draining/udp_test.ts": ["Envoy 1.40.2: with a UDP listener"],
@@ -102,6 +105,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
     "restart --wait exits with 1",
     "a first start that fails on a listener's address",
   ],
+  "integration/exit_codes_test.ts": ["the README's commands", "a restart after an edit joins", "a start with a typo"],
   "integration/api_tcp_test.ts": ["the audit log records TCP requests", "metrics.listen serves handoff metrics"],
   "integration/observe/observe_test.ts": [
     "metrics count the first start",

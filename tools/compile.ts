@@ -82,11 +82,12 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   const work = join(output, ".work");
   rmSync(work, { recursive: true, force: true });
   await Deno.mkdir(work, { recursive: true });
+  await buildRelayExecutable(join(work, RELAY), `${processor}-linux-musl`);
+  const record = { ...built, relaySha256: await sha256Of(join(work, RELAY)) };
   // Build sequentially: two first-time `deno bundle` runs conflict in Deno's esbuild cache.
-  for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, built);
+  for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, record);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
   await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
-  await buildRelayExecutable(join(work, RELAY), `${processor}-linux-musl`);
   await Deno.copyFile(toolchain.library, join(work, LIBRARY));
   const digests = await Promise.all(programFiles.map(async (name) => [name, await sha256Of(join(work, name))]));
   await Deno.writeTextFile(join(work, manifestName), formatManifest(Object.fromEntries(digests) as Manifest));

@@ -29,7 +29,7 @@ function printStep(text: string): void {
 
 /** Runs `epochd push`, which uploads an Envoy binary for the supervisor to validate and hot restart into. */
 async function pushBinary(epochd: Epochd, file: string): Promise<void> {
-  const { code, stdout, stderr } = await epochd.command("push", file);
+  const { code, stdout, stderr } = await epochd.command("push", file, "--no-wait");
   if (code !== 0) throw new Error(`epochd push ${file} exited with code ${code}: ${stderr}`);
   printStep(`  epochd push: ${stdout.trim()}`);
 }

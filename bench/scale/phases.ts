@@ -11,6 +11,7 @@ import { startCompiledEpochd } from "../compiled.ts";
 import { type Figure, figureWithLimit } from "../support/report.ts";
 import { median, round } from "../support/sample.ts";
 import { envoyStartupTimes, PHASES, type Phases, readHandoffPhaseDurations } from "./measurements.ts";
+import { ENVOY_INFO_LOG } from "../../tests/support/epochd.ts";
 
 const ROUNDS = 8;
 const MAX_OVERHEAD_MS = 30;
@@ -21,7 +22,7 @@ export async function benchmarkHandoffPhaseDurations(progress: (text: string) =>
   const options = { listenPort, adminPort };
   const bootstrapPath = writeBootstrap(directory.at("envoy.yaml"), options);
   await using bare = await startUnsupervisedEnvoy();
-  await using epochd = startCompiledEpochd(directory, bootstrapPath);
+  await using epochd = startCompiledEpochd(directory, bootstrapPath, ENVOY_INFO_LOG);
   await epochd.waitForEvent("watch_changed", ({ subject }) => subject === "binary");
   const samples = {
     SIGHUP: [] as Phases[],

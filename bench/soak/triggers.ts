@@ -77,7 +77,7 @@ async function fireTrigger(fixture: SoakFixture, trigger: Trigger, number: numbe
     case "edit":
       return fixture.editBootstrap(String(number));
     case "restart": {
-      const { code, stderr } = await fixture.epochd.command("restart");
+      const { code, stderr } = await fixture.epochd.command("restart", "--no-wait");
       if (code !== 0) throw new Error(`epochd restart exited with ${code}: ${stderr.trim()}`);
       return;
     }

@@ -4,6 +4,9 @@ services:
     envoy_path: /usr/local/bin/envoy
     envoy_config: /etc/envoy/envoy.yaml
     watch_binary: true
+    # After a crash, new connections wait for the next Envoy. A change that crashes during its probation is undone.
+    on_crash: restart
+    rollback_on: crash
     # Must be on a file system that allows executing programs. /run is often mounted noexec.
     state_dir: /var/lib/epochd/state
     # Required for `epochd upgrade`, which hands over to a new epochd process on this host.

@@ -72,4 +72,4 @@ Examples:
   epochd run --envoy-config envoy.yaml
   epochd envoy -c envoy.yaml
   epochd status
-  epochd restart --wait`;
+  epochd restart`;

@@ -14,7 +14,7 @@ import type { Refusal } from "../core/model/refusal.ts";
 import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
-import type { RunningServices } from "../runtime/configuration/running_services.ts";
+import type { PreflightOptions, RunningServices } from "../runtime/configuration/running_services.ts";
 import { BinarySymlinkManager } from "../runtime/binaries/switched_links.ts";
 import type { Service } from "../runtime/service/service.ts";
 import type { Supervisor } from "../runtime/supervisor.ts";
@@ -93,9 +93,10 @@ export class Services implements RunningServices {
     const startup = await adapters.loadStartup();
     this.#logFirstBootstrap(name, startup);
     this.#logFirstBinary(name, config.envoyPath, startup, shownDigest);
-    const { rolledBack, first } = startup;
+    const { rolledBack, first, differentLastGood: fallbackSnapshot } = startup;
     const lastGood = await findLastGoodPlan(config, adapters, startup);
-    service.submit({ kind: "last_good_found", rolledBack, lastGood, firstStart: { snapshot: first?.snapshot } });
+    const firstStart = { snapshot: first?.snapshot };
+    service.submit({ kind: "last_good_found", rolledBack, lastGood, firstStart, fallbackSnapshot });
     if (adapters.gate !== undefined) {
       service.submit({ kind: "gate_found", record: await adapters.gate.loadAtStartup() });
     }
@@ -236,7 +237,11 @@ export class Services implements RunningServices {
     return this.supervisor.getServiceState(name);
   }
 
-  async preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined> {
+  async preflight(
+    name: string,
+    config: ServiceConfig,
+    { force, drained }: PreflightOptions = {},
+  ): Promise<Refusal | undefined> {
     const entry = this.getServiceState(name) === "running" ? this.#entries.get(name) : undefined;
     const adapters = entry?.adapters ?? this.#createAdapters(name, config);
     const preflight = adapters.preflightForConfig(config);
@@ -246,8 +251,8 @@ export class Services implements RunningServices {
       depth: "full",
       provenKeys: [],
       joining: false,
-      hotRestartVersion: newest?.hotRestartVersion,
-      ...entry?.service.substitutes,
+      hotRestartVersion: drained ? undefined : newest?.hotRestartVersion,
+      ...(force ? { force } : entry?.service.substitutes),
     }, signal);
     if (full.kind === "refused") return full.refusal;
     // A new service also needs a free base ID, unless it hot restarts from another pod's Envoy.

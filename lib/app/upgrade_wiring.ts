@@ -1,6 +1,7 @@
+import { dirname, join } from "node:path";
 import { existsSync } from "node:fs";
 import { SystemClock } from "../adapters/system/clock.ts";
-import { checkExecutableAndReadVersion } from "../adapters/peers/epochd_check.ts";
+import { checkExecutableAndReadVersion, checkRelayOf } from "../adapters/peers/epochd_check.ts";
 import { verifyEpochdSignature } from "../adapters/peers/epochd_signature.ts";
 import { findRunningPredecessor } from "../adapters/peers/predecessor_supervisors.ts";
 import { inspectUpgradeEnvironment, startSuccessorSupervisor } from "../adapters/peers/successor_supervisor.ts";
@@ -14,6 +15,7 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 import type { Services } from "./services.ts";
+import { relayExecutablePath } from "../native/relay/location.ts";
 
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const STATUS_TIMEOUT_MS = 2_000;
@@ -49,9 +51,15 @@ export function createSelfUpgradeController(
       refuseDuringProbation(supervisor, configuration) ??
         await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
-    checkExecutable: async (executable) =>
-      await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
-        await checkExecutableAndReadVersion(executable),
+    checkExecutable: async (executable) => {
+      const checked = await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
+        await checkExecutableAndReadVersion(executable);
+      if (checked.kind === "refused") return checked;
+      // A dry run names a file that has no relay yet. It gets the installed one when it is staged.
+      const own = dirname(executable);
+      const directory = existsSync(join(own, "epochd-relay")) ? own : dirname(relayExecutablePath());
+      return await checkRelayOf(executable, directory) ?? checked;
+    },
     runningExecutable,
     start: (executable) => startSuccessorSupervisor(executable),
     fetchSuccessorStatus: async (pid) => {
@@ -110,10 +118,10 @@ async function precheckSuccessorConfig(
     dryRun: true,
   });
   if (outcome.kind === "refused") {
-    const { name, detail } = outcome.refusal;
+    const { name, detail, refusal: cause } = outcome.refusal;
     return {
-      name: "configuration_refused",
-      detail: `an upgrade cannot apply the configuration (${name}): ${detail}`,
+      name: cause === undefined ? "configuration_refused" : "preflight_refused",
+      detail: `an upgrade cannot apply the configuration (${cause ?? name}): ${detail}`,
     };
   }
   for (const [name, config] of Object.entries(configuration.running.config.services)) {
@@ -123,13 +131,6 @@ async function precheckSuccessorConfig(
       const detail = `service ${name} would start ${config.envoyPath}, which was rolled back, because the last good ` +
         `binary could not be saved (${unsaved}): replace that file first`;
       return { name: "preflight_refused", detail };
-    }
-    const refusal = await runningServices.preflight(name, config);
-    if (refusal !== undefined) {
-      return {
-        name: "preflight_refused",
-        detail: `service ${name} would not start (${refusal.name}): ${refusal.detail}`,
-      };
     }
   }
   return undefined;

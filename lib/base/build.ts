@@ -22,6 +22,8 @@ export interface Build {
    * runtime was used.
    */
   readonly substitutePin?: string;
+  /** The SHA-256 of the epochd-relay that was built with this executable. */
+  readonly relaySha256?: string;
 }
 
 /** Describes where the Deno runtime in an executable came from. The first word is `official` or `substitute`. */
@@ -34,8 +36,10 @@ export function describeRuntime({ substitutePin }: Pick<Build, "substitutePin">)
 /** Reads the embedded build information. Returns undefined if epochd runs from source. */
 export function readBuild(directory: string | undefined = import.meta.dirname): Build | undefined {
   try {
-    const { commit, bundler, substitutePin } = JSON.parse(Deno.readTextFileSync(join(directory ?? "", buildFile)));
-    return { commit: String(commit), bundler: String(bundler), substitutePin };
+    const { commit, bundler, substitutePin, relaySha256 } = JSON.parse(
+      Deno.readTextFileSync(join(directory ?? "", buildFile)),
+    );
+    return { commit: String(commit), bundler: String(bundler), substitutePin, relaySha256 };
   } catch {
     return undefined;
   }

@@ -14,7 +14,7 @@ import type { Terminal } from "./output/terminal.ts";
 import { reasonOption } from "./options.ts";
 
 export interface ChangeFlags {
-  readonly wait?: true | WaitFlagValue;
+  readonly wait?: boolean | WaitFlagValue;
   readonly dryRun?: true;
   readonly force?: true;
   readonly persist?: boolean;
@@ -25,7 +25,7 @@ export interface ChangeFlags {
 
 /** Adds --wait, --dry-run, --reason, --force, --json and optionally --persist to a command. */
 export function addConfigChangeOptions(command: Command, withPersist: boolean): Command {
-  command.addOption(waitOption()).option(
+  addWaitOptions(command).option(
     "--dry-run",
     "run all checks and print what would change, without changing anything",
   );
@@ -45,7 +45,7 @@ export function addConfigChangeOptions(command: Command, withPersist: boolean): 
 /** Converts a command's flags into the parameters of a configuration change request. */
 export function toChangeRequest({ wait, dryRun, force, persist }: ChangeFlags): ConfigChangeParams {
   return {
-    wait: wait === undefined ? "accepted" : wait === true ? "live" : wait,
+    wait: toWaitTarget(wait) ?? "accepted",
     dryRun: dryRun === true,
     force: force === true,
     persist,
@@ -63,12 +63,19 @@ export function printConfigChangeResult(
   return hasUnknownProbation(response.value) ? exitCode.refused : exitCode.ok;
 }
 
-/** Returns the --wait option, with `text` as its help. */
-export function waitOption(
+/** Adds --wait, with `text` as its help, and --no-wait. */
+export function addWaitOptions(
+  command: Command,
   text =
     "wait until the new epoch is serving (live, the default), the old epoch has exited (drained), or the probation is over (probation)",
-): Option {
-  return new Option("--wait [UNTIL]", text).argParser(parseWaitTarget);
+): Command {
+  return command.addOption(new Option("--wait [UNTIL]", text).argParser(parseWaitTarget))
+    .option("--no-wait", "return once the request is accepted; the exit code then says nothing about its result");
+}
+
+/** Returns what a command waits for, or undefined with --no-wait. */
+export function toWaitTarget(wait: ChangeFlags["wait"] = true): WaitFlagValue | undefined {
+  return wait === true ? "live" : wait || undefined;
 }
 
 function parseWaitTarget(value: string): WaitFlagValue {

@@ -2,7 +2,7 @@ import { type Command, Option } from "commander";
 import { apiSocketOption, getApiSocketPath, reasonOption } from "./options.ts";
 import { addBinaryCommands } from "./binaries/binary_commands.ts";
 import type { WaitFlagValue } from "../api/routes/outcome.ts";
-import { waitOption } from "./change_options.ts";
+import { addWaitOptions, toWaitTarget } from "./change_options.ts";
 import type { InstallOptions } from "./commands/install_command.ts";
 import { addReadOnlyCommands } from "./commands/observe_commands.ts";
 import type { Terminal } from "./output/terminal.ts";
@@ -47,8 +47,7 @@ export async function addCommands(
       setExitCode(await statusCommand({ socket: getApiSocketPath(options), json, watch, check }, terminal));
     });
 
-  program.command("restart").description("hot restart Envoy")
-    .addOption(waitOption())
+  addWaitOptions(program.command("restart").description("hot restart Envoy"))
     .option("--service <NAME>", "name of the service; required if there are several")
     .addOption(new Option("--all", "restart all services in parallel").conflicts("service"))
     .option(
@@ -59,7 +58,7 @@ export async function addCommands(
       "--drained",
       "drain and stop Envoy, then start it again, instead of hot restarting; first prints how many connections this closes",
     )
-    .option("--dry-run", "with --drained: only print how many connections would be closed")
+    .option("--dry-run", "run the preflight and print which connections would be cut, without restarting")
     .option("--gated", "wait for approval from the fleet gate, as a file change does")
     .addOption(reasonOption())
     .option("--json", "print the result as JSON")
@@ -78,7 +77,7 @@ export async function addCommands(
           all: options.all === true,
           reason: options.reason,
           service: options.service,
-          wait: options.wait === true ? "live" : options.wait,
+          wait: toWaitTarget(options.wait),
         }, terminal),
       );
     });
@@ -142,7 +141,7 @@ export async function addCommands(
 }
 
 interface RestartFlags {
-  readonly wait?: true | WaitFlagValue;
+  readonly wait?: boolean | WaitFlagValue;
   readonly service?: string;
   readonly all?: true;
   readonly reason?: string;
@@ -167,12 +166,12 @@ no supervisor is running.`;
 
 const restartExamples = `
 Examples:
-  epochd restart                  request a hot restart and return immediately
-  epochd restart --wait           wait until the new epoch is serving
+  epochd restart                  hot restart, and wait until the new epoch is serving
+  epochd restart --dry-run        check that it would work
   epochd restart --wait=drained   wait until the old epoch has exited, which can take parent_shutdown_time
   epochd restart --wait=probation wait until the new epoch's probation is over
   epochd restart --service edge --json
-  epochd restart --all --wait     restart every service and wait until all new epochs are serving
+  epochd restart --all            restart every service and wait until all new epochs are serving
   epochd restart --drained --dry-run    print how many connections a drained restart would close
 
 Exit codes: 0 success, 1 refused, a probation that did not pass or no supervisor, 2 usage error.`;

@@ -109,7 +109,14 @@ function checkAutoBaseIdAllowed({ config }: Extract<LoadedConfig, { kind: "loade
 function settingToCliOptions(field: FieldDescription): readonly Option[] {
   const described = formatFlagHelp(field);
   if (field.form !== "switch") {
-    return [rejectRepeatsUnlessList(new Option(`--${field.flag} <${field.placeholder ?? "VALUE"}>`, described), field)];
+    // Envoy's own short flag.
+    const short = field.flag === "envoy-config" ? "-c, " : "";
+    return [
+      rejectRepeatsUnlessList(
+        new Option(`${short}--${field.flag} <${field.placeholder ?? "VALUE"}>`, described),
+        field,
+      ),
+    ];
   }
   return [new Option(`--${field.flag}`, described), new Option(`--no-${field.flag}`).hideHelp()];
 }

@@ -60,6 +60,7 @@ import {
   recordBackgroundCheckFailure,
 } from "./triggers/triggers.ts";
 import { updateKeptSockets } from "./lifecycle/kept_sockets.ts";
+import { joinOrReplaceHandoff } from "./handoff/overtaking.ts";
 
 /**
  * The steps that run after every event, in this order. Each brings one part of the state in line with the phase, so
@@ -75,6 +76,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   settleBinarySymlinks,
 
+  joinOrReplaceHandoff,
   // The last step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoffIfUnblocked,
 
@@ -123,7 +125,7 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onSlotFileChanged(b, event.slot);
     case "last_good_found":
       b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
-      return b.set({ lastGood: b.state.lastGood ?? event.lastGood });
+      return b.set({ lastGood: b.state.lastGood ?? event.lastGood, fallbackSnapshot: event.fallbackSnapshot });
     case "config_file":
       return onConfigFileState(b, event.state);
     case "gate_found":

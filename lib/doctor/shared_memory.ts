@@ -81,7 +81,7 @@ export async function checkSharedMemorySegment(service: CheckedService): Promise
   if (supervisor !== undefined) {
     return warn(
       `${summary}; its INITIALIZING flag was left set by a successor that died`,
-      "no action is needed: epochd clears the flag before its next handoff; `epochd restart --wait` does it now",
+      "no action is needed: epochd clears the flag before its next handoff; `epochd restart` does it now",
     );
   }
   if ((await memory.listSockets()).length === 0) {

@@ -181,7 +181,7 @@ export class Supervisor implements Control {
     // Many hosts may watch the same epochd.yaml, so apply jitter as for a bootstrap change.
     const jitter = source === "config" ? Math.random() : 0;
     const trigger = { ...rest, source, requests: [request], when: "always", jitter, isGated } as const;
-    service.submit({ kind: "trigger", trigger });
+    void service.trigger(trigger);
     return { request };
   }
 

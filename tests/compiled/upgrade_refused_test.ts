@@ -43,8 +43,8 @@ Deno.test("an upgrade keeps the last good Envoy binary, and is refused if that c
   const copy = `${epochd.stateDir}/last_good_envoy`;
   Deno.mkdirSync(`${copy}/obstacle`, { recursive: true });
   const applyAndRollBack = async () => {
-    for (const command of ["restart", "rollback"]) {
-      const { code, stderr } = await epochd.command(command, "--wait=drained");
+    for (const command of [["restart", "--force"], ["rollback"]]) {
+      const { code, stderr } = await epochd.command(...command, "--wait=drained");
       assert.equal(code, 0, stderr);
     }
   };
@@ -90,6 +90,22 @@ Deno.test("an unusable upgrade target is refused with a specific reason and noth
   assert.equal((await fixture.upgrade("")).code, 2);
   assert.deepEqual([...Deno.readDirSync(fixture.directory.at("bin"))].map(({ name }) => name).sort(), INSTALLED);
   assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
+});
+
+Deno.test("an upgrade is refused if the new epochd would use the relay of another version", async () => {
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start({ extraArguments: ["--cross-pod"] });
+  const relay = fixture.directory.at("bin/epochd-relay");
+  const other = fixture.directory.at("other-relay");
+  Deno.writeFileSync(other, new Uint8Array([...Deno.readFileSync(relay), 0]), { mode: 0o755 });
+  Deno.renameSync(other, relay);
+  for (const [to, ...flags] of [[fixture.other], [fixture.other, "--dry-run"], [fixture.installed]] as const) {
+    const { code, stderr } = await fixture.upgrade(to, ...flags);
+    assert.equal(code, 1);
+    assert.match(stderr, /epochd-relay is from another version .*epochd install/);
+  }
+  assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
+  await fixture.stop();
 });
 
 Deno.test("--upgrade-public-key accepts only binaries signed by that key, including the previous binary", async () => {
@@ -163,7 +179,7 @@ Deno.test("an invalid bootstrap aborts the upgrade before a new supervisor start
   Deno.writeTextFileSync(fixture.bootstrapPath, "nonsense: [");
   const { code, stderr } = await fixture.upgrade(fixture.other);
   assert.equal(code, 1);
-  assert.match(stderr, /refused \(preflight_refused\): service envoy would not start \(bootstrap_invalid\)/);
+  assert.match(stderr, /refused \(preflight_refused\): .*\(bootstrap_invalid\).*service envoy would not start/);
   assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
 });
 
@@ -177,7 +193,7 @@ Deno.test({
     const script = [
       'dir=$(dirname "$1")',
       'mount -t tmpfs -o size=$(($(stat -c %s "$2") + 8000000)) small "$dir"',
-      'cp "$2" "$3/libgcc_s.so.1" "$dir"',
+      'cp "$2" "$3/libgcc_s.so.1" "$3/epochd-relay" "$dir"',
       '"$1" upgrade --to "$2" --api-socket "$4"',
       'echo "code $?"',
       'ls -A "$dir"',
@@ -197,7 +213,7 @@ Deno.test({
     }).output();
     const decoder = new TextDecoder();
     assert.match(decoder.decode(stderr), /refused \(install_failed\): cannot copy .*: no space left on device/);
-    assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nlibgcc_s\.so\.1\n$/);
+    assert.match(decoder.decode(stdout), /\ncode 1\nepochd\nepochd-relay\nlibgcc_s\.so\.1\n$/);
     assert.deepEqual(fixture.findSupervisors(), [epochd.pid]);
   },
 });

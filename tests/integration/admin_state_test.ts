@@ -19,7 +19,7 @@ function askAdmin({ admin }: Fixture, method: "GET" | "POST", path: string) {
 const withLayers = (...layers: Json[]) => ({ change: (bootstrap: Json) => bootstrap.layered_runtime = { layers } });
 
 Deno.test("a failed health check and runtime overrides outlast handoffs, until the operator undoes them", async () => {
-  const base = { name: "base", static_layer: { "kill.switch": "off" } };
+  const base = { name: "base", static_layer: { "kill.switch": "unused" } };
   await using fixture = createFixture({ bootstrap: withLayers(base, { name: "admin", admin_layer: {} }) });
   const epochd = await fixture.start(LONG_DEADLINE);
   const restart = async () => {
@@ -45,18 +45,8 @@ Deno.test("a failed health check and runtime overrides outlast handoffs, until t
   await until("the service is ready", async () => (await fetchStatus(epochd)).ready);
   fixture.editBootstrap(withLayers(base));
   assert.match(await restart(), /kill\.switch/);
-  assert.deepEqual([(await askAdmin(fixture, "GET", "/ready")).status, await readSwitch()], [200, "off"]);
+  assert.deepEqual([(await askAdmin(fixture, "GET", "/ready")).status, await readSwitch()], [200, "unused"]);
   assert.equal(findEvents(epochd, "admin_state_carried").at(-1)?.level, "warn");
-});
-
-Deno.test("runtime overrides outlast a handoff if the bootstrap names no runtime layers", async () => {
-  await using fixture = createFixture();
-  const epochd = await fixture.start(LONG_DEADLINE);
-  await askAdmin(fixture, "POST", "/runtime_modify?kill.switch=on");
-  const read = async () => JSON.parse((await askAdmin(fixture, "GET", "/runtime")).body).entries["kill.switch"];
-  const before = await read();
-  assert.equal((await epochd.command("restart", "--wait")).code, 0);
-  assert.deepEqual(await read(), before);
 });
 
 const CONNECTION_LIMITS: Record<string, (bootstrap: Json) => void> = {

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { runEpochd, startEpochd } from "../support/epochd.ts";
+import { ENVOY_INFO_LOG, runEpochd, startEpochd } from "../support/epochd.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { freePort } from "../support/ports.ts";
 import { environmentOf } from "../support/system/procfs.ts";
@@ -83,7 +83,7 @@ Deno.test("restart --wait=drained prints each phase in order and returns when th
 
 Deno.test("restart --wait returns while the old epoch drains, and terminate ends the epoch that it names", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start(LONG_DRAIN);
+  const epochd = await fixture.start({ ...LONG_DRAIN, extraArguments: ENVOY_INFO_LOG });
   const streams = [];
   for (const from of [0, 1]) {
     streams.push(holdStream({ target: fixture.listener }));

@@ -204,3 +204,6 @@ function defaultProgram(): Program {
 function formatDuration(ms: number): string {
   return ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`;
 }
+
+/** Flags that make Envoy log at its own default level, for tests that wait for one of its lines. */
+export const ENVOY_INFO_LOG: readonly string[] = ["--envoy-arg=--log-level", "--envoy-arg=info"];

@@ -25,6 +25,8 @@ export function buildEpochArgs(flags: EpochFlags, epoch: number, bootstrapPath: 
   const args = ["-c", toReadablePath(bootstrapPath), "--restart-epoch", String(epoch), ...buildCommonArgs(flags)];
   args.push("--socket-path", socketPath);
   if (!hasFlag(flags.userArgs, "--socket-mode")) args.push("--socket-mode", "600");
+  // At its default level, every epoch prints more than a hundred lines about its extensions.
+  if (!["-l", "--log-level"].some((flag) => hasFlag(flags.userArgs, flag))) args.push("--log-level", "warning");
   return [...args, ...flags.userArgs];
 }
 

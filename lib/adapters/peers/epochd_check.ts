@@ -1,7 +1,9 @@
+import { join } from "node:path";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { runProgramWithTimeout } from "../system/run_with_timeout.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../files/elf.ts";
 import { describeError } from "../../base/errors.ts";
+import { readAndHashFile } from "../../base/content.ts";
 
 const VERSION_TIMEOUT_MS = 20_000;
 /** Matches the dynamic loader's error for a missing shared library (exit code 127). */
@@ -33,6 +35,25 @@ export async function checkExecutableAndReadVersion(path: string): Promise<Epoch
     case "ended":
       return parseVersionOutput(path, result.code, result.stdout, result.stderr);
   }
+}
+
+/**
+ * Refuses an epochd that would run with the epochd-relay of another version.
+ *
+ * @param directory Where that epochd would find its relay.
+ */
+export async function checkRelayOf(path: string, directory: string): Promise<EpochdCheckResult | undefined> {
+  const { signal } = new AbortController();
+  const result = await runProgramWithTimeout(path, ["version"], { timeoutMs: VERSION_TIMEOUT_MS, signal });
+  const expected = result.kind === "ended" ? /^relay: (\S+)$/m.exec(result.stdout)?.[1] : undefined;
+  const relay = join(directory, "epochd-relay");
+  const found = await readAndHashFile(relay);
+  if (found.kind === "read" && found.digest === expected) return undefined;
+  return refuseUpgrade(
+    "executable_wrong",
+    `${relay} is ${found.kind === "read" ? "from another version than" : "needed by"} ${path}: ` +
+      "run `epochd install --to DIR` of the new version, and then upgrade to the installed epochd",
+  );
 }
 
 function parseVersionOutput(path: string, code: number, stdout: string, stderr: string): EpochdCheckResult {

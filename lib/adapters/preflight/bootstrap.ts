@@ -89,12 +89,9 @@ function hasTelemetry(tree: unknown, seen = new Set<unknown>()): boolean {
   );
 }
 
-/** Envoy adds an admin layer if the bootstrap has no layers at all. */
 function findAdminLayer(trees: readonly JsonObject[]): number | undefined {
   const layers = trees.flatMap((tree) => asObjectList(asJsonObject(getProtoField(tree, "layered_runtime"))?.layers));
-  const index = layers.length === 0
-    ? 0
-    : layers.findIndex((layer) => getProtoField(layer, "admin_layer") !== undefined);
+  const index = layers.findIndex((layer) => getProtoField(layer, "admin_layer") !== undefined);
   return index < 0 ? undefined : index;
 }
 

@@ -1,6 +1,7 @@
 import type { Plan } from "../../core/model/epoch.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
 import type { EpochFlags } from "../bootstrap/argv.ts";
+import type { Substitutes } from "../../core/model/probation.ts";
 
 /** The validator that runs before each Envoy start, and the Envoy flags, for one version of epochd's configuration. */
 export interface PreflightWithFlags {
@@ -41,6 +42,10 @@ export class CurrentPreflight implements Preflight {
     }
     const { drainTimeMs, parentShutdownTimeMs } = given;
     return { ...outcome, plan: { ...outcome.plan, drainTimeMs, parentShutdownTimeMs } };
+  }
+
+  identifyInputs(substitutes: Substitutes): Promise<string | undefined> {
+    return this.generation.preflight.identifyInputs(substitutes);
   }
 
   prune(bootstrapDigestsToKeep: readonly string[]): Promise<void> {

@@ -1,5 +1,5 @@
 import type { Plan } from "../../core/model/epoch.ts";
-import type { BinaryReference, WatchedFile } from "../../core/model/probation.ts";
+import type { BinaryReference, Substitutes, WatchedFile } from "../../core/model/probation.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
 import type { ValidationShortcut } from "../../core/model/event.ts";
 import type { Preflight, PreflightOutcome, PreflightRequest } from "../../runtime/service/ports.ts";
@@ -135,6 +135,21 @@ export class EnvoyPreflight implements Preflight {
     return { ...outcome, plan: { ...outcome.plan, binaryPath, ...stored } };
   }
 
+  async identifyInputs(substitutes: Substitutes): Promise<string | undefined> {
+    const request = { depth: "full", provenKeys: [], joining: false, ...substitutes } as const;
+    const [file, executable] = [await this.#chooseBootstrap(request), await this.#chooseBinary(request)];
+    if ("name" in file || "name" in executable) return undefined;
+    const [{ bootstrap, bootstrapPath }, { binary }] = [file, executable];
+    if (bootstrap.kind === "unusable" || binary.kind === "unusable") return undefined;
+    const parsed = this.#parseBootstrap(bootstrap, bootstrapPath);
+    if (parsed.kind === "unparsed") return undefined;
+    return `${this.#computeKey(bootstrap.digest, binary.digest)} ${await fingerprintFileStats(parsed.namedFiles)}`;
+  }
+
+  #computeKey(bootstrapDigest: string, binaryDigest: string): string {
+    return sha256([bootstrapDigest, binaryDigest, serializeEnvoyFlags(this.options.flags())].join("\n"));
+  }
+
   async #check(
     request: PreflightRequest,
     { bootstrapPath, bootstrap }: ChosenBootstrap,
@@ -184,7 +199,7 @@ export class EnvoyPreflight implements Preflight {
     const proof = parsed.kind === "parsed"
       ? await this.#computeConfigFingerprint(envoyPath, bootstrap.digest, parsed.namedFiles)
       : undefined;
-    const key = sha256([bootstrap.digest, binary.digest, serializeEnvoyFlags(this.options.flags())].join("\n"));
+    const key = this.#computeKey(bootstrap.digest, binary.digest);
     const checked = { ...checkedDigests, bootstrapPath: snapshot.path, binaryPath: envoyPath };
     const content = await this.#findSockets(parsed, checked, key, files, signal);
     if (signal.aborted) return toRefusedOutcome(refusal("stopping", "preflight was cancelled"));
@@ -200,6 +215,7 @@ export class EnvoyPreflight implements Preflight {
     const plan: Plan = {
       proof,
       key,
+      inputs: parsed.kind === "parsed" ? `${key} ${files}` : undefined,
       ...checked,
       ...(derived && { derivedBootstrapPath: derived.path }),
       ...this.#planSockets(content),

@@ -37,6 +37,8 @@ export interface RestartPlan {
   /** The number of open connections. Absent if Envoy did not report it. */
   readonly connections?: number;
   readonly drainTimeMs?: number;
+  /** See `ServiceStatus.nextHandoffCuts`. */
+  readonly cuts?: string;
 }
 
 /** The query parameters of a restart request. */
@@ -133,8 +135,11 @@ export interface Client {
   restart(service: string, params: RestartParams): Promise<ApiResult<RestartResponse>>;
   /** Releases this node's fleet lock for the service. The lock limits how many nodes restart at the same time. */
   releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
-  /** Reports how many connections a drained restart would close, without restarting. */
-  previewColdRestart(service: string): Promise<ApiResult<RestartPlan>>;
+  /** Runs the preflight and reports which connections a restart would cut, without restarting. */
+  previewRestart(
+    service: string,
+    options: { readonly force: boolean; readonly drained: boolean },
+  ): Promise<ApiResult<RestartPlan>>;
   /** Terminates a draining epoch before its deadline, which closes its connections. */
   terminateEpoch(
     service: string,
@@ -188,9 +193,11 @@ export function createApiClient(
       const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
       return callApi(socket, { method: "POST", target, timeoutMs: 2 * timeoutMs });
     },
-    previewColdRestart: (service) => {
-      const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true`;
-      return callApi(socket, { method: "POST", target, timeoutMs });
+    previewRestart: (service, { force, drained }) => {
+      const target = `/v1/services/${
+        encodeURIComponent(service)
+      }/restart?dry_run=true&force=${force}&drained=${drained}`;
+      return callApi(socket, { method: "POST", target, timeoutMs: CHANGE_TIMEOUT_MS });
     },
     terminateEpoch: (service, epoch) => {
       const target = `/v1/services/${encodeURIComponent(service)}/epochs/${epoch}/terminate`;

@@ -71,7 +71,10 @@ export const operations: readonly Operation[] = [
         "make this standby slot take over from the pod's other slot; with `drained`, after the other slot's Envoy has exited",
         "false",
       ),
-      dry_run: booleanParameter("report how many connections a cold restart would close, without restarting", "false"),
+      dry_run: booleanParameter(
+        "run the preflight and report which connections would be cut, without restarting",
+        "false",
+      ),
       reason,
     },
     headers: ["idempotency-key"],

@@ -96,6 +96,8 @@ const service = z.looseObject(
         isTerminating: z.boolean().optional().describe("whether the epoch is being terminated"),
       } satisfies Shape<DrainingStatus>,
     )).describe("the draining epochs, newest first, whichever supervisor started them"),
+    nextHandoffCuts: z.string().optional().describe("the connections that a handoff would cut now, and the remedy"),
+    hasAdminLayer: z.boolean().optional().describe("whether the serving Envoy accepts POST /runtime_modify"),
     hasUdpListeners: z.boolean().optional().describe("whether UDP listeners limit the service to one draining epoch"),
     probation: z.looseObject(
       {
@@ -135,6 +137,7 @@ const service = z.looseObject(
       mark: z.string().optional().describe(
         "identifies the fleet gate's approval of this bootstrap, if the approval had a mark",
       ),
+      isAtStart: z.literal(true).optional().describe("the last good bootstrap was started instead"),
       rolledBackFile: z.string().optional().describe("the file that differs from what runs, after a rollback"),
       agoMs: ms.optional(),
     })),
@@ -244,6 +247,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
             startMs: ms.optional(),
             liveMs: ms.optional(),
             drainMs: ms.optional(),
+            isRolledBack: z.literal(true).optional().describe("a later rollback has undone it"),
             connectionsAtDrain: count.optional().describe("the predecessor's connections when its drain began"),
             connectionsAtEnd: count.optional().describe(
               "with `cutReason`, the connections that were cut; otherwise those in use at the last poll. Absent if unknown",
@@ -322,6 +326,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     from: count.optional(),
     to: count.optional(),
     tookMs: ms.optional(),
+    cuts: z.string().optional().describe("the connections that the restart cuts, and the remedy"),
     drainedMs: ms.optional(),
   }),
   Terminating: z.looseObject({ service: z.string(), epoch: count }),
@@ -337,6 +342,7 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
     from: count.optional(),
     to: count.optional(),
     tookMs: ms.optional(),
+    cuts: z.string().optional().describe("the connections that the restart cuts, and the remedy"),
     drainedMs: ms.optional(),
   }),
   Binaries: z.looseObject(

@@ -167,7 +167,7 @@ function renderHandoffRows() {
     cell(new Date(entry.at).toLocaleString([], { hour12: false, dateStyle: "short", timeStyle: "medium" }));
     cell(entry.service + " " + entry.from + " \u2192 " + entry.to);
     const outcome = createElement("td");
-    outcome.append(createElement("span", "badge " + outcomes[entry.outcome], entry.outcome.replaceAll("_", " ")));
+    outcome.append(createElement("span", "badge " + (entry.isRolledBack ? "bad" : outcomes[entry.outcome]), entry.isRolledBack ? "rolled back" : entry.outcome.replaceAll("_", " ")));
     row.append(outcome);
     cell((entry.who || entry.source));
     cell(entry.liveMs === undefined ? "-" : formatDuration(entry.liveMs));

@@ -17,13 +17,20 @@ export type WaitFlagValue = "live" | "drained" | "probation";
 
 export type Outcome =
   | { readonly kind: "accepted" }
-  | { readonly kind: "live"; readonly from: number; readonly to: number; readonly tookMs: number }
+  | {
+    readonly kind: "live";
+    readonly from: number;
+    readonly to: number;
+    readonly tookMs: number;
+    readonly cuts?: string;
+  }
   | {
     readonly kind: "drained";
     readonly from: number;
     readonly to: number;
     readonly tookMs?: number;
     readonly drainedMs: number;
+    readonly cuts?: string;
   }
   | {
     readonly kind: "probation";
@@ -31,6 +38,7 @@ export type Outcome =
     readonly to: number;
     readonly probation: "passed" | "unknown";
     readonly why: string;
+    readonly cuts?: string;
   }
   | { readonly kind: "refused"; readonly refusal: Refusal };
 
@@ -45,6 +53,7 @@ export function createRestartOutcomeMatcher(
 ): (record: RecordedFact) => Outcome | undefined {
   let tookMs: number | undefined;
   let from = 0;
+  let cuts: { readonly cuts?: string } = {};
   return ({ service: subject, fact }) => {
     if (subject !== service) return undefined;
     if (fact.kind === "ended") {
@@ -58,12 +67,13 @@ export function createRestartOutcomeMatcher(
       case "handoff_live":
         tookMs = fact.tookMs;
         from = fact.from;
+        if (fact.cuts !== undefined) cuts = { cuts: fact.cuts };
         if (until === "drained" || (until === "probation" && fact.probationMs !== undefined)) return undefined;
-        return { kind: "live", from, to: fact.to, tookMs };
+        return { kind: "live", from, to: fact.to, tookMs, ...cuts };
       case "probation_ended":
         if (until !== "probation") return undefined;
         if (fact.outcome === "failed") return { kind: "refused", refusal: refusal("probation_failed", fact.why) };
-        return { kind: "probation", from, to: fact.epoch, probation: fact.outcome, why: fact.why };
+        return { kind: "probation", from, to: fact.epoch, probation: fact.outcome, why: fact.why, ...cuts };
       case "handoff_done":
         if (until === "probation") return undefined;
         return {
@@ -72,6 +82,7 @@ export function createRestartOutcomeMatcher(
           to: fact.to,
           drainedMs: fact.drainedMs,
           tookMs,
+          ...cuts,
         };
       case "trigger_accepted":
       case "trigger_coalesced":

@@ -10,6 +10,7 @@ import { addEtagOrRespondNotModified, badRequest } from "../operations/parameter
 import { problemResponse, refusalResponse } from "../../http/problem_json.ts";
 import { createOutcomeWaiter, getWaitTimeoutMs } from "./wait.ts";
 import { digestJson } from "../../runtime/configuration/config_summary.ts";
+import type { PreflightOptions } from "../../runtime/configuration/running_services.ts";
 
 /** Returns the handlers for status, epochs, restarts, drains, events and health checks, keyed by operation id. */
 export function serviceHandlers(context: ApiContext): Readonly<Record<string, RouteHandler>> {
@@ -93,7 +94,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const drained = query.drained === "true";
   const takeover = query.takeover === "true";
   const gated = query.gated === "true";
-  if (query.dry_run === "true") return await dryRunRestartResponse(context, service);
+  if (query.dry_run === "true") return await dryRunRestartResponse(context, service, { force, drained });
   const given = headers.get("idempotency-key");
   const keyProblem = IdempotencyKeys.validateKeyLength(given);
   if (keyProblem !== undefined) return badRequest(keyProblem);
@@ -143,18 +144,25 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   }
 }
 
-/**
- * Responds to a dry run with the number of connections that a cold restart would close if no client disconnected first.
- */
+/** Responds to a dry run with the preflight's refusal, or with the connections that the restart would cut. */
 async function dryRunRestartResponse(
   { control, configuration, telemetry }: ApiContext,
   service: string,
+  options: PreflightOptions,
 ): Promise<Response> {
   const { services } = control.status();
   if (!Object.hasOwn(services, service)) return unknownServiceResponse(service, Object.keys(services));
+  const refusal = await configuration.preflight(service, options);
+  if (refusal !== undefined) return refusalResponse(refusal, service);
   const connections = (await telemetry.connections())[service]?.active;
   const drainTimeMs = configuration.running.config.services[service]?.drainTimeMs;
-  return jsonResponse({ service, outcome: "planned", connections, drainTimeMs });
+  return jsonResponse({
+    service,
+    outcome: "planned",
+    connections,
+    drainTimeMs,
+    cuts: services[service]!.nextHandoffCuts,
+  });
 }
 
 function buildRestartResponse(

@@ -113,7 +113,8 @@ function translateToRunFlags(
   return {
     kind: "supervised",
     flags,
-    passed: passThroughArgs,
+    // Keep Envoy's default, which `epochd run` lowers.
+    passed: envoyFlags.has("--log-level") ? passThroughArgs : [...passThroughArgs, "--log-level", "info"],
     names,
     // Do not drain on SIGTERM: a launcher drains Envoy itself, and kills it if it does not exit promptly.
     defaults: {

@@ -7,14 +7,14 @@
 import type { Command } from "commander";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
 import { apiSocketOption, getApiSocketPath, reasonOption } from "../options.ts";
-import { waitOption } from "../change_options.ts";
+import { addWaitOptions, toWaitTarget } from "../change_options.ts";
 import type { SwitchCommandOptions } from "./push_command.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 type SetExitCode = (code: number) => void;
 
 interface SwitchFlags {
-  readonly wait?: true | WaitFlagValue;
+  readonly wait?: boolean | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
   readonly drained?: true;
@@ -30,11 +30,12 @@ interface PushFlags extends SwitchFlags {
 
 /** Registers `epochd push` and `epochd binaries`. */
 export function addBinaryCommands(program: Command, terminal: Terminal, setExitCode: SetExitCode): void {
-  program.command("push").description("upload an Envoy binary and hot restart into it")
-    .argument("<FILE>", "path of the Envoy binary, or - to read it from standard input")
-    .option("--sha256 <HEX>", "expected SHA-256 of the binary (default: computed from FILE)")
-    .option("--signature <FILE>", "minisign signature of the binary (default: FILE.minisig, if it exists)")
-    .addOption(waitOption())
+  addWaitOptions(
+    program.command("push").description("upload an Envoy binary and hot restart into it")
+      .argument("<FILE>", "path of the Envoy binary, or - to read it from standard input")
+      .option("--sha256 <HEX>", "expected SHA-256 of the binary (default: computed from FILE)")
+      .option("--signature <FILE>", "minisign signature of the binary (default: FILE.minisig, if it exists)"),
+  )
     .option("--service <NAME>", "name of the service; required if there are several")
     .option(
       "--force",
@@ -81,15 +82,15 @@ function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
     json: json === true,
     reason,
     service,
-    wait: wait === true ? "live" : wait,
+    wait: toWaitTarget(wait),
   };
 }
 
 const pushExamples = `
 Examples:
-  epochd push ./envoy-1.40.0 --wait
-  epochd push ./envoy --signature ./envoy.minisig --wait=live
-  kubectl exec -i POD -c envoy -- epochd push - --sha256 HEX --wait < envoy
+  epochd push ./envoy-1.40.0
+  epochd push ./envoy --signature ./envoy.minisig --wait=probation
+  kubectl exec -i POD -c envoy -- epochd push - --sha256 HEX < envoy
 
 The service must run with --binary-dir. With -, pass --sha256 to detect truncated input.
 Exit codes: 0 success or already current, 1 refused or no supervisor, 2 usage error.`;

@@ -12,7 +12,7 @@ import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
 import { chooseService } from "../choose_service.ts";
 import { waitForRestarts } from "../output/request_progress.ts";
-import { printDrainedRestartImpact } from "../commands/restart_command.ts";
+import { printRestartImpact } from "../commands/restart_command.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
 import { explainQueuedRestart } from "../output/waiting_text.ts";
 import { describeError } from "../../base/errors.ts";
@@ -88,9 +88,7 @@ async function requestBinarySwitch(
   const client = createApiClient(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
-  const failureCode = options.drained
-    ? await printDrainedRestartImpact(client, chosen.service, options, terminal)
-    : undefined;
+  const failureCode = options.drained ? await printRestartImpact(client, chosen.service, options, terminal) : undefined;
   if (failureCode !== undefined) return failureCode;
   // Subscribe before sending the request, so that no event is missed.
   const events = options.wait === undefined ? undefined : await client.events();

@@ -60,7 +60,9 @@ export function addConfigCommands(parent: Command, terminal: Terminal, setExitCo
       terminal.out(`${JSON.stringify(configJsonSchema(), undefined, 2)}\n`);
       setExitCode(exitCode.ok);
     });
-  parent.command("validate").description("validate a configuration file; does not need a running supervisor")
+  parent.command("validate").description(
+    "check a configuration file and its bootstraps with Envoy, like `epochd validate --config`",
+  )
     .argument("<FILE>").option("--json", "print the result as JSON").addHelpText("after", validateExamples)
     .action(async (file: string, flags: ChangeFlags) => setExitCode(await validateConfig(file, flags, terminal)));
 }
@@ -200,6 +202,16 @@ async function validateConfig(file: string, flags: ChangeFlags, terminal: Termin
     for (const problem of problems) terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
     return exitCode.refused;
   }
+  const { runStandalonePreflight } = await import("../../adapters/preflight/standalone_preflight.ts");
+  for (const config of Object.values(loaded.config.services)) {
+    const outcome = await runStandalonePreflight(config, { defaultConcurrency: 1 });
+    if (outcome.kind === "passed") continue;
+    const { name, detail } = outcome.refusal;
+    const problem = { where: config.envoyConfig, expected: `refused (${name}): ${detail}` };
+    if (flags.json === true) terminal.out(`${JSON.stringify({ valid: false, problems: [problem] })}\n`);
+    terminal.err(`error: ${sanitiseLine(formatProblem(problem))}\n`);
+    return exitCode.refused;
+  }
   const services = Object.keys(loaded.config.services);
   terminal.out(
     flags.json === true
@@ -213,7 +225,7 @@ const examples = `
 Examples:
   epochd config get
   epochd config get services.edge.drain_time
-  epochd config set services.edge.drain_time=20s --wait
+  epochd config set services.edge.drain_time=20s
   epochd config set log.level=debug --no-persist
   epochd config set services.edge.watchdog= --dry-run
   epochd config schema > epochd.schema.json

@@ -76,7 +76,13 @@ function describeRow(row: HistoryRow): readonly string[] {
     case "handoff": {
       const { service, from, to, slot, outcome, source, peer, who = "", reason } = row;
       const what = `${service} ${from} -> ${to}${slot === undefined ? "" : ` (slot ${slot})`}`;
-      return [what, outcome.replace("_", " "), source, peer ?? who, appendReason(formatHandoffDetails(row), reason)];
+      return [
+        what,
+        row.isRolledBack ? "rolled back" : outcome.replace("_", " "),
+        source,
+        peer ?? who,
+        appendReason(formatHandoffDetails(row), reason),
+      ];
     }
     case "crash": {
       const then = row.action === undefined ? "while draining" : `then ${row.action.replaceAll("_", " ")}`;

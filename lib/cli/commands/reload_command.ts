@@ -25,7 +25,6 @@ export function defineReloadCommand(command: Command, terminal: Terminal, setExi
 const reloadExamples = `
 Examples:
   epochd reload                  reload epochd.yaml and hot restart every service, like SIGHUP
-  epochd reload --wait
-  epochd reload --dry-run        print what would change
+  epochd reload --dry-run        run the preflight and print what would change
 
 Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

@@ -23,24 +23,20 @@ export interface RestartOptions {
   readonly drained: boolean;
   /** Wait for approval from the fleet gate. */
   readonly gated?: boolean;
-  /** With `drained`: only print how many connections the restart would close. */
+  /** Only run the preflight, and print which connections the restart would cut. */
   readonly dryRun: boolean;
   readonly json: boolean;
 }
 
-/** Runs `epochd restart`, which requests a new epoch and with --wait follows it. Resolves to the exit code. */
+/** Runs `epochd restart`, which requests a new epoch and follows it. Resolves to the exit code. */
 export async function restartCommand(options: RestartOptions, terminal: Terminal): Promise<number> {
-  if (options.dryRun && !options.drained) {
-    terminal.err("error: --dry-run requires --drained, because a hot restart closes no connections\n");
-    return exitCode.usage;
-  }
   const client = createApiClient(options.socket, { reason: options.reason });
   const services = await selectServices(client, options, terminal);
   if (typeof services === "number") return services;
   if (!options.force) await warnOfRolledBackFiles(client, terminal, services);
-  if (options.drained) {
+  if (options.drained || options.dryRun) {
     for (const service of services) {
-      const refused = await printDrainedRestartImpact(client, service, options, terminal);
+      const refused = await printRestartImpact(client, service, options, terminal);
       if (refused !== undefined) return refused;
     }
     if (options.dryRun) return exitCode.ok;
@@ -70,20 +66,26 @@ async function selectServices(
   return Object.keys(status.value.services);
 }
 
-/** Prints how many connections a drained restart would close. Returns an exit code if the query fails, or undefined. */
-export async function printDrainedRestartImpact(
+/** Runs the preflight and prints which connections a restart would cut. Returns an exit code if it must not go on. */
+export async function printRestartImpact(
   client: Client,
   service: string,
-  options: { readonly json: boolean; readonly dryRun?: boolean },
+  options: Pick<RestartOptions, "json" | "force" | "drained"> & { readonly dryRun?: boolean },
   terminal: Terminal,
 ): Promise<number | undefined> {
-  const plan = await client.previewColdRestart(service);
+  const plan = await client.previewRestart(service, options);
+  // The restart reports its own refusal, and a push may bring the binary that this preflight has missed.
+  if (plan.kind === "problem" && plan.problem.refusal !== undefined && !options.dryRun) return undefined;
   if (plan.kind !== "ok") return reportFailure(plan, terminal, options.json);
   if (options.json) {
     if (options.dryRun) terminal.out(`${JSON.stringify(plan.value)}\n`);
     return undefined;
   }
-  const { connections, drainTimeMs } = plan.value;
+  const { connections, drainTimeMs, cuts } = plan.value;
+  if (!options.drained) {
+    terminal.out(`a hot restart of ${service} passes its preflight${cuts ? `, and would cut ${cuts}` : ""}\n`);
+    return undefined;
+  }
   const held = connections === undefined ? "an unknown number of connections" : formatCount(connections, "connection");
   const given = drainTimeMs === undefined ? "the drain time" : formatDuration(drainTimeMs);
   terminal.out(

@@ -45,7 +45,7 @@ function formatRollback(result: RollbackResponse, { to, wait, drained }: Rollbac
   const { dryRun, verdict, revision, changes, differences, persisted } = result;
   const target = revision === undefined ? `binary ${to}` : `revision ${revision}`;
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: ${target} is already running`;
-  const isDone = wait !== undefined || verdict === "dynamic";
+  const isDone = wait !== false || verdict === "dynamic";
   const head = dryRun
     ? `${paint("yellow", "would roll back")} to ${target}, nothing was changed`
     : `${paint("green", isDone ? "rolled back" : "rolling back")} to ${target}${
@@ -80,9 +80,9 @@ function formatDiff(service: string, bootstrap: ServiceDifference["bootstrap"], 
 const examples = `
 Examples:
   epochd rollback --dry-run           print what the last change was, with a diff of the bootstrap
-  epochd rollback --wait              undo it; a second rollback undoes the change before it
+  epochd rollback                     undo it; a second rollback undoes the change before it
   epochd rollback --to 12             restore the entry with ID 12 in \`epochd history\`
   epochd rollback --to 3f9c0a1b2c3d   switch to a binary listed by \`epochd binaries\`
 
-The bootstrap file is never written. epochd applies it again when it changes, or when you run \`epochd restart\`.
+The bootstrap file is never written. epochd applies it again when it changes, or when you run \`epochd restart --force\`.
 Exit codes: 0 success, 1 refused or no supervisor, 2 usage error.`;

@@ -18,13 +18,19 @@ export interface StatusOptions {
 /** Runs `epochd status` and resolves to the exit code. */
 export async function statusCommand(options: StatusOptions, terminal: Terminal): Promise<number> {
   if (options.watch === true) return await (await import("../output/status_watch.ts")).watchStatus(options, terminal);
-  const response = await createApiClient(options.socket).status();
+  const client = createApiClient(options.socket);
+  const response = await client.status();
   if (options.check === true) return printMonitoringCheck(response, options, terminal);
   if (response.kind !== "ok") return reportFailure(response, terminal, options.json);
+  // Runtime overrides come with the connection counts, for which Envoy must be asked.
+  const detailed = Object.values(response.value.services).some(({ hasAdminLayer }) => hasAdminLayer)
+    ? await client.status({ connections: true })
+    : response;
+  const status = detailed.kind === "ok" ? detailed.value : response.value;
   terminal.out(
     options.json
-      ? `${JSON.stringify(response.value, undefined, 2)}\n`
-      : formatStatus(response.value, Date.now(), createPainter(terminal.colour)),
+      ? `${JSON.stringify(status, undefined, 2)}\n`
+      : formatStatus(status, Date.now(), createPainter(terminal.colour)),
   );
   return exitCode.ok;
 }

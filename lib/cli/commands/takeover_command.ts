@@ -8,7 +8,7 @@ import type { Command } from "commander";
 import { createApiClient } from "../../api/client/client.ts";
 import type { WaitFlagValue } from "../../api/routes/outcome.ts";
 import { apiSocketOption, getApiSocketPath, reasonOption } from "../options.ts";
-import { waitOption } from "../change_options.ts";
+import { addWaitOptions, toWaitTarget } from "../change_options.ts";
 import { chooseService } from "../choose_service.ts";
 import { exitCode } from "../exit_code.ts";
 import { reportFailure } from "../output/failure.ts";
@@ -16,7 +16,7 @@ import { waitForRestarts } from "../output/request_progress.ts";
 import type { Terminal } from "../output/terminal.ts";
 
 interface TakeoverFlags {
-  readonly wait?: true | WaitFlagValue;
+  readonly wait?: boolean | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
   readonly drained?: true;
@@ -28,7 +28,7 @@ interface TakeoverFlags {
 /** Defines the flags and the action of `epochd takeover`. */
 export function defineTakeoverCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   const until = "wait until this slot is serving (live, the default) or the other slot's epoch has exited (drained)";
-  command.addOption(waitOption(until))
+  addWaitOptions(command, until)
     .option("--service <NAME>", "name of the service; required if there are several")
     .option(
       "--force",
@@ -65,13 +65,13 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
     }
     if (response.kind !== "ok") return reportFailure(response, terminal, json);
     const { request } = response.value;
-    if (flags.wait === undefined) {
+    const wait = toWaitTarget(flags.wait);
+    if (wait === undefined) {
       terminal.out(
         json ? `${JSON.stringify(response.value)}\n` : `accepted: service ${service.service}, request ${request}\n`,
       );
       return exitCode.ok;
     }
-    const wait = flags.wait === true ? "live" : flags.wait;
     const how = { socket, json, events: events.value, drained };
     return await waitForRestarts([{ ...service, request }], wait, how, terminal);
   } finally {
@@ -81,8 +81,7 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
 
 const takeoverExamples = `
 Examples, run in the container of the slot that should serve:
-  epochd takeover                 request the takeover and return immediately
-  epochd takeover --wait          wait until this slot is serving
+  epochd takeover                 take over, and wait until this slot is serving
   epochd takeover --wait=drained  wait until the other slot's epoch has exited
   epochd takeover --drained       take over from an Envoy with an incompatible hot restart version
 

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import type { Command } from "commander";
-import { checkExecutableAndReadVersion } from "../../adapters/peers/epochd_check.ts";
+import { checkExecutableAndReadVersion, checkRelayOf } from "../../adapters/peers/epochd_check.ts";
 import {
   discardStagedExecutable,
   installedPath,
@@ -84,6 +84,8 @@ export async function upgradeEpochdCommand(flags: Flags, terminal: Terminal): Pr
         `reports ${reported}: run the installed epochd, or add --no-install`,
     );
   }
+  const mismatch = skipsInstall ? undefined : await checkRelayOf(file, dirname(installed));
+  if (mismatch?.kind === "refused") return refuse(mismatch.refusal.name, mismatch.refusal.detail);
   if (flags.dryRun === true) {
     const response = await client.upgrade(file, { dryRun: true });
     if (response.kind !== "ok") return reportFailure(response, terminal, json);

@@ -14,6 +14,7 @@ export function defineVersionCommand(command: Command, terminal: Terminal, setEx
       deno: Deno.version.deno,
       runtime: build === undefined ? "source" : describeRuntime(build),
       bundler: build?.bundler ?? Deno.version.deno,
+      relay: build?.relaySha256 ?? "source",
       processor: Deno.build.arch,
     };
     const lines = Object.entries(info).map(([name, value]) =>

@@ -11,12 +11,12 @@ interface WaitResult {
   readonly to?: number;
   readonly tookMs?: number;
   readonly probation?: string;
+  readonly cuts?: string;
 }
 
 const actions = {
   none: "is unchanged",
   dynamic: "applies it immediately",
-  hot_restart: "is hot restarted",
   add: "is started",
   remove: "is drained and stopped",
 } as const;
@@ -46,7 +46,7 @@ export function formatChangeLines(
     `  ${field}: ${formatSettingValue(running)} -> ${formatSettingValue(asked)} (${lifecycle})`
   );
   const named = Object.entries(services).filter(([, { action }]) => action !== "none").map(([name, service]) => {
-    const { outcome, from, to, tookMs, probation } = service as WaitResult;
+    const { outcome, from, to, tookMs, probation, cuts } = service as WaitResult;
     const connections = service.connections === undefined
       ? ""
       : `, ${formatCount(service.connections, "connection")} open`;
@@ -60,10 +60,11 @@ export function formatChangeLines(
           : `, probation: ${probation}`
       }`;
     const queued = service.waiting === undefined ? "" : `, queued: ${explainQueuedRestart(service.waiting)}`;
-    const action = isColdRestart && service.action === "hot_restart"
-      ? "is drained and restarted"
+    const restarted = isColdRestart ? "drained and restarted" : "hot restarted";
+    const action = service.action === "hot_restart"
+      ? `${outcome === undefined ? "will be" : "is"} ${restarted}`
       : actions[service.action];
-    return `  ${name} ${action}${connections}${epochs}${queued}`;
+    return `  ${name} ${action}${connections}${epochs}${queued}${cuts === undefined ? "" : `; this cuts ${cuts}`}`;
   });
   return [...fields, ...named];
 }

@@ -37,6 +37,7 @@ export function createEventToProgressStepMapper(
     if ("requests" in fact) {
       if (!fact.requests.includes(request)) return undefined;
       if (fact.kind !== "probation_ended") stage = getStageAfter(fact.kind);
+      if (fact.kind === "trigger_coalesced" && fact.handoff !== undefined) stage = "running";
       if (fact.kind === "handoff_live") predecessor = fact.from;
     }
     // The epochs of other handoffs may be draining too, and exit at any time.
@@ -66,6 +67,7 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
   waiting: { trigger_accepted: "waiting", trigger_coalesced: "waiting", trigger_deferred: "waiting" },
   running: {
     handoff_began: "preflight",
+    trigger_coalesced: "initialising",
     control_plane_awaited: "waiting for the control plane",
     preflight_passed: "start",
     epoch_spawned: "initialising",

@@ -99,5 +99,6 @@ function printRestartOutcome(
       `${label}${paint("green", "done")}: epoch ${outcome.to} is serving, epoch ${outcome.from} has exited\n`,
     );
   }
+  if ("cuts" in outcome) terminal.err(`${label}${paint("yellow", "warning")}: this restart has cut ${outcome.cuts}\n`);
   return outcome.kind === "probation" && outcome.probation === "unknown" ? exitCode.refused : exitCode.ok;
 }

@@ -70,6 +70,7 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
   if (service.draining.length > 0) lines.push(...formatDrainingTable(service.draining).map((row) => `  ${row}`));
+  if (service.nextHandoffCuts) lines.push(`  ${paint("yellow", "the next change cuts")} ${service.nextHandoffCuts}`);
   if (service.hasUdpListeners) lines.push("  UDP listeners: only one epoch can drain, and it runs until its deadline");
   if (service.probation !== undefined) lines.push(`  ${formatProbation(service.probation, paint)}`);
   if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
@@ -110,7 +111,8 @@ function formatRefusal(refused: ServiceStatus["refused"][number], paint: Paint):
     ...(binaryDigest === undefined ? [] : [`executable ${shortDigest(binaryDigest)}`]),
   ];
   const what = `${refusal.name}${of.length === 0 ? "" : ` (${of.join(", ")})`}`;
-  return `refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}`;
+  const instead = refused.isAtStart ? "; the last good bootstrap was started instead" : "";
+  return `refused ${formatDuration(agoMs)} ago: ${paint("yellow", what)}: ${sanitiseLine(refusal.detail)}${instead}`;
 }
 
 function formatProbation(status: ProbationStatus, paint: Paint): string {

@@ -70,7 +70,7 @@ export function truncateProblems(
 function zodIssueToProblems(issue: z.core.$ZodIssue, context: IssueContext): readonly Problem[] {
   if (issue.code === "unrecognized_keys") {
     return issue.keys.slice(0, MAX_PROBLEMS).map((key) => {
-      const meant = findClosestMatch(key, context.keysAt(issue.path));
+      const meant = findClosestMatch(key, context.keysAt(issue.path)) ?? findFullName(key, context);
       return {
         where: context.nameOf([...issue.path, key]),
         expected: `unknown field${meant === undefined ? "" : `, did you mean ${meant}?`}`,
@@ -101,4 +101,11 @@ function getValueAtPath(raw: unknown, path: readonly PropertyKey[]): unknown {
     value = (value as Readonly<Record<PropertyKey, unknown>>)[key];
   }
   return value;
+}
+
+/** Returns the full name of a service's setting that was given in another section. */
+function findFullName(key: string, { keysAt, raw }: IssueContext): string | undefined {
+  const meant = findClosestMatch(key, keysAt(["services", ""]));
+  const [service = "NAME", ...others] = Object.keys(getValueAtPath(raw, ["services"]) ?? {});
+  return meant && `services.${others.length > 0 ? "NAME" : service}.${meant}`;
 }

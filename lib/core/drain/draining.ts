@@ -142,7 +142,7 @@ function isEmpty(b: StepBuilder, entry: DrainingEpoch): boolean {
  * Whether a predecessor has no connections in use, and stays for a further `drain_time` only so that its tracers and
  * access logs send what they have buffered.
  */
-export function isLingering(b: StepBuilder, { process, quietSinceMs, sharesUdp, isAborted }: DrainingEpoch): boolean {
+function isLingering(b: Moment, { process, quietSinceMs, sharesUdp, isAborted }: DrainingEpoch): boolean {
   const { plan } = process ?? currentServingEpoch(b.state) ?? {};
   if (!plan?.buffersTelemetry || quietSinceMs === undefined || sharesUdp || isAborted) return false;
   return b.nowMs - quietSinceMs < EMPTY_FOR_MS + (plan.drainTimeMs ?? b.settings.drainTimeMs);
@@ -165,8 +165,35 @@ function findExceededLimit(b: StepBuilder, entry: DrainingEpoch): CutReason | un
   return currentServingEpoch(state) !== undefined && rank >= limit ? "limit" : undefined;
 }
 
+/** What is needed to judge the draining epochs outside a step too. */
+export type Moment = Pick<StepBuilder, "state" | "settings" | "nowMs">;
+
+/** Returns the draining epochs that the next handoff would terminate although they are still in use. */
+export function listDisplacedEpochs(b: Moment): readonly DrainingEpoch[] {
+  const draining = sortByPriority(b, remainingPredecessors(b.state));
+  const oldestOwn = b.state.isMemoryShort ? draining.findLast(({ process }) => process !== undefined) : undefined;
+  return draining.filter((entry, index) =>
+    entry.sharesUdp || entry === oldestOwn || index >= b.settings.maxDrainingEpochs - 1
+  ).filter((entry) => !isLingering(b, entry));
+}
+
+/** Describes the connections that the next handoff would cut, and how to avoid that. Undefined if there are none. */
+export function describeCutsOfNextHandoff(b: Moment): string | undefined {
+  const cut = listDisplacedEpochs(b).filter(({ usage }) => usage?.busyConnections !== 0);
+  if (cut.length === 0) return undefined;
+  const parts = cut.map(({ number, usage }) =>
+    `${usage?.connections ?? "the"} connection${usage?.connections === 1 ? "" : "s"} of draining epoch ${number}`
+  );
+  const remedy = cut.some(({ sharesUdp }) => sharesUdp)
+    ? "with UDP listeners only one epoch can drain"
+    : b.state.isMemoryShort
+    ? "a higher memory limit avoids this"
+    : `a max_draining_epochs above ${b.settings.maxDrainingEpochs} avoids this`;
+  return `${parts.join(" and ")} (${remedy})`;
+}
+
 /** Sorts draining epochs in the order in which they are kept at a limit: newest first, but the lingering ones last. */
-export function sortByPriority(b: StepBuilder, entries: readonly DrainingEpoch[]): readonly DrainingEpoch[] {
+export function sortByPriority(b: Moment, entries: readonly DrainingEpoch[]): readonly DrainingEpoch[] {
   return entries.toSorted((one, other) => Number(isLingering(b, one)) - Number(isLingering(b, other)));
 }
 

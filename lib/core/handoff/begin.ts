@@ -14,7 +14,7 @@ import { spawnChild } from "../envoys/initialising.ts";
 import { queryConnectionCountBeforeColdRestart } from "../lifecycle/cold_restart.ts";
 import { restartablePlans, substitutesForRolledBackFiles } from "../probation/last_good.ts";
 import { scheduleTrafficSampleNow } from "../probation/sampling.ts";
-import { cutDrainingEpoch, pollDrainingEpochs, sortByPriority } from "../drain/draining.ts";
+import { cutDrainingEpoch, describeCutsOfNextHandoff, pollDrainingEpochs, sortByPriority } from "../drain/draining.ts";
 import { beginHandBack } from "../probation/hand_back.ts";
 
 /** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
@@ -25,7 +25,8 @@ export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffR
   const handoff = b.createHandoff(request);
   const attempt = b.allocateAttemptId();
   const to = drained ? 0 : from.number + 1;
-  b.report({ kind: "handoff_began", handoff: handoff.id, from: from.number, to, source, requests });
+  const cuts = drained ? undefined : describeCutsOfNextHandoff(b);
+  b.report({ kind: "handoff_began", handoff: handoff.id, from: from.number, to, source, requests, cuts });
   const step = { kind: "preflight", attempt, beganAtMs: b.nowMs } as const;
   const phase = { kind: "replacing", from, health, handoff, step } as const;
   b.setPhase(phase);

@@ -9,7 +9,7 @@ import type { Event, Inventory } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
-import { abortSuccessor, trackDrainingEpoch } from "../drain/draining.ts";
+import { abortSuccessor, describeCutsOfNextHandoff, trackDrainingEpoch } from "../drain/draining.ts";
 import { buildEpochExitedFact, killChild, reportSegmentRepair } from "../envoys/termination.ts";
 import { enterServingAtLive } from "../lifecycle/enter_serving.ts";
 import { recordResourcesAndCheckIfXdsRejectionsCleared } from "../envoys/listener_health.ts";
@@ -296,6 +296,7 @@ function onSuccessorLive(
     requests: handoff.requests,
     tookMs: b.nowMs - handoff.beganAtMs,
     probationMs: probationMsAfter(handoff, b.settings),
+    cuts: describeCutsOfNextHandoff(b),
   });
   trackDrainingEpoch(b, { number: from.number, process: from, handoff }, epoch);
   const change = { handoff, baseline: baselineTraffic(b, from) };

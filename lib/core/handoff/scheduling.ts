@@ -8,7 +8,7 @@ import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
 import { beginHandoff } from "./begin.ts";
-import { drainTimeEndMs, isLingering, remainingPredecessors, sortByPriority } from "../drain/draining.ts";
+import { describeCutsOfNextHandoff, drainTimeEndMs, listDisplacedEpochs } from "../drain/draining.ts";
 import { mayStartChange, needsFleetLock } from "../gate/approval.ts";
 import {
   dequeueTriggers,
@@ -47,11 +47,21 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
   if (!mayStartChange(b, pending)) return deferTriggers(b, pending, "gate");
-  const { sources, requests, when, force, drained, isGated, rollbackTo } = dequeueTriggers(b, pending);
+  const { sources, requests, when, force, drained, isGated, rollbackTo, isReplacement } = dequeueTriggers(b, pending);
   const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
   if (when === "always" || !doWatchedFilesMatchCurrentPlan(b.state)) {
-    return beginHandoff(b, phase, { source, requests, when, force, tries, drained, isGated, rollbackTo });
+    return beginHandoff(b, phase, {
+      source,
+      requests,
+      when,
+      force,
+      tries,
+      drained,
+      isGated,
+      rollbackTo,
+      isReplacement,
+    });
   }
   b.set({ retry: undefined });
   dropRequests(b, source, requests, refusal("unchanged", "the serving epoch already runs this content"));
@@ -66,15 +76,7 @@ function takeDueUdpRecovery(b: StepBuilder, { epoch: { attempt, plan }, health }
 
 /** Returns the time until every draining epoch that another handoff would terminate has had its `drain_time`. */
 function timeUntilRoomToDrainMs(b: StepBuilder): number {
-  const draining = sortByPriority(b, remainingPredecessors(b.state));
-  const oldestOwn = b.state.isMemoryShort ? draining.findLast(({ process }) => process !== undefined) : undefined;
-  const displaced = draining.filter((entry, index) =>
-    entry.sharesUdp || entry === oldestOwn || index >= b.settings.maxDrainingEpochs - 1
-  );
-  return Math.max(
-    0,
-    ...displaced.filter((entry) => !isLingering(b, entry)).map((entry) => drainTimeEndMs(b, entry) - b.nowMs),
-  );
+  return Math.max(0, ...listDisplacedEpochs(b).map((entry) => drainTimeEndMs(b, entry) - b.nowMs));
 }
 
 function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
@@ -82,7 +84,8 @@ function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReas
   const isDropped = !needsFleetLock(b.state, pending) && dropQueuedChangeIfKnownInvalid(b, pending);
   if (isDropped || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
-  b.report({ kind: "trigger_deferred", reason, waitMs });
+  const cuts = reason === "predecessor_drains" ? describeCutsOfNextHandoff(b) : undefined;
+  b.report({ kind: "trigger_deferred", reason, waitMs, cuts });
   if (waitMs !== undefined && reason === "jitter") b.setTimer(reason, waitMs);
 }
 

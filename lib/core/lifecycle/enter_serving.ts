@@ -47,6 +47,7 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   b.set({
     revivals: entry.revivals ?? 0,
     firstStart: undefined,
+    fallbackSnapshot: undefined,
     resumedEpoch: undefined,
     stopDrainsAtMs: undefined,
     refused: b.state.refused.filter((one) => !isRefusalFor(one, epoch.plan)),

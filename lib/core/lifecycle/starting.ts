@@ -22,7 +22,7 @@ import {
 } from "./recovery.ts";
 import { reportColdRestartLive } from "./cold_restart.ts";
 import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
-import type { Refusal } from "../model/refusal.ts";
+import type { Refusal, RefusalName } from "../model/refusal.ts";
 import { isQuit, markServiceEnded, stopAfterEnvoyQuit } from "./shutdown.ts";
 import { onPeerSucceeded } from "../coordination/takeover.ts";
 import { acceptingEpochs, hasOwnPredecessor, listPredecessors } from "../envoys/running.ts";
@@ -74,8 +74,7 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
       return handleHandoffLockStep(b, phase, step, event);
     case "preflight":
       if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
-        b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-        return markServiceEnded(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
+        return onFirstStartRefused(b, goal, event, step.beganAtMs);
       }
       if (event.kind !== "preflight_passed" || event.attempt !== step.attempt) return;
       return beginEpochStart(b, { ...goal, plan: event.plan });
@@ -104,8 +103,38 @@ export function handleEventInStartingPhase(b: StepBuilder, phase: Starting, even
     case "clearing":
       return handleFailedSuccessorCleanup(b, phase, step, event);
     case "diagnosing":
-      return handleDiagnosticPreflightResult(b, step, event);
+      return handleDiagnosticPreflightResult(b, goal, step, event);
   }
+}
+
+/** The refusals that another bootstrap may avoid. */
+const OF_BOOTSTRAP: readonly RefusalName[] = [
+  "bootstrap_invalid",
+  "bootstrap_missing",
+  "bootstrap_unreadable",
+  "resource_invalid",
+  "validation_crashed",
+  "address_in_use",
+  "address_unavailable",
+];
+
+/** Starts the last good bootstrap instead of a refused one, so that a typo does not become an outage. Otherwise exits. */
+function onFirstStartRefused(
+  b: StepBuilder,
+  { gapSinceMs, takeover }: StartGoal,
+  { refusal, checkedDigests }: Extract<Event, { kind: "preflight_refused" }>,
+  beganAtMs: number,
+): void {
+  b.report({ kind: "preflight_refused", refusal, tookMs: b.nowMs - beganAtMs });
+  const { fallbackSnapshot: snapshot } = b.state;
+  if (snapshot === undefined || !OF_BOOTSTRAP.includes(refusal.name)) {
+    return markServiceEnded(b, 3, `${refusal.name}: ${refusal.detail}`);
+  }
+  b.report({ kind: "last_good_started", path: b.settings.envoyConfig, refusal });
+  const { bootstrapDigest, binaryDigest } = checkedDigests ?? {};
+  const refused = { refusal, bootstrapDigest, binaryDigest, atMs: b.nowMs, tries: 0, isAtStart: true } as const;
+  b.set({ fallbackSnapshot: undefined, refused: [refused] });
+  beginFirstStart(b, { snapshot, gapSinceMs, takeover });
 }
 
 /** Waits for handoff.lock before restarting a dead epoch in cross-pod mode, because a peer may be doing the same. */
@@ -213,12 +242,12 @@ function handleFailedSuccessorCleanup(
 
 function handleDiagnosticPreflightResult(
   b: StepBuilder,
+  goal: StartGoal,
   step: Extract<Starting["step"], { kind: "diagnosing" }>,
   event: Event,
 ): void {
   if (event.kind === "preflight_refused" && event.attempt === step.attempt) {
-    b.report({ kind: "preflight_refused", refusal: event.refusal, tookMs: b.nowMs - step.beganAtMs });
-    return markServiceEnded(b, 3, `${event.refusal.name}: ${event.refusal.detail}`);
+    return onFirstStartRefused(b, goal, event, step.beganAtMs);
   }
   if (event.kind === "preflight_passed" && event.attempt === step.attempt) {
     if (isQuit(b, step.exit)) return stopAfterEnvoyQuit(b);

@@ -23,6 +23,8 @@ export interface HandoffRequest {
   /** The number of earlier attempts, if this is a retry. */
   readonly tries: number;
   readonly rollbackTo?: RollbackTarget;
+  /** See `QueuedTriggers.isReplacement`. */
+  readonly isReplacement?: true;
   /** Set for a plan that has served, and so needs no preflight. */
   readonly plan?: Plan;
 }

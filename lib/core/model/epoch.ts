@@ -34,6 +34,8 @@ export interface Plan {
   readonly admin: AdminAddress;
   /** The sockets that epochd binds or keeps for this plan. The core does not read them. */
   readonly sockets?: PlanSockets;
+  /** Identifies the key and the state of the referenced files at the preflight. Absent if those are unknown. */
+  readonly inputs?: string;
   /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
   /** Set if Envoy may have a tracer or an access log that sends in batches. It drops the last batch when it exits. */

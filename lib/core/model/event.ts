@@ -59,6 +59,8 @@ export interface Trigger {
   readonly isBinarySwitch?: boolean;
   /** Set if an API request only changes settings, and so does not ask for rolled-back files to be applied again. */
   readonly isSettingsChange?: boolean;
+  /** The `Plan.inputs` that a preflight would find now. Set only for a plain restart that arrives during a handoff. */
+  readonly inputs?: string;
   /** Make this container (slot) of the pod serve instead of the other one. */
   readonly takeover?: boolean;
   /** Wait for the approval of the fleet's gate, if there is one. */
@@ -192,6 +194,7 @@ export type EventData =
     readonly rolledBack: RolledBackFiles;
     readonly lastGood?: Plan;
     readonly firstStart?: Substitutes;
+    readonly fallbackSnapshot?: string;
   }
   /** epochd.yaml was rolled back, or no longer is: because it has changed, or because the user has asked for it. */
   | { readonly kind: "config_file"; readonly state: "rolled_back" | "changed" | "reapplied" }

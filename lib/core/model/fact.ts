@@ -26,9 +26,14 @@ export type Fact =
     readonly source: TriggerSource;
     readonly requests: readonly string[];
     readonly waiting: number;
+    /** Set if the requests have joined this handoff, which already applies the same files. */
+    readonly handoff?: number;
   }
+  | { readonly kind: "last_good_started"; readonly path: string; readonly refusal: Refusal }
   | {
     readonly kind: "trigger_deferred";
+    /** See `ServiceStatus.nextHandoffCuts`. */
+    readonly cuts?: string;
     readonly reason: "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
     readonly waitMs?: number;
   }
@@ -66,6 +71,8 @@ export type Fact =
   | { readonly kind: "start_began"; readonly epoch: number; readonly cause: StartCause }
   | {
     readonly kind: "handoff_began";
+    /** See `ServiceStatus.nextHandoffCuts`. */
+    readonly cuts?: string;
     readonly handoff: number;
     readonly from: number;
     readonly to: number;
@@ -138,6 +145,8 @@ export type Fact =
    */
   | {
     readonly kind: "handoff_live";
+    /** See `ServiceStatus.nextHandoffCuts`. */
+    readonly cuts?: string;
     readonly handoff: number;
     readonly from: number;
     readonly to: number;

@@ -43,6 +43,10 @@ export interface QueuedTriggers {
   readonly rollbackTo?: RollbackTarget;
   /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;
+  /** See `Trigger.inputs`. Absent unless every merged trigger has the same. */
+  readonly inputs?: string;
+  /** Set once a slow successor has been killed in favour of these triggers. */
+  readonly isReplacement?: true;
   readonly sinceMs: number;
   readonly notBeforeMs: number;
   /** The wait reason that was last reported, so that each is reported once. */
@@ -209,6 +213,8 @@ export interface RefusedContent {
   readonly binaryDigest: string | undefined;
   readonly atMs: number;
   readonly tries: number;
+  /** Set if the first start has fallen back to the last good bootstrap. */
+  readonly isAtStart?: true;
 }
 
 /**
@@ -274,6 +280,8 @@ export interface ProbationState {
   readonly traffic?: TrafficHistory;
   /** What the first start uses instead of the configured bootstrap and binary. */
   readonly firstStart?: Substitutes;
+  /** The snapshot of the last good bootstrap, which the first start falls back to if the configured one is refused. */
+  readonly fallbackSnapshot?: string;
 }
 
 /** Owned by drain/: the Envoys that no longer serve. */

@@ -121,3 +121,6 @@ export const VANISHED_LIVE_SUCCESSOR_WAIT_MS = 500;
 export const VERIFY_LOCK_MS = 1_000;
 /** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
 export const READY_HANDOVER_MS = 30_000;
+
+/** How long a successor may initialise before a newer edit replaces it. */
+export const REPLACE_SUCCESSOR_AFTER_MS = 5_000;

@@ -102,6 +102,10 @@ export interface ServiceStatus {
   readonly outlivesSupervisor?: true;
   /** The draining epochs, newest first. Those of this supervisor are also in `epochs`. */
   readonly draining: readonly DrainingStatus[];
+  /** Set if the serving Envoy accepts POST /runtime_modify. */
+  readonly hasAdminLayer?: true;
+  /** Says which connections a handoff would cut if it were committed now, and which setting avoids that. */
+  readonly nextHandoffCuts?: string;
   /** Set if Envoy has UDP listeners, so that only one epoch can drain at a time. */
   readonly hasUdpListeners?: true;
   /** Absent before the first change, and after `epochd rollback`. */
@@ -144,6 +148,8 @@ export interface ServiceStatus {
     readonly agoMs?: number;
     /** `false` if the refusal is obsolete: a later requested epoch is LIVE, or the watched file has changed. */
     readonly isCurrent?: false;
+    /** Set if this was refused at the start, so that the last good bootstrap was started instead. */
+    readonly isAtStart?: true;
   }[];
   readonly watch: readonly {
     readonly subject: "bootstrap" | "binary";

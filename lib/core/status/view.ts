@@ -9,7 +9,7 @@ import { drainDeadlineMs, isBeingTerminated } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
-import { listPredecessors, runningEnvoys } from "../envoys/running.ts";
+import { currentServingEpoch, listPredecessors, runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
 import type { Probation } from "../model/probation.ts";
 
@@ -25,6 +25,7 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     note,
     epochs: runningEnvoys(state).map(([child, role]) => epochStatus(child, role, nowMs)),
     draining: state.draining.map((entry) => drainingStatus(state, entry, nowMs)),
+    hasAdminLayer: currentServingEpoch(state)?.plan.adminLayer !== undefined || undefined,
     hasUdpListeners: state.hasUdpListeners || undefined,
     probation: state.probation && probationStatus(state.probation, nowMs),
     ...gateStatus(state, nowMs),
@@ -57,9 +58,9 @@ function rolledBackFilesStatus({ rolledBack }: State): readonly RefusalStatus[] 
 }
 
 function refusalStatus(state: State, refused: RefusedContent, nowMs: number): RefusalStatus {
-  const { refusal, bootstrapDigest, binaryDigest, atMs } = refused;
+  const { refusal, bootstrapDigest, binaryDigest, atMs, isAtStart } = refused;
   const isCurrent = isRefusalCurrent(state, refused) ? undefined : false;
-  return { refusal, bootstrapDigest, binaryDigest, agoMs: nowMs - atMs, isCurrent };
+  return { refusal, bootstrapDigest, binaryDigest, agoMs: nowMs - atMs, isCurrent, isAtStart };
 }
 
 /**

@@ -84,7 +84,7 @@ export function hasNewerReferencedFiles(state: State): boolean {
 }
 
 /** Returns one trigger source for each watched input that differs from the current plan. */
-function changedSources(state: State): readonly (WatchedFile | "files")[] {
+export function changedSources(state: State): readonly (WatchedFile | "files")[] {
   return [
     ...SUBJECTS.filter((subject) => hasChangeToApply(state, subject)),
     ...(hasNewerReferencedFiles(state) ? ["files" as const] : []),
@@ -324,6 +324,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
         force: pending.force || trigger.force,
         drained: pending.drained || trigger.drained,
         rollbackTo: trigger.rollbackTo ?? pending.rollbackTo,
+        inputs: trigger.inputs === pending.inputs ? pending.inputs : undefined,
         // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
         isGated: pending.isGated && (trigger.source === "retry" || trigger.isGated),
         // An explicit request cancels the jitter delay.
@@ -347,6 +348,7 @@ function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number
     drained: trigger.drained,
     rollbackTo: trigger.rollbackTo,
     isGated: trigger.isGated,
+    inputs: trigger.inputs,
     sinceMs: b.nowMs,
     notBeforeMs: b.nowMs + jitterMs,
     waitReason: undefined,

@@ -55,7 +55,7 @@ const orphanSignalText = { not_live: "it did not become LIVE in time", stop: "ep
 
 const cutText = {
   deadline: "parent_shutdown_time has passed",
-  limit: "no more epochs may drain",
+  limit: "no more epochs may drain (max_draining_epochs)",
   memory: "the next epoch needs its memory",
   request: "an operator requested it",
   stop: "the service is stopping or restarting",
@@ -105,18 +105,24 @@ export const catalogue: LogDefinitions<Fact> = {
   },
   trigger_coalesced: {
     level: "info",
-    fields: { source: "text", requests: "list", waiting: "number" },
-    message: ({ source, waiting }) =>
-      `hot restart request (${sourceText[source]}) merged with the one already queued` +
+    fields: { source: "text", requests: "list", waiting: "number", handoff: "number" },
+    message: ({ source, waiting, handoff }) =>
+      `hot restart request (${sourceText[source]}) merged with ` +
+      (handoff === undefined ? "the one already queued" : `handoff ${handoff}, which applies the same files`) +
       (waiting === 0 ? "" : ` (${formatCount(waiting, "API request")} waiting)`),
   },
   trigger_deferred: {
     level: "info",
-    fields: { reason: "text", waitMs: "ms" },
+    fields: { reason: "text", waitMs: "ms", cuts: "text" },
     message: (fact) =>
       `hot restart delayed${fact.waitMs === undefined ? "" : ` by ${formatDuration(fact.waitMs)}`}: ${
         deferredText[fact.reason]
-      }`,
+      }${fact.cuts === undefined ? "" : `; it will then cut ${fact.cuts}`}`,
+  },
+  last_good_started: {
+    level: "error",
+    fields: { path: "text", refusal: "refusal" },
+    message: ({ path, refusal }) => `${path} is refused, so the last good bootstrap starts instead: ${refusal.detail}`,
   },
   trigger_dropped: {
     // The refusal `unchanged` means that an edit was reverted before its handoff began, which is harmless.
@@ -180,11 +186,12 @@ export const catalogue: LogDefinitions<Fact> = {
       requests: "list",
       slot: "text",
       why: "text",
+      cuts: "text",
     },
-    message: ({ handoff, from, to, source, slot }) =>
+    message: ({ handoff, from, to, source, slot, cuts }) =>
       `handoff ${handoff} started: epoch ${from} to ${to}${slot === undefined ? "" : ` in slot ${slot}`} (${
         sourceText[source]
-      })`,
+      })${cuts === undefined ? "" : `; it will cut ${cuts}`}`,
   },
   preflight_passed: {
     level: "info",
@@ -276,6 +283,7 @@ export const catalogue: LogDefinitions<Fact> = {
       tookMs: "ms",
       drainedFirst: "boolean",
       probationMs: "ms",
+      cuts: "text",
     },
     message: (fact) => {
       const what = fact.drainedFirst ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;

@@ -175,6 +175,16 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
     });
   }
   gauge(
+    "epochd_last_good_started",
+    "1 while the last good bootstrap serves because the configured one was refused at the start, otherwise 0",
+    [],
+    (metric) => {
+      forEachService((service, status) =>
+        metric.set({ service }, currentRefusals(status).some(({ isAtStart }) => isAtStart) ? 1 : 0)
+      );
+    },
+  );
+  gauge(
     "epochd_refused_contents",
     "Refused bootstraps and binaries that epochd will not retry automatically",
     [],

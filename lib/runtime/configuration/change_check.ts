@@ -24,7 +24,7 @@ import {
   formatStaticRefusal,
 } from "../../config/rules/static_refusal.ts";
 import { serializeConfig, type SerializedConfig } from "../../config/fields/serialize.ts";
-import type { RunningServices } from "./running_services.ts";
+import type { PreflightOptions, RunningServices } from "./running_services.ts";
 
 export interface RunningConfig {
   readonly config: RunConfig;
@@ -93,17 +93,18 @@ function findOverriddenChanges(
   });
 }
 
-/** Runs preflight for every service that the change adds or restarts. Returns the first refusal, if any. */
+/** Runs preflight for every service that the change adds or restarts, or for `everyService`. Returns the first refusal, if any. */
 export async function preflightChange(
   runningServices: RunningServices,
   { config }: RunningConfig,
   diff: ConfigDiff,
+  everyService?: PreflightOptions,
 ): Promise<ConfigRefusal | undefined> {
   const concerned = Object.entries(config.services).filter(([name]) =>
-    ["hot_restart", "add"].includes(getServiceAction(diff, name))
+    everyService !== undefined || ["hot_restart", "add"].includes(getServiceAction(diff, name))
   );
   const refusals = await Promise.all(concerned.map(async ([name, service]) => {
-    const refusal = await runningServices.preflight(name, service);
+    const refusal = await runningServices.preflight(name, service, everyService);
     return refusal === undefined ? undefined : { name, no: refusal };
   }));
   const first = refusals.find((found) => found !== undefined);

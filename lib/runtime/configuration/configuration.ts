@@ -14,10 +14,11 @@ import { buildChangeResult, listServicesToRestartOrRemove, withOpenConnectionCou
 import { preflightChange, type RunningConfig, validateAndDiffConfigChange } from "./change_check.ts";
 import type { KnownFile } from "./config_file.ts";
 import { type ConfigSummary, diffAgainstFile, digestJson } from "./config_summary.ts";
-import type { RunningServices } from "./running_services.ts";
+import type { PreflightOptions, RunningServices } from "./running_services.ts";
 import type { TriggerSource } from "../../core/model/event.ts";
 import { TaskQueue } from "../../base/task_queue.ts";
 import { type FileRecord, type JournalStore, putEntries } from "../journal/journal.ts";
+import type { Refusal } from "../../core/model/refusal.ts";
 
 export interface ChangeOptions {
   /** The requester, for the history and the log: `SIGHUP`, `uid 1000, gid 1000, pid 4711 (epochd)`, `key ci`. */
@@ -119,6 +120,12 @@ export class Configuration {
   /** Rereads the file and hot restarts every service, whether or not it changed. Used for SIGHUP and the reload API. */
   rereadFileAndRestartAllServices(options: ChangeOptions): Promise<ChangeOutcome> {
     return this.#enqueueChange((running) => this.#readFile(running, options), options, true);
+  }
+
+  /** Runs the preflight of a service's restart with its running settings. */
+  async preflight(name: string, options: PreflightOptions): Promise<Refusal | undefined> {
+    const config = this.#running.config.services[name];
+    return config && await this.options.runningServices.preflight(name, config, options);
   }
 
   /** Applies the file again if its content was rolled back. Used for `epochd restart --force`. */
@@ -233,9 +240,11 @@ export class Configuration {
         },
       );
     }
+    // A real reload leaves the unchanged services to the preflights of their own handoffs.
+    const everyService = restartAll && options.dryRun ? { force: options.force } : undefined;
     const refusal = isRestore
       ? (await given.check?.(requested))?.refusal
-      : await preflightChange(runningServices, requested, diff);
+      : await preflightChange(runningServices, requested, diff, everyService);
     if (refusal !== undefined) {
       return this.#rememberRefusedFile(given.fileDigest, { kind: "refused", refusal }, options);
     }

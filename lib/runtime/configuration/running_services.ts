@@ -1,6 +1,9 @@
 import type { ServiceConfig } from "../../settings/service_config.ts";
-import type { TriggerSource } from "../../core/model/event.ts";
+import type { Trigger, TriggerSource } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
+
+/** The flags of the restart that a preflight is for. */
+export type PreflightOptions = Partial<Pick<Trigger, "force" | "drained">>;
 
 /** The operations that a configuration change performs on running services. */
 export interface RunningServices {
@@ -10,7 +13,7 @@ export interface RunningServices {
    */
   getServiceState(name: string): "absent" | "running" | "leaving" | "ended";
   /** Runs the preflight checks for this configuration without starting an epoch. */
-  preflight(name: string, config: ServiceConfig): Promise<Refusal | undefined>;
+  preflight(name: string, config: ServiceConfig, options?: PreflightOptions): Promise<Refusal | undefined>;
   /** Returns the serving epoch's open connections, or undefined if they are unknown. */
   countActiveConnections(name: string): Promise<number | undefined>;
   /** Updates a service's settings. Dynamic settings apply immediately, and the others with the next epoch. */

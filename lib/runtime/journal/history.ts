@@ -18,10 +18,10 @@ export interface PastRevision extends Pick<Revision, "kind" | "id" | "at" | "sou
   readonly state: "running" | "replaced" | "rolled_back";
 }
 
-export type PastHandoff = Extract<Entry, { kind: "handoff" }>;
+export type PastHandoff = Extract<Entry, { kind: "handoff" }> & { readonly isRolledBack?: true };
 
 /** One row of the history. */
-export type HistoryRow = Exclude<Entry, { kind: "revision" }> | PastRevision;
+export type HistoryRow = Exclude<Entry, { kind: "revision" | "handoff" }> | PastRevision | PastHandoff;
 
 /** Adds a handoff that has begun, or updates it. */
 export function recordHandoff(store: JournalStore, handoff: HandoffRecord): Promise<void> {
@@ -56,16 +56,40 @@ export function listHistory(
   open: readonly HandoffRecord[] = [],
 ): readonly HistoryRow[] {
   const [running] = listRevisions(journal);
-  return journal.entries.filter((entry) => kind === "all" || entry.kind === kind || entry.kind === "unknown")
+  const entries = journal.entries.map((entry): Entry =>
+    entry.kind === "handoff" && entry.outcome === "in_progress"
+      ? { ...entry, ...open.find((one) => isSameHandoff(entry, one)) ?? { outcome: "unknown" } }
+      : entry
+  );
+  const undone = findUndoneHandoffs(entries);
+  return entries.filter((entry) => kind === "all" || entry.kind === kind || entry.kind === "unknown")
     .map((entry): HistoryRow => {
-      if (entry.kind === "handoff" && entry.outcome === "in_progress") {
-        return { ...entry, ...open.find((one) => isSameHandoff(entry, one)) ?? { outcome: "unknown" } };
-      }
+      if (entry.kind === "handoff" && undone.has(entry)) return { ...entry, isRolledBack: true };
       if (entry.kind !== "revision") return entry;
       const { id, at, source, who, why, reason, rolledBack } = entry;
       const state = rolledBack !== undefined ? "rolled_back" : entry === running ? "running" : "replaced";
       return { kind: "revision", id, at, state, source, who, why, reason };
     });
+}
+
+/** Returns the handoffs that a rollback has undone: the one before it, and older ones back to the restored files. */
+function findUndoneHandoffs(newestFirst: readonly Entry[]): ReadonlySet<Entry> {
+  const undone = new Set<Entry>();
+  const identify = ({ bootstrapDigest, binaryDigest }: HandoffRecord) => `${bootstrapDigest} ${binaryDigest}`;
+  const commits = newestFirst.filter((one): one is PastHandoff => one.kind === "handoff" && one.liveMs !== undefined);
+  for (const entry of newestFirst) {
+    if (entry.kind !== "crash" && entry.kind !== "handoff") continue;
+    const isRollback = entry.kind === "crash"
+      ? entry.action === "rollback"
+      : commits.includes(entry) && (entry.source === "rollback" || entry.source === "probation");
+    if (!isRollback) continue;
+    const older = commits.filter(({ id, service }) => id < entry.id && service === entry.service);
+    const restored = entry.kind === "crash" ? 1 : older.findIndex((one) => identify(one) === identify(entry));
+    // The files of the first start are in no handoff, so only the newest change is certain to be undone.
+    const count = restored < 0 ? older.findLastIndex((one) => identify(one) === identify(older[0]!)) + 1 : restored;
+    for (const one of older.slice(0, Math.max(1, count))) undone.add(one);
+  }
+  return undone;
 }
 
 function isSameHandoff(entry: Entry, { at, service, handoff }: HandoffRecord): boolean {

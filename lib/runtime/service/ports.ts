@@ -146,6 +146,8 @@ export type PreflightOutcome =
 export interface Preflight {
   /** Runs the preflight checks. Aborting `signal` kills any processes that they started. */
   run(request: PreflightRequest, signal: AbortSignal): Promise<PreflightOutcome>;
+  /** Returns the `Plan.inputs` that a preflight would find now, without running Envoy. */
+  identifyInputs(substitutes: Substitutes): Promise<string | undefined>;
   prune(keepDigests: readonly string[]): Promise<void>;
 }
 

@@ -1,6 +1,6 @@
 import type { Effect } from "../../core/model/effect.ts";
 import type { Epoch, Plan } from "../../core/model/epoch.ts";
-import type { EventData } from "../../core/model/event.ts";
+import type { EventData, Trigger } from "../../core/model/event.ts";
 import type { ExitCode, Fact } from "../../core/model/fact.ts";
 import type { Substitutes } from "../../core/model/probation.ts";
 import { substitutesForRolledBackFiles } from "../../core/probation/last_good.ts";
@@ -11,7 +11,7 @@ import { transition } from "../../core/transition.ts";
 import { replaceBinaryIdInFact, replaceBinaryIdsInStatus } from "./shown_digests.ts";
 import { deriveStatus } from "../../core/status/view.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
-import { findEpochToTerminate } from "../../core/drain/draining.ts";
+import { describeCutsOfNextHandoff, findEpochToTerminate } from "../../core/drain/draining.ts";
 import { currentServingEpoch } from "../../core/envoys/running.ts";
 import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
 import type { ChildProcess, Clock } from "./ports.ts";
@@ -75,6 +75,16 @@ export class Service {
     this.#enqueueAndProcessQueue({ event });
   }
 
+  /** Submits a trigger. A plain restart during a handoff first reads the files, so that it can join or replace that. */
+  async trigger(trigger: Trigger): Promise<void> {
+    const { source, force, drained, takeover, rollbackTo, isSettingsChange } = trigger;
+    const isPlain = source === "api" && !(force || drained || takeover || rollbackTo || isSettingsChange);
+    const inputs = isPlain && this.#state.phase.kind === "replacing"
+      ? await this.#options.ports.preflight.identifyInputs(this.substitutes).catch(() => undefined)
+      : undefined;
+    this.submit({ kind: "trigger", trigger: { ...trigger, inputs } });
+  }
+
   /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
   terminateDrainingEpoch(epoch: number): Refusal | undefined {
     const found = findEpochToTerminate(this.#state, epoch);
@@ -112,12 +122,12 @@ export class Service {
   }
 
   status(): ServiceStatus {
-    const status = replaceBinaryIdsInStatus(
-      deriveStatus(this.#state, this.#options.clock.nowMs()),
-      this.#options.shownDigest,
-    );
+    const [state, settings, nowMs] = [this.#state, this.#settings, this.#options.clock.nowMs()];
     return {
-      ...status,
+      ...replaceBinaryIdsInStatus(deriveStatus(state, nowMs), this.#options.shownDigest),
+      nextHandoffCuts: state.phase.kind === "serving"
+        ? describeCutsOfNextHandoff({ state, settings, nowMs })
+        : undefined,
       ...(this.#settings.onSupervisorDeath === "serve" ? { outlivesSupervisor: true } : {}),
     };
   }

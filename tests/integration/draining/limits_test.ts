@@ -23,6 +23,7 @@ import {
   waitForExit,
   waitUntilOnlyOneEpochAccepts,
 } from "./helpers.ts";
+import { ENVOY_INFO_LOG } from "../../support/epochd.ts";
 
 Deno.test("at the limit a change waits for the oldest epoch's drain_time, which is cut once the successor is LIVE", async () => {
   await using fixture = createFixture();
@@ -112,7 +113,7 @@ Deno.test("an epoch is cut at parent_shutdown_time, and its stream is not counte
 Deno.test("SIGUSR1 makes every epoch reopen its access log", async () => {
   await using fixture = createFixture();
   const extraArguments = ["--no-watch-config", "--envoy-arg=--file-flush-interval-msec", "--envoy-arg=100"];
-  const epochd = await fixture.start({ ...LONG_DEADLINE, extraArguments });
+  const epochd = await fixture.start({ ...LONG_DEADLINE, extraArguments: [...extraArguments, ...ENVOY_INFO_LOG] });
   await handOffWithLog(1);
   const streams = [];
   for (const epoch of [2, 3]) {

@@ -4,7 +4,7 @@
  * @module
  */
 import assert from "node:assert/strict";
-import { epochdCommand } from "../../support/epochd.ts";
+import { ENVOY_INFO_LOG, epochdCommand } from "../../support/epochd.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
 import { readProcessInfo } from "../../support/system/procfs.ts";
 import { until } from "../../support/until.ts";
@@ -19,7 +19,11 @@ import {
 Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () => {
   await using fixture = createFixture({ bootstrap: { change: makeAccessLogBootstrapEdit("stdout") } });
   const flags = ["--file-flush-interval-msec", "50"].flatMap((item) => ["--envoy-arg", item]);
-  const epochd = await fixture.start({ extraArguments: flags, drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 });
+  const epochd = await fixture.start({
+    extraArguments: [...flags, ...ENVOY_INFO_LOG],
+    drainTimeMs: 1_000,
+    parentShutdownTimeMs: 2_000,
+  });
   const [envoy] = epochd.envoyPids();
   assert.ok(envoy !== undefined);
   epochd.signal("SIGSTOP");
@@ -47,7 +51,7 @@ Deno.test("pausing epochd blocks neither requests nor Envoy's logs", async () =>
 
 Deno.test("Envoy's log lines have its default format unless the user passes --log-format", async () => {
   await using fixture = createFixture();
-  const epochd = await fixture.start();
+  const epochd = await fixture.start({ extraArguments: ENVOY_INFO_LOG });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1);
   for (const epoch of [0, 1]) {
@@ -59,7 +63,7 @@ Deno.test("Envoy's log lines have its default format unless the user passes --lo
 
   await using other = createFixture();
   const format = ["--log-format", "mine %l %v"].flatMap((item) => ["--envoy-arg", item]);
-  const second = await other.start({ extraArguments: format });
+  const second = await other.start({ extraArguments: [...format, ...ENVOY_INFO_LOG] });
   await until(
     "Envoy has logged in the custom format",
     () => second.log.envoyLines.some((line) => /^mine info .*main dispatch loop/.test(line)),

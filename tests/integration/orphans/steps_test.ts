@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
-import { runEpochd } from "../../support/epochd.ts";
+import { ENVOY_INFO_LOG, runEpochd } from "../../support/epochd.ts";
 import { isAlive } from "../../support/system/procfs.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
@@ -194,7 +194,7 @@ Deno.test("the starting Envoy of a killed second supervisor is killed, and the s
 
 Deno.test("a paused orphaned predecessor blocks neither its successor nor a stop", async () => {
   await using host = await createHostFixture({ statsFlushIntervalMs: 200 });
-  const first = await host.startServing();
+  const first = await host.startServing({ flags: ENVOY_INFO_LOG });
   await host.node.openStream();
   await first.kill();
   const second = await host.startServing();

@@ -11,6 +11,7 @@ import { assertExitedCleanly, assertNoFailures, assertStreamCompletes } from "..
 import { createNodeFixture } from "./support/node_fixture.ts";
 import type { Pod } from "./support/pod.ts";
 import { isReadyMarkerFresh, watchReadiness } from "./support/readiness.ts";
+import { ENVOY_INFO_LOG } from "../../support/epochd.ts";
 
 const FAST_FLUSH = { statsFlushIntervalMs: 500 };
 const LIGHT = { requestsPerSecond: 100 };
@@ -64,7 +65,7 @@ Deno.test("a new pod joins and changes in place while the old pod drains several
 
 Deno.test("max_draining_epochs, SIGUSR1 and `terminate` reach the epochs of another pod", async () => {
   await using node = createNodeFixture(FAST_FLUSH);
-  const old = node.startPod("old", { watchdog: "30s" });
+  const old = node.startPod("old", { watchdog: "30s", flags: ENVOY_INFO_LOG });
   await old.waitForLive(0);
   const streams = [await node.openStream()];
   for (const epoch of [1, 2]) {
@@ -72,7 +73,7 @@ Deno.test("max_draining_epochs, SIGUSR1 and `terminate` reach the epochs of anot
     await old.waitForDrainingStreams(epoch === 1 ? [0] : [1, 0]);
     streams.push(await node.openStream());
   }
-  const next = node.startPod("next", { watchdog: "30s", flags: ["--max-draining-epochs", "2"] });
+  const next = node.startPod("next", { watchdog: "30s", flags: ["--max-draining-epochs", "2", ...ENVOY_INFO_LOG] });
   await next.waitForDrainingStreams([2, 1]);
   assert.equal((await streams[0]!.outcome).kind, "broken");
   const traffic = node.startTraffic(LIGHT);

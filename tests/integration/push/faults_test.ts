@@ -182,7 +182,7 @@ Deno.test("of two concurrent pushes, one succeeds and the other is refused as bu
   await using fixture = createFixture();
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.38.3") });
   const both = await Promise.all(["1.39.3", "1.40.2"].map((version) => {
-    return epochd.command("push", envoyPath(version as "1.40.2"));
+    return epochd.command("push", envoyPath(version as "1.40.2"), "--no-wait");
   }));
   assert.deepEqual(both.map(({ code }) => code).sort(), [0, 1]);
   assert.match(both.find(({ code }) => code === 1)!.stderr, /push.busy/);

@@ -6,10 +6,14 @@ Deno.test("build information is read from the file that compile.ts writes, and i
   await using dir = tempDir();
   assert.equal(readBuild(), undefined);
   assert.equal(readBuild(dir.path), undefined);
-  dir.write(buildFile, '{"commit":"abc+changes","bundler":"2.9.8","substitutePin":"some-package==1.0"}');
+  dir.write(
+    buildFile,
+    '{"commit":"abc+changes","bundler":"2.9.8","substitutePin":"some-package==1.0","relaySha256":"ab"}',
+  );
   assert.deepEqual(readBuild(dir.path), {
     commit: "abc+changes",
     bundler: "2.9.8",
     substitutePin: "some-package==1.0",
+    relaySha256: "ab",
   });
 });

@@ -25,6 +25,7 @@ Deno.test("epochd version --json prints the version, commit, Deno version and CP
     deno: Deno.version.deno,
     runtime: "source",
     bundler: Deno.version.deno,
+    relay: "source",
     processor: Deno.build.arch,
   };
   assert.deepEqual([code, JSON.parse(stdout)], [0, expected]);
@@ -43,7 +44,7 @@ Deno.test("epochd --help and the help of every command show examples and exit 0"
 
 Deno.test("epochd run --help shows only a dozen common flags and points to --help-all", async () => {
   const { stdout } = await runCli("run", "--help");
-  const flags = [...stdout.matchAll(/^ {2}(--[a-z-]+)/gm)].map(([, flag]) => flag);
+  const flags = [...stdout.matchAll(/^ {2}(?:-c, )?(--[a-z-]+)/gm)].map(([, flag]) => flag);
   assert.deepEqual(flags.slice(0, 3), ["--config", "--envoy-path", "--envoy-config"]);
   assert.deepEqual(flags.slice(12), ["--help-all"]);
   assert.ok(stdout.split("\n").length <= 45, stdout);
@@ -54,7 +55,7 @@ Deno.test("epochd run --help-all lists each flag under its subject", async () =>
   assert.deepEqual([code, stderr], [0, ""]);
   const sections = stdout.split("\n\n");
   for (const { field: { flag, group } } of runFlags) {
-    const section = sections.find((text) => text.includes(`\n  --${flag} `));
+    const section = sections.find((text) => text.replace("-c, ", "").includes(`\n  --${flag} `));
     assert.equal(section?.split("\n")[0], `${group}:`, flag);
   }
 });

@@ -114,9 +114,6 @@ Deno.test("restart --drained first prints how many connections it will close, an
   assert.ok(done.terminal.stdout.startsWith(expectedWarning), done.terminal.stdout);
   assert.match(done.terminal.stdout, /\ndone: epoch 0 is LIVE after 2 s, epoch 0 has already exited\n$/);
   assert.deepEqual(api.control.triggers.map(({ drained }) => drained), [true]);
-  const misuse = await runRestart(api, { dryRun: true });
-  assert.deepEqual([misuse.code, misuse.terminal.stdout], [2, ""]);
-  assert.match(misuse.terminal.stderr, /--dry-run requires --drained/);
 });
 
 Deno.test("restart --wait --json prints only the outcome", async () => {

@@ -291,7 +291,7 @@ Deno.test("a dry run validates the change and reports the affected connections w
   );
   assert.deepEqual(all.services.core, { action: "hot_restart", connections: 7 });
   assert.deepEqual([fixture.readYaml(), fixture.configuration.digest], before);
-  assert.deepEqual(fixture.runningServices.calls, ["preflight edge"]);
+  assert.deepEqual(fixture.runningServices.calls, ["preflight edge", "preflight edge", "preflight core"]);
   assert.equal((await fixture.revisions.list()).length, 1);
   assert.deepEqual(fixture.logged, []);
 });

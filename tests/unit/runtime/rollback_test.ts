@@ -236,7 +236,7 @@ Deno.test("an epochd.yaml that was edited by hand stays as it is, and is applied
   assert.equal(fixture.readYaml(), edited);
   await restarted.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" });
   assert.equal(getEdgeSetting(restarted, "drain_time"), "10s");
-  await restarted.configuration.reapplyRolledBackFile({ who: "root", source: "reload" });
+  await restarted.configuration.reapplyRolledBackFile({ who: "root", source: "reload", force: true });
   for (const one of [restarted, await createConfigFixture({ dir, text: () => edited })]) {
     assert.deepEqual([getEdgeSetting(one, "drain_time"), one.configuration.summary().isRolledBack], ["20s", undefined]);
   }

@@ -16,6 +16,7 @@ import { assertStreamCompletes } from "../../fixture.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
 import type { Scenario } from "../support/scenario.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
+import { ENVOY_INFO_LOG } from "../../../support/epochd.ts";
 
 const NO_RETRY = ["--retry-limit", "0"];
 const KILL_POINTS = 20;
@@ -56,7 +57,7 @@ function createKillScenario(name: string, indices: readonly number[]): Scenario 
     name: `a successor killed at ${indices.length} points before the commit loses only what it has accepted (${name})`,
     crashes: indices.length,
     async run(context) {
-      const fixture = await context.startServing({ extraArguments: NO_RETRY });
+      const fixture = await context.startServing({ extraArguments: [...NO_RETRY, ...ENVOY_INFO_LOG] });
       const startMs = await measureSuccessorStartupMs(fixture);
       let commits = 0;
       for (const index of indices) {

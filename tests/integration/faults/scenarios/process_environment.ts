@@ -113,7 +113,8 @@ export const scenarios: readonly Scenario[] = [{
       extraArguments: ["--on-crash", "restart"],
     });
     Deno.removeSync(gone, { recursive: true });
-    assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 1);
+    // Without an edit no validation runs, so Envoy itself is the first process to be spawned.
+    await fixture.sighupAndWait();
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     const { failed } = fixture.traffic.snapshot();
     assert.equal(failed, 0);

@@ -25,6 +25,7 @@ Deno.test("Envoy's arguments for epoch 0 have each flag and its value as separat
   deepStrictEqual(buildEpochArgs(flags, 0, "/state/a.yaml", "/state/e"), [
     ...["-c", "/state/a.yaml", "--restart-epoch", "0", "--base-id", "7", "--concurrency", "2"],
     ...["--drain-time-s", "30", "--parent-shutdown-time-s", "45", "--socket-path", "/state/e", "--socket-mode", "600"],
+    ...["--log-level", "warning"],
   ]);
 });
 
@@ -40,6 +41,7 @@ Deno.test("the user's Envoy arguments come last", () => {
   const args = buildEpochArgs({ ...flags, userArgs }, 3, "a.yaml", "/state/e");
   deepStrictEqual(args.slice(-4), userArgs);
   strictEqual(args.filter((item) => item === "--log-format").length, 1);
+  strictEqual(args.includes("--log-level"), false);
 });
 
 Deno.test("RESTART_EPOCH is set as Envoy's hot-restarter.py sets it", () => {
@@ -157,7 +159,9 @@ Deno.test("repeated Envoy flags, missing values and stray arguments are rejected
   strictEqual(checkEnvoyArgs(["stray"])?.value, "stray");
 });
 
-Deno.test("every Envoy flag that epochd passes is reserved, except --socket-mode", () => {
-  const own = buildEpochArgs(flags, 1, "a.yaml", "/state/e").filter((item) => /^-(?!-socket-mode)/.test(item));
+Deno.test("every Envoy flag that epochd passes is reserved, except --socket-mode and --log-level", () => {
+  const own = buildEpochArgs(flags, 1, "a.yaml", "/state/e").filter((item) =>
+    /^-(?!-socket-mode|-log-level)/.test(item)
+  );
   for (const flag of own) strictEqual(ENVOY_FLAGS[flag]?.reserved !== undefined, true, flag);
 });
