@@ -48,7 +48,7 @@ export function createSelfUpgradeController(
       isAwaitingHandover: isAwaitingHandover(running().apiSocket),
     }),
     checkConfiguration: async () =>
-      refuseDuringProbation(supervisor, configuration) ??
+      refuseDuringProbation(runningServices, configuration) ??
         await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
     checkExecutable: async (executable) => {
@@ -74,17 +74,17 @@ export function createSelfUpgradeController(
 }
 
 /** Refuses an upgrade while a change can still be rolled back, because the new supervisor would accept that change. */
-function refuseDuringProbation(supervisor: Supervisor, configuration: Configuration): UpgradeRefusal | undefined {
-  const [name] =
-    Object.entries(supervisor.status().services).find(([name, { probation }]) =>
-      probation?.outcome === "running" && probation.handoff !== undefined &&
-      configuration.running.config.services[name]?.rollbackOn !== "never"
-    ) ?? [];
-  if (name === undefined) return undefined;
-  return {
-    name: "busy",
-    detail: `service ${name} has a change on probation: wait until that is over (see epochd status)`,
-  };
+function refuseDuringProbation(services: Services, configuration: Configuration): UpgradeRefusal | undefined {
+  for (const [name, { rollbackOn }] of Object.entries(configuration.running.config.services)) {
+    const service = services.findService(name)?.service;
+    const { outcome, handoff, endsInMs = 0 } = service?.status().probation ?? {};
+    if (rollbackOn === "never" || outcome !== "running" || handoff === undefined) continue;
+    // After a reload without an edit there is nothing to roll back to.
+    if (service?.newest?.plan.key === service?.lastGood?.key) continue;
+    const detail = `service ${name} has a change on probation: try again in ${Math.ceil(endsInMs / 1000)} s`;
+    return { name: "busy", detail };
+  }
+  return undefined;
 }
 
 /**

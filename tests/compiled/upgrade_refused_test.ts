@@ -223,7 +223,10 @@ Deno.test("an upgrade is refused as busy while a change can be rolled back autom
   const epochd = await fixture.start({
     extraArguments: ["--cross-pod", "--rollback-on", "crash", "--probation", "10m"],
   });
-  assert.equal((await epochd.command("restart", "--wait")).code, 0);
+  assert.equal((await epochd.command("restart")).code, 0);
+  assert.equal((await fixture.upgrade(fixture.other, "--dry-run")).code, 0, "a restart without an edit is no change");
+  Deno.writeTextFileSync(fixture.bootstrapPath, "# edited\n", { append: true });
+  assert.equal((await epochd.command("restart")).code, 0);
   const refused = await fixture.upgrade(fixture.other);
   assert.match(refused.stderr, /refused \(busy\): service envoy has a change on probation/);
 });

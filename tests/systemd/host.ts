@@ -166,7 +166,7 @@ async function writeHostFiles(
   if (envoyOutlivesEpochd) {
     await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
   }
-  const settings = ["drain_time: 2s", "concurrency: 1", "watch_config: false", "probation: 1s"];
+  const settings = ["drain_time: 2s", "concurrency: 1", "watch_config: false"];
   if (envoyOutlivesEpochd) settings.push("on_supervisor_death: serve");
   dir.write(
     "etc/epochd/epochd.yaml",
