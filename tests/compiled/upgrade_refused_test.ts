@@ -192,6 +192,7 @@ Deno.test({
     // The tmpfs disappears with the mount namespace. The command reaches the supervisor outside it by its socket.
     const script = [
       'dir=$(dirname "$1")',
+      'cp "$dir/epochd-relay" "$3"',
       'mount -t tmpfs -o size=$(($(stat -c %s "$2") + 8000000)) small "$dir"',
       'cp "$2" "$3/libgcc_s.so.1" "$3/epochd-relay" "$dir"',
       '"$1" upgrade --to "$2" --api-socket "$4"',

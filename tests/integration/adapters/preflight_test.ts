@@ -108,7 +108,14 @@ for (const version of ENVOY_VERSIONS) {
     deepStrictEqual([refused, hasDynamicListeners, derived], [undefined, undefined, undefined]);
     deepStrictEqual(sockets, {
       admin: { kind: "tcp", host: "::", port: 2, acceptsIpv4: true, options: [] },
-      listeners: [{ url: "unix:///run/é", isInbound: true }],
+      listeners: [{
+        url: "unix:///run/é",
+        isInbound: true,
+        options: [],
+        backlog: undefined,
+        mode: undefined,
+        fixed: {},
+      }],
     });
   });
 

@@ -74,7 +74,12 @@ Deno.test("a second supervisor that fails to start does not change the first one
   earlier.signal("SIGTERM");
   await earlier.exit;
   const first = await node.start({ extraArguments });
-  const readRecord = () => ["gate", "last_good"].map((name) => Deno.readTextFileSync(`${first.stateDir}/${name}.json`));
+  const readRecord = () => {
+    const [gate, journal] = ["gate", "journal"].map((name) => Deno.readTextFileSync(`${first.stateDir}/${name}.json`));
+    const { lastGood } = JSON.parse(journal!);
+    assert.notEqual(lastGood, undefined);
+    return [gate, lastGood];
+  };
   node.editBootstrap({ generation: "second" });
   await waitForHandoff(first, 1);
   const before = readRecord();

@@ -141,7 +141,9 @@ for (const signal of ["SIGABRT", "SIGSEGV"] as const) {
     await assertStreamCompletes(held);
     assertNoFailures(await traffic.stop());
     assert.equal(await second.stop(), 0);
-    assert.deepEqual([...host.findEnvoys()], []);
+    assert.equal(second.eventsNamed("predecessor_empty", "drain_cut").length, 1);
+    // epochd cannot wait for a process that is not its child. It sees the orphan close its sockets, just before the exit.
+    await until("the orphan has exited", () => host.findEnvoys().size === 0);
   });
 }
 

@@ -53,7 +53,8 @@ Deno.test("a total outage is rolled back before the probation ends, and earlier 
   await assertRolledBack(
     epochd,
     ended,
-    /^listener 127.0.0.1:\d+, stat_prefix main: \d+ of \d+ .* were 5xx, before 0 of/,
+    // Listeners and clusters are sampled a moment apart, so either can show the outage first.
+    /^(listener 127.0.0.1:\d+, stat_prefix main|cluster upstream): \d+ of \d+ .* (were 5xx|failed upstream), before 0 of/,
   );
   await clients.waitFor(10);
   await assertStreamCompletes(stream);

@@ -65,7 +65,7 @@ Deno.test("with the default settings an outage fails its probation, and epochd n
   await using clients = startClients(getUrl(fixture));
   await clients.waitFor(40);
   const ended = await applyChange(fixture, epochd, OUTAGE);
-  assertOutcome(ended, "failed", /were 5xx/);
+  assertOutcome(ended, "failed", /were 5xx|failed upstream/);
   assert.match(String(ended.msg), /nothing was rolled back: run `epochd rollback`/);
   assert.match((await epochd.command("status")).stdout, /probation of epoch 1: failed.*run `epochd rollback`/);
   const { body } = await fetchOnce({ path: epochd.apiSocket }, { path: "/metrics" });
@@ -84,7 +84,7 @@ Deno.test("a change that is on probation when epochd stops can still be rolled b
   await first.exit;
   const epochd = await startWithErrorCheck(fixture, "10m");
   await using clients = startClients(getUrl(fixture));
-  await assertRolledBack(epochd, await epochd.waitForEvent("probation_ended"), /were 5xx/);
+  await assertRolledBack(epochd, await epochd.waitForEvent("probation_ended"), /were 5xx|failed upstream/);
   await clients.waitFor(10);
 });
 
@@ -96,7 +96,7 @@ Deno.test("SIGHUP, restart and reload keep a rolled-back bootstrap away, and res
     await clients.waitFor(40);
     const ended = await applyChange(fixture, epochd, OUTAGE);
     assert.match(String(ended.msg), /`epochd restart --force`, which skips the error check/);
-    await assertRolledBack(epochd, ended, /were 5xx/);
+    await assertRolledBack(epochd, ended, /were 5xx|failed upstream/);
   }
   epochd.signal("SIGHUP");
   await epochd.waitForEvent("rolled_back_file_ignored");

@@ -52,7 +52,7 @@ async function stop(epochd: Epochd): Promise<void> {
   assert.equal((await epochd.exit).code, 0);
 }
 
-Deno.test("a replaced binary that was rolled back stays unused after edits and restarts, until SIGHUP", async () => {
+Deno.test("a replaced binary that was rolled back stays unused after edits and restarts, until restart --force", async () => {
   await using fixture = createFixture();
   const { epochd, options } = await rollBackReplacedBinary(fixture);
   await waitForNextEpoch(epochd, () => fixture.editBootstrap({ generation: "second" }));
@@ -67,6 +67,8 @@ Deno.test("a replaced binary that was rolled back stays unused after edits and r
   const copy = `${later.stateDir}/last_good_envoy`;
   assert.ok(existsSync(copy));
   await waitForNextEpoch(later, () => later.signal("SIGHUP"));
+  assert.equal(await getVersion(fixture), "1.39.3");
+  await waitForNextEpoch(later, () => void later.command("restart", "--force"));
   assert.equal(await getVersion(fixture), "1.40.2");
   await until("the copy is removed", () => !existsSync(copy));
   await crashServingEpoch(later);

@@ -5,6 +5,7 @@
  * @module
  */
 import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
 import { existsSync } from "node:fs";
 import { encodePassListenSocketRequest } from "../../../lib/adapters/relay/protocol.ts";
 import {
@@ -164,8 +165,8 @@ Deno.test("each worker gets its own kept socket, until Envoy is LIVE", async () 
   using second = UnixSocket.create(SOCK_STREAM);
   const address = encodeUnixAddress(path);
   for (const { fd } of [first, second]) {
+    rmSync(path, { force: true });
     assert.equal(libc().bind(fd, address, address.length), 0);
-    Deno.removeSync(path);
   }
   const envoy = await chain.add({ keptSockets: [first.fd, second.fd] });
   const request = async (url: string, worker: number) => {

@@ -101,6 +101,8 @@ Deno.test("a passed preflight returns a plan that runs from a snapshot of the bo
     strictEqual(cached, false);
     deepStrictEqual({ ...plan, key: "", binaryDigest: "" }, {
       proof: undefined,
+      adminLayer: undefined,
+      inputs: `${plan.key} `,
       key: "",
       bootstrapDigest: sha256(BOOTSTRAP),
       binaryDigest: "",

@@ -64,7 +64,9 @@ Deno.test("Envoy is spawned with its arguments, RESTART_EPOCH, the inherited env
   deepStrictEqual(await within("the child to exit", child.exit), { code: 0 });
   const lines = Deno.readTextFileSync(out).trimEnd().split("\n");
   deepStrictEqual(lines.slice(0, 4), ["-c", "/state/b.yaml", "--restart-epoch", "5"]);
-  const privateAdmin = JSON.stringify({ admin: { address: { pipe: { path: "/state/sockets/admin", mode: 0o600 } } } });
+  const privateAdmin = JSON.stringify({
+    admin: { address: { pipe: { path: "/state/sockets/admin", mode: 0o600 } }, ignore_global_conn_limit: true },
+  });
   deepStrictEqual(lines.slice(-6), ["-l", "debug", "--config-yaml", privateAdmin, "5", Deno.env.get("HOME")]);
 });
 
