@@ -74,7 +74,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/config/bad_input_test.ts": ["a bootstrap with a syntax error", "a missing or unknown command"],
 
   // New binaries of Envoy and of epochd
-  "integration/push/upgrade_test.ts": ["--watch-binary upgrades"],
+  "integration/push/upgrade_test.ts": ["--watch-binary upgrades", "without --watch-binary a new binary"],
   "integration/push/probation_test.ts": ["a pushed binary is rolled back if it crashes"],
   "integration/push/push_test.ts": ["a restarted supervisor runs the last pushed binary", "push is refused"],
   "compiled/upgrade_test.ts": ["upgrade --no-install"],

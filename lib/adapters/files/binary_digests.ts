@@ -100,7 +100,7 @@ export class BinaryDigests {
     };
     let file: Deno.FsFile | undefined;
     try {
-      const info = await Deno.stat(path);
+      const info = await this.#statOnceSettled(path);
       if (info.isDirectory) return unusable("not_executable", "is a directory, expected a file");
       if (!info.isFile) return unusable("not_executable", "is not a regular file");
       const mode = info.mode ?? 0o111;
@@ -125,6 +125,14 @@ export class BinaryDigests {
     } finally {
       file?.close();
     }
+  }
+
+  /** Waits until a fresh mtime can be trusted. Otherwise `hasDigest` would not recognise the file at the spawn. */
+  async #statOnceSettled(path: string): Promise<Deno.FileInfo> {
+    const info = await Deno.stat(path);
+    if (!this.#isRecentlyModified(info)) return info;
+    await new Promise((resolve) => setTimeout(resolve, RECENT_WRITE_MS + 10));
+    return await Deno.stat(path);
   }
 
   async #findOrAddKnownBinary(file: Deno.FsFile, info: Deno.FileInfo): Promise<KnownBinary> {

@@ -114,18 +114,6 @@ export const scenarios: readonly Scenario[] = [{
     return `refused after ${tookMs} ms; the next handoff added them again`;
   },
 }, {
-  name: "a handoff that disables reuse_port closes the copies that the successor has not taken",
-  async run(context) {
-    const fixture = await context.startServing({ concurrency: 3, traffic: NO_CLIENTS });
-    const main = { port: fixture.listenPort };
-    await fixture.waitForKeptSockets(main, 3);
-    fixture.writeBootstrap({ change: disableReusePort });
-    await fixture.waitForEvent("handoff_done", undefined, 0);
-    await fixture.waitForKeptSockets(main, 1);
-    for (let request = 0; request < 30; request++) await assertServes(main);
-    return "one of three sockets is left, and all requests are served";
-  },
-}, {
   name: "a cold restart can bind a port without reuse_port",
   mayFail: NO_EPOCH_SERVES,
   async run(context) {

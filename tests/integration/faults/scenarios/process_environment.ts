@@ -114,7 +114,7 @@ export const scenarios: readonly Scenario[] = [{
     });
     Deno.removeSync(gone, { recursive: true });
     // Without an edit no validation runs, so Envoy itself is the first process to be spawned.
-    await fixture.sighupAndWait();
+    await fixture.waitForHandoffDone(await fixture.sighupAndWait());
     assert.equal(await fixture.editBootstrapAndAwaitHandoff(), 2);
     const { failed } = fixture.traffic.snapshot();
     assert.equal(failed, 0);
