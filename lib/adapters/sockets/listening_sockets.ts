@@ -124,7 +124,8 @@ export async function readAcceptedSockets(
   try {
     const own = listSocketInodes(`${procDir}/${pid}/fd`);
     const read = (name: string) => readProcTable(`${procDir}/${pid}/net/${name}`);
-    const [tcp, tcp6, unix] = await Promise.all([read("tcp"), read("tcp6"), read("unix")]);
+    const readTcp = (name: string) => readProcTable(`${procDir}/${pid}/net/${name}`, OLD_TIME_WAIT_ROWS);
+    const [tcp, tcp6, unix] = await Promise.all([readTcp("tcp"), readTcp("tcp6"), read("unix")]);
     // These two tables always have at least a header line, so empty text means that they could not be read.
     if (tcp === "" || unix === "") return undefined;
     const isEphemeralPort = await loadEphemeralPortPredicate(`${procDir}/sys/net/ipv4/ip_local_port_range`);
@@ -167,6 +168,9 @@ const LISTEN = "0A";
  * nearly all of the rows.
  */
 const TIME_WAIT_ROW = /^ *\d+: \S+ \S+ 06 /;
+
+/** Matches the TIME_WAIT rows with less than 0x1700 ticks left, which are older than a second. */
+const OLD_TIME_WAIT_ROWS = /^ *\d+: \S+ \S+ 06 \S+ 03:0000(?!17).*\n/gm;
 
 /** Captures the local port, the remote port and the remaining time of a TIME_WAIT row. */
 const TIME_WAIT_FIELDS = /^ *\d+: \w+:(\w+) \w+:(\w+) 06 \S+ 03:(\w+) /gm;

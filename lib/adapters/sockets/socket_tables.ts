@@ -65,10 +65,24 @@ function parseInetRows(table: string, state: string): InetRow[] {
   });
 }
 
-/** Reads a file in /proc. Returns "" if it does not exist, as with the IPv6 tables on a kernel without IPv6. */
-export async function readProcTable(path: string): Promise<string> {
+/**
+ * Reads a file in /proc. Returns "" if it does not exist, as with the IPv6 tables on a kernel without IPv6.
+ *
+ * @param unwanted Matches whole lines to drop while reading, so that a table of many megabytes is never in memory.
+ */
+export async function readProcTable(path: string, unwanted?: RegExp): Promise<string> {
   try {
-    return await Deno.readTextFile(path);
+    if (unwanted === undefined) return await Deno.readTextFile(path);
+    using file = await Deno.open(path);
+    const [buffer, decoder] = [new Uint8Array(65_536), new TextDecoder()];
+    let [kept, partialLine] = ["", ""];
+    for (let count; (count = await file.read(buffer)) !== null;) {
+      const text = partialLine + decoder.decode(buffer.subarray(0, count));
+      const end = text.lastIndexOf("\n") + 1;
+      kept += text.slice(0, end).replace(unwanted, "");
+      partialLine = text.slice(end);
+    }
+    return kept + partialLine;
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return "";
     throw error;
