@@ -5,6 +5,7 @@
  */
 
 import { createHash } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
 import { buildStatKey, sha256 } from "../../base/content.ts";
 import { ELF_HEADER_BYTES, minimumElfSize } from "./elf.ts";
 import { describeError, isNotFoundError } from "../../base/errors.ts";
@@ -131,7 +132,7 @@ export class BinaryDigests {
   async #statOnceSettled(path: string): Promise<Deno.FileInfo> {
     const info = await Deno.stat(path);
     if (!this.#isRecentlyModified(info)) return info;
-    await new Promise((resolve) => setTimeout(resolve, RECENT_WRITE_MS + 10));
+    await delay(RECENT_WRITE_MS + 10);
     return await Deno.stat(path);
   }
 

@@ -113,7 +113,7 @@ export class KeptSockets {
   }
 
   /** Undoes what an Envoy that was not committed has set on the serving epoch's sockets. */
-  takeBack({ path }: EpochDirectory): void {
+  restoreAfterFailedStart({ path }: EpochDirectory): void {
     if (this.#borrower !== undefined && this.#borrower.directory.path !== path) return;
     // A paused socket must not listen again.
     if (this.#borrower?.isPaused) return;

@@ -127,7 +127,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     const atExit = cleanup.move();
     void process.exit.then(() => {
       this.#own.delete(directory.path);
-      if (!envoy.isCommitted && !isAborted(directory)) this.keptSockets.takeBack(directory);
+      if (!envoy.isCommitted && !isAborted(directory)) this.keptSockets.restoreAfterFailedStart(directory);
       exited.abort();
       atExit.dispose();
     });
@@ -163,7 +163,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     const directory = this.#findOwn(pid)?.directory;
     if (directory === undefined) return;
     this.#drain(directory, "aborted");
-    this.keptSockets.takeBack(directory);
+    this.keptSockets.restoreAfterFailedStart(directory);
   }
 
   drainOrphan(epoch: number): void {

@@ -113,7 +113,7 @@ export class LastGoodPlan implements LastGoodStore {
     if (this.#rolledBackBinary !== undefined) await this.#update({}, (record) => record && { ...record, starts: 0 });
   }
 
-  /** Takes back the count of this start, which has failed for a reason that is not in the files, such as a busy port. */
+  /** Does not count this start as a failure of the files, because it had another cause, such as a busy port. */
   async onTransientFailure(): Promise<void> {
     if (this.#chosen !== undefined) await this.#update({ starts: this.#startsBefore });
     if (this.#rolledBackBinary === undefined) return;

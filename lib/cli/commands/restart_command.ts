@@ -66,7 +66,7 @@ async function selectServices(
   return Object.keys(status.value.services);
 }
 
-/** Runs the preflight and prints which connections a restart would cut. Returns an exit code if it must not go on. */
+/** Runs the preflight and prints which connections a restart would cut. Returns an exit code after a failure. */
 export async function printRestartImpact(
   client: Client,
   service: string,

@@ -47,7 +47,7 @@ import { dropQueuedTriggers } from "../triggers/triggers.ts";
 export function markServiceEnded(b: StepBuilder, exitCode: ExitCode, reason: string): void {
   dropQueuedTriggers(b, refusal("stopping", `supervisor is exiting: ${reason}`));
   if (hasOwnDrainingEpoch(b.state)) {
-    // An aborted successor gets its time, because a peer's epoch serves meanwhile.
+    // An aborted successor keeps its drain deadline, because a peer's epoch is serving.
     if (hasOwnPredecessor(b.state)) limitDrainsForStop(b, 0);
     const step = { kind: "awaiting_draining_epochs" } as const;
     return b.setPhase({ kind: "stopping", exitCode, reason, times: 0, ...NO_ENVOYS, step });
