@@ -47,13 +47,13 @@ export async function carryAdminState(
   successor: EnvoyEndpoint,
   adminLayer: number | undefined,
 ): Promise<AdminState | Extract<SuccessorCheckResult, { kind: "unresponsive" }>> {
-  const [identity, overrides = new Map<string, string>()] = await Promise.all([
+  const [identity, overrides] = await Promise.all([
     new AdminReader(admin, predecessor).fetchParsed("/server_info", parseServerInfo),
     readRuntimeOverrides(admin, predecessor, adminLayer),
   ]);
   const hasFailedHealth = identity?.state === "DRAINING";
   const changes = [
-    ...[...overrides].map(([key, value]) =>
+    ...[...overrides ?? []].map(([key, value]) =>
       [key, `/runtime_modify?${encodeURIComponent(key)}=${encodeURIComponent(value)}`] as const
     ),
     ...hasFailedHealth ? [["/healthcheck/fail", "/healthcheck/fail"] as const] : [],
@@ -64,5 +64,6 @@ export async function carryAdminState(
     if (result.kind === "none") return { kind: "unresponsive", detail: result.detail };
     (result.status === 200 ? carried : lost).push(name);
   }
-  return { kind: "carried", hasFailedHealth: carried.includes("/healthcheck/fail"), carried, lost };
+  const unknown = [...identity ? [] : ["/healthcheck/fail"], ...overrides ? [] : ["/runtime_modify"]];
+  return { kind: "carried", hasFailedHealth: carried.includes("/healthcheck/fail"), carried, lost, unknown };
 }

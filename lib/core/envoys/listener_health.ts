@@ -122,7 +122,10 @@ function setListenerHealth(b: StepBuilder, epoch: Epoch, listenerHealth: Listene
 }
 
 /** Reports what a committed epoch has taken over from its predecessor's admin. It is not Ready if that was not. */
-export function inheritAdminState(b: StepBuilder, epoch: Epoch, { hasFailedHealth, carried, lost }: AdminState): void {
-  if (carried.length + lost.length > 0) b.report({ kind: "admin_state_carried", epoch: epoch.number, carried, lost });
+export function inheritAdminState(b: StepBuilder, epoch: Epoch, state: AdminState): void {
+  const { hasFailedHealth, carried, lost, unknown } = state;
+  if (carried.length + lost.length + unknown.length > 0) {
+    b.report({ kind: "admin_state_carried", epoch: epoch.number, carried, lost, unknown });
+  }
   if (hasFailedHealth) b.set({ listenerHealth: { ...currentListenerHealth(b.state, epoch), hasFailedHealth } });
 }

@@ -126,6 +126,8 @@ export interface AdminState {
   readonly carried: readonly string[];
   /** What the successor has refused, for example because it has no admin layer. */
   readonly lost: readonly string[];
+  /** The admin paths whose effect could not be read from the predecessor, and so may have been lost. */
+  readonly unknown: readonly string[];
 }
 
 /** Downstream connection counts over all listeners except the admin listener. */

@@ -187,6 +187,7 @@ export type Fact =
     readonly epoch: number;
     readonly carried: readonly string[];
     readonly lost: readonly string[];
+    readonly unknown: readonly string[];
   }
   | { readonly kind: "successor_unchecked"; readonly epoch: number; readonly why: string }
   /** `isRolledBack` is set if an automatic rollback follows. */

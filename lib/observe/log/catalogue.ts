@@ -312,14 +312,14 @@ export const catalogue: LogDefinitions<Fact> = {
       }`,
   },
   admin_state_carried: {
-    level: ({ lost }) => lost.length > 0 ? "warn" : "info",
-    fields: { epoch: "number", carried: "list", lost: "list" },
-    message: ({ epoch, carried, lost }) =>
-      lost.length === 0
-        ? `epoch ${epoch} keeps what was set through the admin: ${carried.join(", ")}`
-        : `epoch ${epoch} has lost what was set through the admin: ${
-          lost.join(", ")
-        }; does its layered_runtime have an admin_layer?`,
+    level: ({ lost, unknown }) => lost.length + unknown.length > 0 ? "warn" : "info",
+    fields: { epoch: "number", carried: "list", lost: "list", unknown: "list" },
+    message: ({ epoch, carried, lost, unknown }) =>
+      `state set through the predecessor's admin, in epoch ${epoch}: ` + [
+        carried.length > 0 && `kept ${carried.join(", ")}`,
+        lost.length > 0 && `lost ${lost.join(", ")} (runtime keys need an admin_layer in layered_runtime)`,
+        unknown.length > 0 && `could not read whether ${unknown.join(" or ")} was used`,
+      ].filter(Boolean).join("; "),
   },
   successor_unchecked: {
     level: "warn",
