@@ -12,13 +12,13 @@ export PYTHON TOOLS_DIR DENO_DIR DENO_TLS_CA_STORE
 
 help:
 	@echo 'make demo          hot restart a real Envoy under live traffic'
-	@echo 'make test          run static checks and tests with real Envoys; needs no root, takes about 8 minutes'
+	@echo 'make test          run static checks and tests with real Envoys; needs no root, takes 5 to 8 minutes'
 	@echo 'make test-system   run the long tests; needs root, Go, micromamba and Debian packages (ARGS=--install-packages installs those)'
-	@echo 'make check         check format, lint and types, and run the tests that start no process; takes a minute'
+	@echo 'make check         check format, lint and types, and run the tests that start no process; takes 90 s'
 	@echo 'make compile       build dist/epochd and its helper programs; ARCH=arm64 cross-compiles into dist/arm64/'
 	@echo 'make release       build archives, packages, images and the chart for amd64 and arm64 in dist/release'
 	@echo 'make record-denort record the checksums of the Deno runtime after a change of the Deno version'
-	@echo 'make bench         measure the results in docs/benchmarks.md'
+	@echo 'make bench         measure the results in docs/design/benchmarks.md'
 	@echo 'make soak          run a thousand handoffs back to back under load; writes bench/soak.md'
 	@echo 'make epochd-bench  count requests dropped across hot restarts, for epochd or another supervisor (ARGS=--help)'
 	@echo 'make faults        inject every fault scenario into a real Envoy under traffic'

@@ -103,7 +103,7 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
 
 /**
  * V8 flags tuned for a small heap and for code that mostly runs only a few times. Measurements are in
- * docs/adr/0005-footprint.md.
+ * docs/design/adr/0005-footprint.md.
  */
 const V8_FLAGS = [
   // By default V8 grows the young generation to 16 MB or more and never shrinks it.

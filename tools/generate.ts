@@ -28,8 +28,8 @@ interface GeneratedFile {
 
 const generated: readonly GeneratedFile[] = [
   section("README.md", "comparison", generateComparisonTable),
-  section("docs/benchmarks.md", "reloads", generateReloadsTable),
-  section("docs/benchmarks.md", "figures", generateFiguresTable),
+  section("docs/design/benchmarks.md", "reloads", generateReloadsTable),
+  section("docs/design/benchmarks.md", "figures", generateFiguresTable),
   section("docs/reference/commands.md", "commands", generateCommandSections),
   section("docs/reference/error-check.md", "simulation", readSimulation),
   section("docs/reference/log-events.md", "fields", generateLogFieldsTable),

@@ -17,7 +17,7 @@ export interface ServerCertificate {
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
-/** Nothing renews the certificate, so it is valid for ten years (docs/adr/0032-generated-credentials.md). */
+/** Nothing renews the certificate, so it is valid for ten years (docs/design/adr/0032-generated-credentials.md). */
 const VALIDITY_MS = 3_650 * DAY_MS;
 
 /** Creates a CA and one certificate for `serverName`. The CA's key is discarded, so it can sign nothing else. */

@@ -1,5 +1,6 @@
 /**
- * Tests that the admin address always leads to the serving epoch of a real Envoy (docs/adr/0027-private-admin.md).
+ * Tests that the admin address always leads to the serving epoch of a real Envoy
+ * (docs/design/adr/0027-private-admin.md).
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * Generates the tables of the README and docs/benchmarks.md from the last reports of `make bench` and `make soak`.
+ * Generates the tables of the README and docs/design/benchmarks.md from the reports of `make bench` and `make soak`.
  *
  * @module
  */

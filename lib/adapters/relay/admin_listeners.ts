@@ -1,6 +1,6 @@
 /**
  * Binds the admin address of the bootstrap in Envoy's place. All epochs with the same address share one listening
- * socket, on which the relay of the serving epoch accepts (docs/adr/0027-private-admin.md).
+ * socket, on which the relay of the serving epoch accepts (docs/design/adr/0027-private-admin.md).
  *
  * @module
  */

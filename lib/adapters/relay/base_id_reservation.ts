@@ -8,7 +8,7 @@ import { ABSTRACT_SOCKET_PATH, getSocketName, SOCKET_INDEXES } from "./epoch_dir
  * An unused socket with one of Envoy's default abstract names, which all Envoys of this supervisor inherit.
  *
  * Private socket directories would otherwise hide that the base id is in use. With the name held, another epochd
- * refuses to start, and a standalone Envoy exits with EADDRINUSE (docs/adr/0020).
+ * refuses to start, and a standalone Envoy exits with EADDRINUSE (docs/design/adr/0020).
  */
 export class BaseIdReservation {
   #fd: number | undefined;

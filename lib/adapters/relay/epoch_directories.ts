@@ -1,6 +1,6 @@
 /**
  * Finds the running Envoys of a base id. Each has a private directory `EPOCH-RANDOM` for its hot restart sockets and
- * those of its relay. A file there records that the epoch is draining (docs/adr/0014-relay.md).
+ * those of its relay. A file there records that the epoch is draining (docs/design/adr/0014-relay.md).
  *
  * @module
  */

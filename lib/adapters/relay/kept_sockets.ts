@@ -1,6 +1,6 @@
 /**
  * Holds copies of the serving epoch's static listen sockets, so that connections queue between its crash and the next
- * Envoy (docs/adr/0028-kept-sockets.md), and so that their options can be restored after a handoff.
+ * Envoy (docs/design/adr/0028-kept-sockets.md), and so that their options can be restored after a handoff.
  *
  * A connection to a socket that nobody accepts on hangs. So a copy is closed soon after the serving Envoy has closed its
  * own, and at the latest {@link HOLD_MS} after that Envoy has died.

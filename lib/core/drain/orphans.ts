@@ -18,7 +18,7 @@ const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
 
 /**
  * Waits for another supervisor's Envoy that is still starting, since no other Envoy may start until then. It gets the
- * rest of its `live_timeout`, and an orphan is then killed (docs/adr/0007).
+ * rest of its `live_timeout`, and an orphan is then killed (docs/design/adr/0007).
  *
  * @returns "none" if no Envoy is starting, "waiting", or an error message if the wait has timed out.
  */

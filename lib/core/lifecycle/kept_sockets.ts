@@ -1,6 +1,6 @@
 /**
  * Decides when this supervisor holds copies of the static listeners' sockets, on which connections queue between a
- * crash and the next Envoy (docs/adr/0028-kept-sockets.md).
+ * crash and the next Envoy (docs/design/adr/0028-kept-sockets.md).
  *
  * @module
  */

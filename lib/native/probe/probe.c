@@ -1,7 +1,7 @@
 // epochd-probe, the readiness probe that kubelet runs every 2 s in every pod. It stats the ready marker and prints at
 // most one line, without allocating memory. It must behave exactly like probe.ts; one table of test cases covers both.
 //
-// docs/adr/0004-probe-in-c.md explains why it is written in C.
+// docs/design/adr/0004-probe-in-c.md explains why it is written in C.
 
 #define _POSIX_C_SOURCE 200809L
 

@@ -1,6 +1,6 @@
 /*
  * Forwards connections from the admin address of the bootstrap to Envoy's private admin socket, which is `admin` in the
- * working directory (docs/adr/0027-private-admin.md). Part of relay.c.
+ * working directory (docs/design/adr/0027-private-admin.md). Part of relay.c.
  *
  * It has no buffers: it peeks at the data, and consumes as much as the other side has taken.
  *

@@ -1,6 +1,7 @@
 /*
- * The copies of listen sockets that epochd has kept, for an Envoy that is starting (docs/adr/0028-kept-sockets.md). Part
- * of relay.c. The copies of one address are in the order of the workers.
+ * The copies of listen sockets that epochd has kept, for an Envoy that is starting
+ * (docs/design/adr/0028-kept-sockets.md). Part of relay.c.
+ * The copies of one address are in the order of the workers.
  */
 #include <arpa/inet.h>
 

@@ -1,6 +1,6 @@
 /*
  * epochd-relay is the only hot restart peer of one Envoy: it has the socket names of that Envoy's parent and child. It
- * never blocks, always gives its Envoy a reply, and exits with it. docs/adr/0014-relay.md has the design.
+ * never blocks, always gives its Envoy a reply, and exits with it. docs/design/adr/0014-relay.md has the design.
  *
  *   epochd-relay MODE PID SOCKET_PATH SUFFIX ADMIN_FD FD... KEPT_FD...
  *

@@ -48,14 +48,14 @@ Deno.test("every repository path that the documentation mentions exists", () => 
 
 Deno.test("every page is listed in an index", () => {
   const unlisted = findMarkdownFiles("docs").filter((path) => !path.endsWith("README.md")).filter((path) => {
-    const folder = path.startsWith("docs/adr/") ? "docs/adr/" : "docs/";
+    const folder = path.startsWith("docs/design/adr/") ? "docs/design/adr/" : "docs/";
     return !readRepoFile(`${folder}README.md`).includes(`(${path.slice(folder.length)})`);
   });
   assert.deepEqual(unlisted, []);
 });
 
 Deno.test("each code walkthrough in architecture.md covers 10 to 15 files", () => {
-  const walkthroughs = readRepoFile("docs/architecture.md").split(/^## /m).filter((section) =>
+  const walkthroughs = readRepoFile("docs/design/architecture.md").split(/^## /m).filter((section) =>
     /^.*file by file\n/.test(section)
   );
   assert.equal(walkthroughs.length, 3);

@@ -80,7 +80,8 @@ export const scenarios: readonly Scenario[] = [{
     const traffic = context.startTraffic(listenPort, { path: "/" });
     await until("the listener serves requests", () => traffic.snapshot().requests > 50);
     await traffic.stop();
-    // epochd reads the listening sockets at each refresh of the marker, and must have seen this one (docs/hot-restart.md).
+    // epochd reads the listening sockets at each refresh of the marker, and must have seen this one
+    // (docs/design/hot-restart.md).
     const refreshes = new Set<number | undefined>();
     await until(
       "the ready marker was refreshed twice",
