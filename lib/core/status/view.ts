@@ -2,7 +2,6 @@ import { listenerProblem } from "../envoys/listener_health.ts";
 import { formatAddress } from "../../base/address.ts";
 import { type Child, type Epoch, extractEnvoyReleaseNumber } from "../model/epoch.ts";
 import { lastKnownResources } from "../envoys/inventory.ts";
-import type { Content } from "../model/event.ts";
 import type { Role } from "../model/fact.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
 import { drainDeadlineMs, isBeingTerminated } from "../drain/draining.ts";
@@ -11,7 +10,7 @@ import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
 import { currentServingEpoch, listPredecessors, runningEnvoys } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
-import type { Probation } from "../model/probation.ts";
+import type { Probation, WatchedFile } from "../model/probation.ts";
 
 /** Derives the status of a service from its state. `nowMs` is on the monotonic clock of the events. */
 export function deriveStatus(state: State, nowMs: number): ServiceStatus {
@@ -67,13 +66,16 @@ function refusalStatus(state: State, refused: RefusedContent, nowMs: number): Re
  * Whether a refusal is still current: no requested epoch has become LIVE since, and the watched files are unchanged.
  */
 function isRefusalCurrent(
-  { requestedLiveAtMs, seen }: State,
+  { requestedLiveAtMs, seen, rolledBack }: State,
   { atMs, bootstrapDigest, binaryDigest }: RefusedContent,
 ): boolean {
-  const isReplaced = (digest: string | undefined, content: Content | undefined) =>
-    digest !== undefined && content?.kind === "usable" && content.digest !== digest;
-  return atMs >= requestedLiveAtMs && !isReplaced(bootstrapDigest, seen.bootstrap) &&
-    !isReplaced(binaryDigest, seen.binary);
+  const isReplaced = (subject: WatchedFile, digest: string | undefined) => {
+    const content = seen[subject];
+    if (digest === undefined || content?.kind !== "usable") return false;
+    // The preflight checks the last good version of a rolled-back file, so their digests differ without any change.
+    return content.digest !== digest && content.digest !== rolledBack[subject]?.digest;
+  };
+  return atMs >= requestedLiveAtMs && !isReplaced("bootstrap", bootstrapDigest) && !isReplaced("binary", binaryDigest);
 }
 
 function currentStep({ phase, draining }: State): string | undefined {

@@ -175,6 +175,23 @@ Deno.test("a rollback restores a binary that was replaced in place, and leaves t
   assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
 });
 
+Deno.test("status shows a refused bootstrap while the binary is rolled back, also after a restart", async () => {
+  await using fixture = createFixture();
+  const installed = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), installed);
+  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
+  const first = await fixture.start(options);
+  installByRename(envoyPath("1.40.2"), installed);
+  await waitForHandoff(first, 1, "done");
+  await run(first, "rollback");
+  Deno.writeTextFileSync(fixture.bootstrapPath, "listners: []\n");
+  await first.waitForEvent("handoff_failed");
+  assert.match(await run(first, "status"), /refused .* bootstrap_invalid.*listners/);
+  const epochd = await restartEpochd(fixture, first, options);
+  await epochd.waitForEvent("last_good_started");
+  assert.match(await run(epochd, "status"), /listners.*last good bootstrap was started instead/);
+});
+
 Deno.test("a rollback right after an edit waits for the debounce, and undoes that edit", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ extraArguments: ["--debounce", "5s"] });
