@@ -367,6 +367,8 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
   ),
   RolledBack: change.extend({
     revision: count.optional().describe("the restored revision; absent if `to` names a binary"),
+    kept: z.array(z.string()).optional()
+      .describe("the static settings and `api.client_roles`, if they differ in the revision and were not restored"),
     differences: z.record(z.string(), difference).describe("the services that get a new epoch"),
   }),
   Service: serviceSchema,

@@ -42,7 +42,7 @@ function parseTarget(value: string): string {
 }
 
 function formatRollback(result: RollbackResponse, { to, wait, drained }: RollbackFlags, paint: Paint): string {
-  const { dryRun, verdict, revision, changes, differences, persisted } = result;
+  const { dryRun, verdict, revision, changes, differences, persisted, kept = [] } = result;
   const target = revision === undefined ? `binary ${to}` : `revision ${revision}`;
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: ${target} is already running`;
   const isDone = wait !== false || verdict === "dynamic";
@@ -56,6 +56,7 @@ function formatRollback(result: RollbackResponse, { to, wait, drained }: Rollbac
     head,
     ...entries.flatMap(([service, difference]) => formatDifference(difference).map((text) => `  ${service}: ${text}`)),
     ...formatChangeLines(result, drained),
+    ...kept.map((field) => `  ${field} ${paint("yellow", "keeps its current value")}, which differs from ${target}`),
     ...entries.flatMap(([service, { bootstrap }]) => formatDiff(service, bootstrap, paint)),
   ].join("\n");
 }

@@ -75,10 +75,18 @@ export function copyServiceSettings(
   service: string,
   keys: readonly string[],
 ): RevisionSettings {
-  const copy = (base: unknown, source: unknown) => {
-    const fields = keys.map((key) => [key, getValueAtPath(source, ["services", service, key]) ?? null]);
-    return mergePatch(base, { services: { [service]: Object.fromEntries(fields) } });
-  };
+  return copySettings(into, from, keys.map((key) => ["services", service, key]));
+}
+
+/** Returns `into` with the settings at `paths`, such as `["api", "listen"]`, as they are in `from`. */
+export function copySettings(
+  into: RevisionSettings,
+  from: RevisionSettings,
+  paths: readonly (readonly string[])[],
+): RevisionSettings {
+  const toPatch = (path: readonly string[], source: unknown) =>
+    path.reduceRight<unknown>((inner, key) => ({ [key]: inner }), getValueAtPath(source, path) ?? null);
+  const copy = (base: unknown, source: unknown) => paths.map((path) => toPatch(path, source)).reduce(mergePatch, base);
   return {
     document: copy(into.document, from.document) as Sections,
     written: copy(into.written, from.written) as SerializedConfig,

@@ -37,6 +37,8 @@ export interface RollbackRequest extends Omit<ChangeOptions, "source"> {
 export interface RollbackDone extends ChangeDone {
   /** The ID of the restored revision. Absent if `to` names a binary. */
   readonly revision?: number;
+  /** The settings that differ in the revision, but keep their current values. */
+  readonly kept?: readonly string[];
   /** The services that get a new epoch. */
   readonly differences: Readonly<Record<string, ServiceDifference>>;
 }
@@ -253,7 +255,7 @@ export class Rollback {
       differences[name] = { ...difference, bootstrap: { ...difference.bootstrap, ...diff } };
     }
     const verdict = handoffs.size > 0 ? "hot_restart" : done.verdict === "hot_restart" ? "dynamic" : done.verdict;
-    return { ...done, verdict, services, revision: target.revision?.id, differences };
+    return { ...done, verdict, services, revision: target.revision?.id, kept: target.kept, differences };
   }
 }
 

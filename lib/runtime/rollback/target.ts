@@ -4,19 +4,16 @@
  * @module
  */
 
-import type { SerializedConfig } from "../../config/fields/serialize.ts";
-import { getValueAtPath } from "../../config/file/edits.ts";
-import { mergePatch } from "../../config/file/merge_patch.ts";
-import type { Sections } from "../../config/load.ts";
 import { buildRefusedChangeOutcome, type ChangeRefused } from "../../config/rules/change.ts";
+import { diffConfigs } from "../../config/rules/lifecycle.ts";
 import type { RollbackServices } from "./ports.ts";
 import {
   copyServiceSettings,
+  copySettings,
   findUndoTarget,
   listChangedParts,
   type Revision,
   type RevisionContent,
-  type RevisionSettings,
   SERVICE_KEYS,
 } from "./revision.ts";
 
@@ -28,6 +25,8 @@ export interface Target {
   readonly kind: "target";
   /** What is to run after the rollback. */
   readonly content: RevisionContent;
+  /** The settings that differ in the revision, but keep their current values. */
+  readonly kept?: readonly string[];
   /** Absent if only a binary is restored. */
   readonly revision?: Revision;
   /** The only service that is rolled back. */
@@ -70,32 +69,34 @@ export async function chooseTarget(
   if (service !== undefined && revision.services[service] === undefined) {
     return buildRefusedChangeOutcome("history_unknown", `service ${service} did not run in revision ${revision.id}`);
   }
-  return { kind: "target", content: mergeRevision(current, revision, service), revision, service };
+  return { kind: "target", ...mergeRevision(current, revision, service), revision, service };
 }
 
-function mergeRevision(current: RevisionContent, revision: Revision, service: string | undefined): RevisionContent {
+function mergeRevision(
+  current: RevisionContent,
+  revision: Revision,
+  service: string | undefined,
+): Pick<Target, "content" | "kept"> {
   const services = service === undefined
     ? revision.services
     : { ...current.services, [service]: revision.services[service]! };
   // The pod's other container has its own settings.
-  if (isOtherSlot(current, { services })) return { ...current, services };
+  if (isOtherSlot(current, { services })) return { content: { ...current, services } };
   const { document, written } = service === undefined
-    ? keepClientRoles(current, revision)
+    ? revision
     : copyServiceSettings(current, revision, service, SERVICE_KEYS);
-  return { document, written, services };
+  return keepUnrestorableSettings(current, { document, written, services });
 }
 
-/** Keeps the current `api.client_roles` unless nothing else differs, so that no revoked role returns as a side effect. */
-function keepClientRoles(current: RevisionContent, revision: Revision): RevisionSettings {
-  const copy = (into: unknown, from: unknown) =>
-    mergePatch(into, { api: { client_roles: getValueAtPath(from, ["api", "client_roles"]) ?? null } });
-  const kept = {
-    ...revision,
-    document: copy(revision.document, current.document) as Sections,
-    written: copy(revision.written, current.written) as SerializedConfig,
-  };
-  const isUnaffected = listChangedParts(revision, kept).length === 0;
-  return isUnaffected || listChangedParts(current, kept).length === 0 ? revision : kept;
+/**
+ * Keeps the static settings, which cannot change while epochd runs, and `api.client_roles`, so that no revoked role
+ * returns as a side effect. If nothing else differs, they are what the user wants to restore, and are not kept.
+ */
+function keepUnrestorableSettings(current: RevisionContent, wanted: RevisionContent): Pick<Target, "content" | "kept"> {
+  const kept = diffConfigs(current.written, wanted.written).changes
+    .filter(({ field, lifecycle }) => lifecycle === "static" || field === "api.client_roles").map(({ field }) => field);
+  const content = { ...wanted, ...copySettings(wanted, current, kept.map((field) => field.split("."))) };
+  return kept.length === 0 || listChangedParts(current, content).length === 0 ? { content: wanted } : { content, kept };
 }
 
 function isOtherSlot(current: RevisionContent, { services }: Pick<RevisionContent, "services">): boolean {

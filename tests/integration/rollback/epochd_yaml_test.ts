@@ -28,3 +28,22 @@ Deno.test("an edit of epochd.yaml stays rolled back after a restart, and after a
   assert.equal(await readSetting(), "3s\n");
   assert.doesNotMatch((await epochd.command("status")).stdout, /differs/);
 });
+
+Deno.test("a rollback keeps a static setting that has changed since, and says so", async () => {
+  await using fixture = createConfigFixture();
+  const first = await fixture.start();
+  // The command waits until the first revision is written.
+  await first.command("history");
+  first.signal("SIGTERM");
+  await first.exit;
+  const withStore = `binary_dir: ${fixture.directory.at("binaries")}\n    parent_shutdown_time: 3s`;
+  fixture.editConfig("parent_shutdown_time: 2s", withStore);
+
+  const epochd = await fixture.start();
+  const { code, stdout, stderr } = await epochd.command("rollback");
+  assert.equal(code, 0, stderr);
+  assert.match(stdout, /parent_shutdown_time: 3s -> 2s.*services\.edge\.binary_dir keeps its current value/s);
+  assert.match((await epochd.command("config", "get", "services.edge.binary_dir")).stdout, /binaries\n$/);
+  // Now the static setting is the only difference.
+  assert.match((await epochd.command("rollback", "--to", "1")).stderr, /static_parameter/);
+});
