@@ -81,7 +81,7 @@ export class ServiceBinaries implements Binaries {
     const found = this.#switches.get(name);
     if (found !== undefined) return await act(found.change);
     if (!Object.hasOwn(this.supervisor.status().services, name)) return undefined;
-    const detail = `service ${name} has no binary_dir: start it with --binary-dir DIR to push binaries to it`;
+    const detail = `service ${name} has no binary_dir: set it in epochd.yaml or with --binary-dir, and restart epochd`;
     return { kind: "refused", refusal: refusal("binary_dir_unset", detail) };
   }
 }

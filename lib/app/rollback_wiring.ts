@@ -162,7 +162,8 @@ class ServiceRollbacks implements RollbackServices {
     if (unsafe !== undefined) return unsafe;
     const binary = await adapters.findBinary(wanted.sha256, wanted.path);
     if (binary === undefined) {
-      return refusal("binary_missing", `its binary ${formatBinary(wanted)} is no longer at ${wanted.path}`);
+      const detail = `its binary ${formatBinary(wanted)} is no longer at ${wanted.path}; install that Envoy again`;
+      return refusal("binary_missing", detail);
     }
     const preflight = await adapters.preflightForConfig(config).run({
       depth: "full",

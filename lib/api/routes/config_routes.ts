@@ -155,7 +155,11 @@ async function waitForRestartsAndRespond(
     return [name, outcome] as const;
   }));
   const isRollback = "differences" in appliedChange;
-  const applied = isRollback ? "the rollback was accepted" : "the configuration was applied";
+  const hasChanges = body.changes.length > 0 ||
+    Object.values(body.services).some(({ action }) => action === "add" || action === "remove");
+  const applied = isRollback
+    ? "the rollback was accepted"
+    : `the settings ${hasChanges ? "were applied" : "are valid"}`;
   const late = outcomes.find(([, outcome]) => outcome === undefined);
   if (late !== undefined) {
     if (clientDisconnected.aborted) {

@@ -36,7 +36,7 @@ export async function listBinariesCommand(options: BinariesOptions, terminal: Te
     terminal.out(`${line.trimEnd()}\n`);
   }
   const current = binaries.some((binary) => binary.current);
-  terminal.out(`installed: ${installed}${current ? "" : ", which is current"}\n`);
+  terminal.out(`installed: ${installed}${current ? "" : ", which no pushed binary overrides"}\n`);
   return exitCode.ok;
 }
 

@@ -21,7 +21,11 @@ export function toMonitoringCheck({ services, config, stopping }: SupervisorStat
     ...((service.ready || service.step === "unknown") && service.note !== undefined
       ? [`${name}: ${service.note}`]
       : []),
-    ...currentRefusals(service).map(({ refusal }) => `${name} refused ${refusal.name}: ${refusal.detail}`),
+    ...currentRefusals(service).map(({ refusal, rolledBackFile }) =>
+      rolledBackFile === undefined
+        ? `${name} refused ${refusal.name}: ${refusal.detail}`
+        : `${rolledBackFile} differs from what runs: it was rolled back`
+    ),
   ]);
   if (config?.isRolledBack) warning.push(`${config.path} differs from what runs: it was rolled back`);
   if (config?.refused !== undefined) {

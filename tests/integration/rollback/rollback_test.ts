@@ -173,6 +173,7 @@ Deno.test("a rollback restores a binary that was replaced in place, and leaves t
   await run(epochd, "rollback", "--wait");
   assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
+  assert.match((await epochd.command("status", "--check")).stdout, /^WARNING: \S+\/envoy differs from what runs/);
 });
 
 Deno.test("status shows a refused bootstrap while the binary is rolled back, also after a restart", async () => {

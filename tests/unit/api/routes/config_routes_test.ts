@@ -142,7 +142,7 @@ Deno.test("wait=live responds when the new epoch serves, or with 409 if the hand
   assert.deepEqual([failed.status, parseJsonBody(failed).refusal], [409, "bootstrap_invalid"]);
   assert.match(
     String(parseJsonBody(failed).detail),
-    /^the configuration was applied, but the new epoch of service edge failed/,
+    /^the settings were applied, but the new epoch of service edge failed/,
   );
   assert.equal(parseJsonBody(await sendRequest(api.path, "GET", "/v1/config/services/edge")).drain_time, "21s");
   assert.equal(api.control.observers, 0);
