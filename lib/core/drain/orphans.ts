@@ -11,7 +11,8 @@ import type { Joining } from "../model/peer_phases.ts";
 import type { Settings } from "../model/settings.ts";
 import type { Stopping } from "../model/state.ts";
 import { KILL_AFTER_MS, PARENTLESS_LIVE_TIMEOUT_MS, PEER_POLL_FAST_MS } from "../model/timing.ts";
-import { trackDrainingEpoch } from "./draining.ts";
+import { listPredecessors } from "../envoys/running.ts";
+import { trackDrainingEpoch, updateDrainingEpoch } from "./draining.ts";
 
 /** A process that survives SIGKILL for this long is stuck in the kernel. */
 const UNKILLABLE_AFTER_MS = 3 * KILL_AFTER_MS;
@@ -84,7 +85,10 @@ export function drainOrphans(b: StepBuilder, sinceMs: number, { launches, handof
   }
   for (const { epoch } of launches.orphans) {
     b.addEffects({ kind: "drain_orphan", epoch });
-    trackDrainingEpoch(b, { number: epoch, isOrphan: true });
+    // An adopted epoch is already tracked, but is known to be an orphan only if it has responded to a poll.
+    const tracked = listPredecessors(b.state).find(({ number }) => number === epoch);
+    if (tracked === undefined) trackDrainingEpoch(b, { number: epoch, isOrphan: true });
+    else updateDrainingEpoch(b, tracked, { isOrphan: true });
   }
   return true;
 }
