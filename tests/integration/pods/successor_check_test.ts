@@ -64,7 +64,8 @@ Deno.test("a slot whose Envoy lacks a listener returns to standby, unless the ta
   assert.match(refused.stderr, /successor_incomplete.*lacked listener web /);
   await until("slot b is on standby", async () => (await b.status()).phase === "standing_by");
   await until("slot a is serving", async () => (await a.status()).phase === "serving");
-  assert.deepEqual([a.findEnvoys(), b.findEnvoys().size], [envoys, 0]);
+  await until("the aborted successor has drained", () => b.findEnvoys().size === 0);
+  assert.deepEqual(a.findEnvoys(), envoys);
   await assertStreamCompletes(stream);
   assertNoFailures(await traffic.stop());
   const forced = await b.command("takeover", "--wait", "--force");
