@@ -28,7 +28,7 @@ export function computeEdits(diff: ConfigDiff, document: Sections): readonly Edi
 }
 
 /** Splits a dotted setting name into keys. The service name stays one key, even if it were to contain a dot. */
-function splitFieldPath(field: string, service: string | undefined): readonly string[] {
+export function splitFieldPath(field: string, service: string | undefined): readonly string[] {
   return service === undefined ? field.split(".") : ["services", service, field.slice(`services.${service}.`.length)];
 }
 

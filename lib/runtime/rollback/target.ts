@@ -4,6 +4,7 @@
  * @module
  */
 
+import { splitFieldPath } from "../../config/file/edits.ts";
 import { buildRefusedChangeOutcome, type ChangeRefused } from "../../config/rules/change.ts";
 import { diffConfigs } from "../../config/rules/lifecycle.ts";
 import type { RollbackServices } from "./ports.ts";
@@ -93,10 +94,12 @@ function mergeRevision(
  * returns as a side effect. If nothing else differs, they are what the user wants to restore, and are not kept.
  */
 function keepUnrestorableSettings(current: RevisionContent, wanted: RevisionContent): Pick<Target, "content" | "kept"> {
-  const kept = diffConfigs(current.written, wanted.written).changes
-    .filter(({ field, lifecycle }) => lifecycle === "static" || field === "api.client_roles").map(({ field }) => field);
-  const content = { ...wanted, ...copySettings(wanted, current, kept.map((field) => field.split("."))) };
-  return kept.length === 0 || listChangedParts(current, content).length === 0 ? { content: wanted } : { content, kept };
+  const changes = diffConfigs(current.written, wanted.written).changes
+    .filter(({ field, lifecycle }) => lifecycle === "static" || field === "api.client_roles");
+  const paths = changes.map(({ field, service }) => splitFieldPath(field, service));
+  const content = { ...wanted, ...copySettings(wanted, current, paths) };
+  if (changes.length === 0 || listChangedParts(current, content).length === 0) return { content: wanted };
+  return { content, kept: changes.map(({ field }) => field) };
 }
 
 function isOtherSlot(current: RevisionContent, { services }: Pick<RevisionContent, "services">): boolean {

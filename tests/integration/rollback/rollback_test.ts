@@ -188,9 +188,25 @@ Deno.test("status shows a refused bootstrap while the binary is rolled back, als
   Deno.writeTextFileSync(fixture.bootstrapPath, "listners: []\n");
   await first.waitForEvent("handoff_failed");
   assert.match(await run(first, "status"), /refused .* bootstrap_invalid.*listners/);
+  assert.match((await first.command("reload")).stderr, /the settings are valid, but the new epoch .* failed/);
   const epochd = await restartEpochd(fixture, first, options);
   await epochd.waitForEvent("last_good_started");
   assert.match(await run(epochd, "status"), /listners.*last good bootstrap was started instead/);
+});
+
+Deno.test("after a restart of epochd, a rollback to a replaced binary is refused with a remedy", async () => {
+  await using fixture = createFixture();
+  const installed = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), installed);
+  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
+  const first = await fixture.start(options);
+  await run(first, "history");
+  installByRename(envoyPath("1.40.2"), installed);
+  await waitForHandoff(first, 1, "done");
+  const epochd = await restartEpochd(fixture, first, options);
+  const { code, stderr } = await epochd.command("rollback", "--to", "1");
+  assert.equal(code, 1);
+  assert.match(stderr, /\(1\.39\.3\) is no longer at .*; install that Envoy again/);
 });
 
 Deno.test("a rollback right after an edit waits for the debounce, and undoes that edit", async () => {
