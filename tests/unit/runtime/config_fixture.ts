@@ -21,7 +21,7 @@ import { FakeEpochs } from "./fake_epochs.ts";
 import { FakeServices } from "./fake_services.ts";
 import { JournalFile } from "../../../lib/adapters/rollback/journal_file.ts";
 
-export interface ConfigFixture extends AsyncDisposable {
+export interface SupervisorFixture {
   readonly dir: TempDir;
   /** Path of epochd.yaml. */
   readonly path: string;
@@ -38,10 +38,13 @@ export interface ConfigFixture extends AsyncDisposable {
   readYaml(): string;
   /** Replaces the first occurrence of `from` in epochd.yaml. Fails the test if there is none. */
   editYaml(from: string, to: string): void;
+  /** Starts another supervisor in the same directory, with a new epochd.yaml. It is disposed with the first one. */
+  startAnother(options?: ConfigFixtureOptions): Promise<SupervisorFixture>;
 }
 
+export interface ConfigFixture extends SupervisorFixture, AsyncDisposable {}
+
 export interface ConfigFixtureOptions {
-  readonly dir?: TempDir;
   readonly flags?: FlagValues;
   readonly environment?: Variables;
   /** If false, the service is configured by flags and there is no epochd.yaml. */
@@ -69,7 +72,28 @@ log:
 `;
 
 export async function createConfigFixture(options: ConfigFixtureOptions = {}): Promise<ConfigFixture> {
-  const dir = options.dir ?? tempDir();
+  const dir = tempDir();
+  const histories: RevisionHistory[] = [];
+  return Object.assign(await startSupervisor(dir, histories, options), {
+    async [Symbol.asyncDispose]() {
+      await waitForJournalWrites(histories);
+      await dir[Symbol.asyncDispose]();
+    },
+  });
+}
+
+/** Refusals and revisions are written in the background. A read waits for the writes before it. */
+async function waitForJournalWrites(histories: readonly RevisionHistory[]): Promise<void> {
+  await Promise.all(histories.map((history) => history.list()));
+}
+
+/** @param histories Those of all supervisors in `dir`. The new one is added. */
+async function startSupervisor(
+  dir: TempDir,
+  histories: RevisionHistory[],
+  options: ConfigFixtureOptions = {},
+): Promise<SupervisorFixture> {
+  await waitForJournalWrites(histories);
   const envoy = dir.write("envoy", "#!/bin/false\n");
   Deno.chmodSync(envoy, 0o755);
   const bootstrap = dir.write("envoy.yaml", "{}\n");
@@ -107,6 +131,7 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
     getSettings: () => configuration.running,
     findRequester: (source) => ({ who: source }),
   });
+  histories.push(revisions);
   const rollback = new Rollback({ configuration, history: revisions, control: epochs.control, services: epochs });
   epochs.control.subscribe(revisions.observe);
   for (const name of Object.keys(loaded.config.services)) epochs.start(name);
@@ -128,9 +153,6 @@ export async function createConfigFixture(options: ConfigFixtureOptions = {}): P
       assert.ok(before.includes(from), `${from} is not in ${before}`);
       Deno.writeTextFileSync(path, before.replace(from, to));
     },
-    async [Symbol.asyncDispose]() {
-      await revisions.list();
-      if (options.dir === undefined) await dir[Symbol.asyncDispose]();
-    },
+    startAnother: (next?: ConfigFixtureOptions) => startSupervisor(dir, histories, next),
   });
 }

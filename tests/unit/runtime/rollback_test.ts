@@ -8,12 +8,11 @@ import { restoreSettingsOfLastGoodPlan } from "../../../lib/runtime/rollback/fai
 import type { Revision } from "../../../lib/runtime/rollback/revision.ts";
 import type { RollbackRequest } from "../../../lib/runtime/rollback/rollback.ts";
 import { chooseTarget } from "../../../lib/runtime/rollback/target.ts";
-import { tempDir } from "../../support/tempdir.ts";
-import { type ConfigFixture, createConfigFixture } from "./config_fixture.ts";
+import { createConfigFixture, type SupervisorFixture } from "./config_fixture.ts";
 
 const FIRST = { bootstrap: "first\n", binary: "envoy-1" };
 
-async function patch({ configuration, epochs }: ConfigFixture, change: unknown, failing: string[] = []) {
+async function patch({ configuration, epochs }: SupervisorFixture, change: unknown, failing: string[] = []) {
   const outcome = await configuration.edit(
     (document) => ({ kind: "asked", sections: mergePatch(document, change) as Sections }),
     { who: "unix socket", source: "patch" },
@@ -22,32 +21,32 @@ async function patch({ configuration, epochs }: ConfigFixture, change: unknown, 
   epochs.finish(failing);
 }
 
-function editBootstrap({ epochs }: ConfigFixture, bootstrap: string, services = ["edge"]): void {
+function editBootstrap({ epochs }: SupervisorFixture, bootstrap: string, services = ["edge"]): void {
   for (const service of services) {
     epochs.begin(service, "bootstrap", { bootstrap });
     epochs.finish();
   }
 }
 
-async function editFile(fixture: ConfigFixture, from: string, to: string): Promise<void> {
+async function editFile(fixture: SupervisorFixture, from: string, to: string): Promise<void> {
   fixture.editYaml(from, to);
   assert.equal((await fixture.configuration.onFileChanged("edited"))?.kind, "done");
   fixture.epochs.finish();
 }
 
 /** Returns the ID of the restored revision, or the refusal's name and detail. */
-async function rollBack(fixture: ConfigFixture, request: Partial<RollbackRequest> = {}, failing: string[] = []) {
+async function rollBack(fixture: SupervisorFixture, request: Partial<RollbackRequest> = {}, failing: string[] = []) {
   const outcome = await fixture.rollback.run({ who: "unix socket", ...request });
   fixture.epochs.finish(failing);
   await fixture.rollback.whenFinished();
   return outcome.kind === "done" ? outcome.revision : `${outcome.refusal.name}: ${outcome.refusal.detail}`;
 }
 
-async function listSources({ revisions }: ConfigFixture): Promise<string[]> {
+async function listSources({ revisions }: SupervisorFixture): Promise<string[]> {
   return (await revisions.list()).map(({ id, source, rolledBack }) => `${id} ${source}${rolledBack ? " undone" : ""}`);
 }
 
-function getEdgeSetting({ configuration }: ConfigFixture, key: string) {
+function getEdgeSetting({ configuration }: SupervisorFixture, key: string) {
   return configuration.running.written.services.edge![key];
 }
 
@@ -64,12 +63,10 @@ Deno.test("one change gives one revision, however many handoffs it needs", async
 });
 
 Deno.test("a restart that changes nothing adds no revision", async () => {
-  await using dir = tempDir();
-  const fixture = await createConfigFixture({ dir });
+  await using fixture = await createConfigFixture();
   fixture.epochs.begin("edge", "signal");
   fixture.epochs.finish();
-  await fixture.revisions.list();
-  assert.deepEqual(await listSources(await createConfigFixture({ dir })), ["1 start"]);
+  assert.deepEqual(await listSources(await fixture.startAnother()), ["1 start"]);
 });
 
 Deno.test("each rollback undoes one more change, and none is redone", async () => {
@@ -204,32 +201,29 @@ Deno.test("a rollback waits for the handoff in progress, and undoes that change"
 });
 
 Deno.test("a revision with other static settings or other flags is refused", async () => {
-  await using dir = tempDir();
-  const text = (await createConfigFixture({ dir })).readYaml();
-  const other = await createConfigFixture({ dir, text: () => text.replace("base_id: 2", "base_id: 22") });
+  await using fixture = await createConfigFixture();
+  const text = fixture.readYaml();
+  const other = await fixture.startAnother({ text: () => text.replace("base_id: 2", "base_id: 22") });
   assert.match(String(await rollBack(other)), /^static_parameter: .*base_id is 22 and cannot be changed to 2/);
-  const flagged = await createConfigFixture({ dir, flags: { "log-level": "debug" } });
+  const flagged = await fixture.startAnother({ flags: { "log-level": "debug" } });
   assert.match(String(await rollBack(flagged, { to: "1" })), /other flags .*log\.level is debug and was info/);
 });
 
 Deno.test("a rollback writes an epochd.yaml that epochd wrote last, also after a restart", async () => {
-  await using dir = tempDir();
-  const fixture = await createConfigFixture({ dir });
+  await using fixture = await createConfigFixture();
   const original = fixture.readYaml();
   await patch(fixture, { log: { level: "debug" } });
-  await fixture.revisions.list();
-  const restarted = await createConfigFixture({ dir, text: () => fixture.readYaml() });
+  const restarted = await fixture.startAnother({ text: () => fixture.readYaml() });
   assert.equal(await rollBack(restarted), 1);
   assert.equal(restarted.readYaml(), original);
 });
 
 Deno.test("an epochd.yaml that was edited by hand stays as it is, and is applied again only by force", async () => {
-  await using dir = tempDir();
-  const fixture = await createConfigFixture({ dir });
+  await using fixture = await createConfigFixture();
   await editFile(fixture, "drain_time: 10s", "drain_time: 20s");
   const edited = fixture.readYaml();
   await rollBack(fixture);
-  const restarted = await createConfigFixture({ dir, text: () => edited });
+  const restarted = await fixture.startAnother({ text: () => edited });
   for (const one of [fixture, restarted]) {
     assert.deepEqual([getEdgeSetting(one, "drain_time"), one.configuration.summary().isRolledBack], ["10s", true]);
   }
@@ -237,17 +231,16 @@ Deno.test("an epochd.yaml that was edited by hand stays as it is, and is applied
   await restarted.configuration.rereadFileAndRestartAllServices({ who: "SIGHUP", source: "signal" });
   assert.equal(getEdgeSetting(restarted, "drain_time"), "10s");
   await restarted.configuration.reapplyRolledBackFile({ who: "root", source: "reload", force: true });
-  for (const one of [restarted, await createConfigFixture({ dir, text: () => edited })]) {
+  for (const one of [restarted, await fixture.startAnother({ text: () => edited })]) {
     assert.deepEqual([getEdgeSetting(one, "drain_time"), one.configuration.summary().isRolledBack], ["20s", undefined]);
   }
 });
 
 Deno.test("a rolled-back epochd.yaml is applied at startup once it has changed", async () => {
-  await using dir = tempDir();
-  const fixture = await createConfigFixture({ dir });
+  await using fixture = await createConfigFixture();
   await editFile(fixture, "drain_time: 10s", "drain_time: 20s");
   await rollBack(fixture);
-  const restarted = await createConfigFixture({ dir, text: () => `${fixture.readYaml()}# again\n` });
+  const restarted = await fixture.startAnother({ text: () => `${fixture.readYaml()}# again\n` });
   assert.equal(getEdgeSetting(restarted, "drain_time"), "20s");
 });
 
@@ -307,15 +300,15 @@ Deno.test("a bootstrap that is binary or very large has no diff", () => {
 });
 
 Deno.test("supervisors that share a state directory continue the same IDs, and the last 20 revisions are kept", async () => {
-  await using dir = tempDir();
-  const both = [await createConfigFixture({ dir }), await createConfigFixture({ dir })];
+  await using first = await createConfigFixture();
+  const both = [first, await first.startAnother()];
   for (let count = 0; count < 12; count++) {
     for (const [at, fixture] of both.entries()) editBootstrap(fixture, `${at} ${count}`);
     await Promise.all(both.map(({ revisions }) => revisions.list()));
   }
-  const ids = (await both[0]!.revisions.list()).map(({ id }) => id);
+  const ids = (await first.revisions.list()).map(({ id }) => id);
   assert.deepEqual(ids, Array.from({ length: 20 }, (_, at) => 25 - at));
-  assert.equal(Deno.statSync(dir.at("state/journal.json")).mode! & 0o777, 0o600);
+  assert.equal(Deno.statSync(first.dir.at("state/journal.json")).mode! & 0o777, 0o600);
 });
 
 Deno.test("a revoked client role is restored only if nothing else differs", async () => {
