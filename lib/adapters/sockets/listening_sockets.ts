@@ -169,7 +169,10 @@ const LISTEN = "0A";
  */
 const TIME_WAIT_ROW = /^ *\d+: \S+ \S+ 06 /;
 
-/** Matches the TIME_WAIT rows with less than 0x1700 ticks left, which are older than a second. */
+/**
+ * Matches the TIME_WAIT rows of sockets that closed more than 1.1 s ago. The `03:` field is the rest of the 60 s in
+ * 1/100 s, so it starts at 0x1770 and has the prefix 0x17 until then.
+ */
 const OLD_TIME_WAIT_ROWS = /^ *\d+: \S+ \S+ 06 \S+ 03:0000(?!17).*\n/gm;
 
 /** Captures the local port, the remote port and the remaining time of a TIME_WAIT row. */

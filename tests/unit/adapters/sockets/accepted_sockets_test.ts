@@ -61,3 +61,16 @@ Deno.test("the accepted connection count is unknown without /proc/net/tcp or if 
   strictEqual(await countAcceptedConnections(7, ADMIN, dir.at("proc")), undefined);
   strictEqual(await countAcceptedConnections(8, ADMIN, dir.at("proc")), undefined);
 });
+
+Deno.test("a TIME_WAIT socket on a listener's port counts as just closed for 500 ms", async () => {
+  await using dir = tempDir();
+  dir.write("proc/7/net/unix", `${UNIX}\n`);
+  Deno.mkdirSync(dir.at("proc/7/fd"));
+  Deno.symlinkSync("socket:[1]", dir.at("proc/7/fd/3"));
+  for (const [ageMs, expected] of [[0, true], [490, true], [500, false], [30_000, false]] as const) {
+    const ticksLeft = ((60_000 - ageMs) / 10).toString(16).toUpperCase().padStart(8, "0");
+    const closed = makeTcpRow(443, "06", 0).replace(" 00:00000000 ", ` 03:${ticksLeft} `);
+    dir.write("proc/7/net/tcp", [TCP, makeTcpRow(443, "0A", 1), closed, ""].join("\n"));
+    strictEqual((await readAcceptedSockets(7, ADMIN, [], dir.at("proc")))?.hasJustClosedOne, expected, `${ageMs} ms`);
+  }
+});
