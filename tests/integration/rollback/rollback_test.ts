@@ -42,6 +42,19 @@ async function assertServes(fixture: Fixture, epochd: Epochd, generation: string
   assert.equal(response.headers.get("x-generation"), generation);
 }
 
+/** Starts Envoy 1.39.3, replaces its file with 1.40.2, and waits for the handoff. */
+async function startAndUpgradeInPlace(fixture: Fixture) {
+  const installed = fixture.directory.at("envoy");
+  installByRename(envoyPath("1.39.3"), installed);
+  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
+  const epochd = await fixture.start(options);
+  // The command waits until the first revision is written.
+  await run(epochd, "history");
+  installByRename(envoyPath("1.40.2"), installed);
+  await waitForHandoff(epochd, 1, "done");
+  return { epochd, options };
+}
+
 async function restartEpochd(fixture: Fixture, epochd: Epochd, options: Parameters<Fixture["start"]>[0]) {
   epochd.signal("SIGTERM");
   await epochd.exit;
@@ -165,11 +178,7 @@ Deno.test("an automatic rollback also restores envoy_args, and `epochd rollback`
 
 Deno.test("a rollback restores a binary that was replaced in place, and leaves the new file", async () => {
   await using fixture = createFixture();
-  const installed = fixture.directory.at("envoy");
-  installByRename(envoyPath("1.39.3"), installed);
-  const epochd = await fixture.start({ ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] });
-  installByRename(envoyPath("1.40.2"), installed);
-  await waitForHandoff(epochd, 1, "done");
+  const { epochd } = await startAndUpgradeInPlace(fixture);
   await run(epochd, "rollback", "--wait");
   assert.equal((await serverInfo(fixture.admin)).version, "1.39.3");
   assert.match(await run(epochd, "status"), /\/envoy differs from what runs/);
@@ -178,12 +187,7 @@ Deno.test("a rollback restores a binary that was replaced in place, and leaves t
 
 Deno.test("status shows a refused bootstrap while the binary is rolled back, also after a restart", async () => {
   await using fixture = createFixture();
-  const installed = fixture.directory.at("envoy");
-  installByRename(envoyPath("1.39.3"), installed);
-  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
-  const first = await fixture.start(options);
-  installByRename(envoyPath("1.40.2"), installed);
-  await waitForHandoff(first, 1, "done");
+  const { epochd: first, options } = await startAndUpgradeInPlace(fixture);
   await run(first, "rollback");
   Deno.writeTextFileSync(fixture.bootstrapPath, "listners: []\n");
   await first.waitForEvent("handoff_failed");
@@ -196,13 +200,7 @@ Deno.test("status shows a refused bootstrap while the binary is rolled back, als
 
 Deno.test("after a restart of epochd, a rollback to a replaced binary is refused with a remedy", async () => {
   await using fixture = createFixture();
-  const installed = fixture.directory.at("envoy");
-  installByRename(envoyPath("1.39.3"), installed);
-  const options = { ...WATCHED, envoyPath: installed, extraArguments: ["--watch-binary"] };
-  const first = await fixture.start(options);
-  await run(first, "history");
-  installByRename(envoyPath("1.40.2"), installed);
-  await waitForHandoff(first, 1, "done");
+  const { epochd: first, options } = await startAndUpgradeInPlace(fixture);
   const epochd = await restartEpochd(fixture, first, options);
   const { code, stderr } = await epochd.command("rollback", "--to", "1");
   assert.equal(code, 1);
