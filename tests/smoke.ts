@@ -58,6 +58,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   // Crashes and hangs of Envoy and of epochd
   "integration/faults/crash_test.ts": ["killed while three epochs drain", "crashes exceed crash_budget"],
   "integration/faults/hang_test.ts": ["on_hang kill: a paused serving epoch"],
+  "integration/health_test.ts": ["a paused main thread", "a change that blocks all workers"],
   "integration/faults/external_drain_test.ts": ["/healthcheck/fail"],
   "integration/orphans/predecessor_test.ts": ["draining epochs survive kill -9 of epochd"],
   "integration/orphans/steps_test.ts": ["with --on-supervisor-death end"],

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { checkAddressesBindable } from "../adapters/preflight/address_check.ts";
 import { getPipedBootstrapDir } from "../adapters/bootstrap/piped_bootstrap.ts";
 import { EnvoyAdmin } from "../adapters/envoy/admin.ts";
+import { EnvoyVitals } from "../adapters/envoy/vitals.ts";
 import { getAddedAdminPath } from "../adapters/bootstrap/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
 import { queryActiveAndDrainingConnections } from "../adapters/stats/connection_count.ts";
@@ -235,7 +236,7 @@ export function createServiceAdapters(
   });
   const admin = new EnvoyAdmin({
     trustedUids: () => segment.getAllowedEnvoyUids(),
-    // Keep the admin timeout short, so that the watchdog gets several chances within its own.
+    // A timeout never affects readiness. It is short so that a blocked main thread delays neither a stop nor a status.
     timeoutMs: 1_000,
     restricted: new RestrictedAdminIdentity(segment),
     onPathBlocked: (path) =>
@@ -287,6 +288,7 @@ export function createServiceAdapters(
       processes,
       admin,
       stats,
+      vitals: new EnvoyVitals(admin),
       preflight,
       segment,
       draining: relays,

@@ -20,7 +20,13 @@ import {
 import { publishChangesToPeers, publishEpochToPeers } from "./coordination/coordination.ts";
 import { beginJoining, handleJoining } from "./peers/joining.ts";
 import { enterStandingBy, handleStandingBy } from "./peers/standing_by.ts";
-import { checkErrors, endProbationIfNotServing, onProbationElapsed } from "./probation/probation.ts";
+import {
+  checkErrors,
+  endProbationIfDue,
+  endProbationIfNotServing,
+  failProbationIfHung,
+  onProbationElapsed,
+} from "./probation/probation.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
 import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
 import {
@@ -34,6 +40,7 @@ import { refreshReadyMarker, updateReadiness } from "./status/readiness.ts";
 import { beginFirstStart, handleEventInStartingPhase, handleRestartBackoff } from "./lifecycle/starting.ts";
 import { handleEventDuringHandoff } from "./handoff/replacing.ts";
 import { forwardPendingLogReopenSignal, handleServing } from "./serving/serving.ts";
+import { killHungEpoch } from "./serving/hang.ts";
 import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
@@ -72,6 +79,8 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   dropTakeoverRequestIfAlreadyServing,
   exitSupersededOnceDrained,
   endProbationIfNotServing,
+  failProbationIfHung,
+  endProbationIfDue,
   (b) => b.results.forEach((result) => onChangeResult(b, result)),
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   settleBinarySymlinks,
@@ -80,6 +89,8 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   // The last step that can change the phase. All that follow must see the phase that it chose.
   startQueuedHandoffIfUnblocked,
 
+  // A rollback that has just started comes first.
+  killHungEpoch,
   // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
   releaseUnneededFleetLock,
   // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.

@@ -9,7 +9,7 @@ import { checkBaseId, checkNetworkNamespace } from "./base_id.ts";
 import { checkStreamsSurviveDrain, checkUdpListenersAndFetchTimeouts } from "./bootstrap.ts";
 import { checkFileWatches, checkOpenFileLimits, checkReadyMarker, checkStateDir } from "./files.ts";
 import { type CheckedService, type CheckResult, type Finding, unknown } from "./check.ts";
-import { checkListenerPortsAreFixed } from "./listener_ports.ts";
+import { checkListenerPortsAreFixed, checkListenersAreWatched } from "./listener_ports.ts";
 import { checkHiddenStats } from "./hidden_stats.ts";
 import { checkMemoryFitsTwoEnvoys } from "./memory.ts";
 import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
@@ -46,6 +46,7 @@ const checks: Readonly<Record<string, Check>> = {
   descriptors: checkOpenFileLimits,
   watch: checkFileWatches,
   listener_ports: checkListenerPortsAreFixed,
+  watchdog: checkListenersAreWatched,
   named_files: checkReferencedFilesAreReloaded,
   rolled_back: checkRolledBackFiles,
   state_dir: checkStateDir,

@@ -300,9 +300,9 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  watchdog: defineField(z.prefault(duration({ minMs: 100 }), "3s"), {
+  watchdog: defineField(z.prefault(duration({ minMs: 100 }), "10s"), {
     description:
-      "Time without a response from the serving epoch's admin interface after which the epoch is considered hung",
+      "How long the serving epoch may be stopped, or accept none of a TCP listener's waiting connections, before it is hung",
     group: "Failure handling",
     lifecycle: "dynamic",
     placeholder: "DURATION",

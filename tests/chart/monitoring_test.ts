@@ -166,6 +166,8 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdFleetStopped", `epochd_fleet_lock{${edge},state="kept"}`, "1x30"],
   ["EpochdHandoffsFailing", `epochd_handoffs_total{${edge},source="bootstrap",result="failed"}`, "0x10 1x20"],
   ["EpochdChangeRefused", `epochd_refused_contents{${edge}}`, "1x30"],
+  ["EpochdEpochStalled", `epochd_epoch_stalled{${edge}}`, "0x15 1x20"],
+  ["EpochdAdminSilent", `epochd_admin_silent{${edge}}`, "0x15 1x20"],
   ["EpochdEpochHung", `epochd_epoch_hangs_total{${edge}}`, "0x15 1x20"],
   ["EpochdMarkerFailing", `epochd_marker_failures_total{${edge}}`, "0x15 1x20"],
   ["EpochdSegmentRepairFailing", `epochd_segment_repairs_total{${edge},result="failed"}`, "0x10 1x20"],

@@ -104,7 +104,7 @@ await clusterTest(
         assert.equal(tried.code, 0, tried.stderr);
         assert.equal(await get("watchdog"), "7s");
         const { stdout } = await release.exec(name, "epochd", "status");
-        assert.match(stdout, /services\.envoy\.watchdog is 7s, but 3s in the file/);
+        assert.match(stdout, /services\.envoy\.watchdog is 7s, but 10s in the file/);
         const set = { ...binaryStoreValues, "settings.live_timeout": "50s" };
         await release.installOrUpgradeAndWait({ generation: "fourth", envoyVersion: "1.40.2", set });
         // Annotating the pod makes kubelet refresh its volumes immediately.
@@ -115,7 +115,7 @@ await clusterTest(
           async () => await get("live_timeout") === "50s",
           pollOptions,
         );
-        assert.equal(await get("watchdog"), "3s");
+        assert.equal(await get("watchdog"), "10s");
         assert.deepEqual([(await pod()).uid, (await pod()).restarts], [uid, 0]);
       },
     );

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
-import { until, within } from "../support/until.ts";
+import { within } from "../support/until.ts";
 import { createFakeEnvoyFixture, findEvents } from "./fixture.ts";
 
 Deno.test("epochd exits with 1 if the serving epoch exits by itself, even with code 0", async () => {
@@ -69,27 +69,24 @@ for (
     ["hangs", { admin: "hang" }],
   ] as const
 ) {
-  Deno.test(`a serving epoch whose admin ${description} is not ready until it recovers, and is not signalled`, async () => {
+  Deno.test(`a serving epoch whose admin ${description} stays ready, and is not signalled`, async () => {
     await using fixture = createFakeEnvoyFixture();
-    const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms"] });
+    const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms", "--on-hang", "kill"] });
     await epochd.waitForEvent("epoch_live");
     fixture.envoy.setBehaviour(behaviours);
-    await epochd.waitForEvent("epoch_hung");
-    await until("the ready marker is removed", () => !existsSync(epochd.readyMarker));
+    await epochd.waitForEvent("admin_silent");
     fixture.envoy.setBehaviour({});
     await epochd.waitForEvent("admin_restored");
-    await until("the ready marker is written again", () => existsSync(epochd.readyMarker));
-    await until("the third readiness change is logged", () => findEvents(epochd, "ready_changed").length >= 3);
+    assert.ok(existsSync(epochd.readyMarker));
     assert.deepEqual(fixture.envoy.recordsOf("signal"), []);
-    assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true, false, true]);
+    assert.deepEqual(findEvents(epochd, "ready_changed").map(({ ready }) => ready), [true]);
   });
 }
 
 Deno.test("--on-hang kill kills a hung serving epoch, and epochd exits with 1", async () => {
   await using fixture = createFakeEnvoyFixture();
   const epochd = fixture.start({ extraArguments: ["--watchdog", "300ms", "--on-hang", "kill"] });
-  await epochd.waitForEvent("epoch_live");
-  fixture.envoy.setBehaviour({ admin: "hang" });
+  Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGSTOP");
   assert.equal((await within("epochd's exit", epochd.exit)).code, 1);
   const [died] = findEvents(epochd, "serving_epoch_died");
   assert.equal(died?.exitSignal, "SIGKILL");

@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { readyEpoch } from "../../lib/core/status/readiness.ts";
+import { isHung } from "../../lib/core/envoys/health.ts";
 import { property } from "./check.ts";
 import { HOLD_MS } from "./world/kept_sockets.ts";
 import { anyScenario, runScenario, withIncompleteSuccessors } from "./world/scenario.ts";
@@ -18,12 +19,12 @@ const SETTLE_MS = 20_000;
 property("nothing reaches the serving epoch before the commit", withIncompleteSuccessors, { runs: 200 }, (scenario) => {
   const world = runScenario(scenario, SETTLE_MS);
   assert.deepEqual(world.violations, []);
-  for (const { after: { phase }, effects, facts, event: { atMs }, accepting } of world.trace) {
+  for (const { after, effects, event: { atMs }, accepting } of world.trace) {
+    const { phase } = after;
     if (phase.kind !== "replacing") continue;
     const { attempt } = phase.from;
-    const isHung = facts.some(({ kind }) => kind === "epoch_hung");
     for (const effect of effects) {
-      const isSignal = effect.kind === "signal" && effect.signal !== "SIGUSR1" && !isHung;
+      const isSignal = effect.kind === "signal" && effect.signal !== "SIGUSR1" && !isHung(after, phase.from);
       if (!isSignal && effect.kind !== "drain" && effect.kind !== "abort") continue;
       assert.notEqual(effect.attempt, attempt, `${effect.kind} at ${atMs} ms`);
     }

@@ -6,6 +6,7 @@
 
 import assert from "node:assert/strict";
 import fc from "fast-check";
+import { isAdminSilent } from "../../lib/core/envoys/health.ts";
 import { digestInPlan } from "../../lib/core/model/epoch.ts";
 import type { WatchedFile } from "../../lib/core/model/event.ts";
 import type { State } from "../../lib/core/model/state.ts";
@@ -71,9 +72,12 @@ traceProperty("a running probation has its timer, and so has a rollback that bac
   }
 });
 
-traceProperty("a rollback waits only for its backoff, another handoff or a hung epoch", (trace) => {
-  for (const { after: { probation, phase }, event } of trace) {
-    if (probation?.step.kind !== "rolling_back" || phase.kind !== "serving" || phase.health.kind === "hung") continue;
+traceProperty("a rollback waits only for its backoff, another handoff or a silent admin", (trace) => {
+  for (const { after, event } of trace) {
+    const { probation, phase } = after;
+    if (probation?.step.kind !== "rolling_back" || phase.kind !== "serving" || isAdminSilent(after, phase.epoch)) {
+      continue;
+    }
     assert.ok(event.atMs < probation.step.notBeforeMs, `the rollback has not begun at ${event.atMs} ms`);
     assert.ok(probation.step.tries < ROLLBACK_TRIES);
   }

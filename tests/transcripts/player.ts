@@ -6,11 +6,12 @@
 
 import type { EventData, TimerName } from "../../lib/core/model/event.ts";
 import { initialState, type State } from "../../lib/core/model/state.ts";
+import { watchedEpoch } from "../../lib/core/envoys/running.ts";
 import { transition } from "../../lib/core/transition.ts";
 import { parseEvent } from "./script.ts";
 import { DEFAULTS, withSettingAssignments } from "./settings.ts";
 import { formatEffect, formatFact, formatState, isProbationEffect } from "./format.ts";
-import type { Requests } from "./traffic.ts";
+import { type Requests, trafficOf } from "./traffic.ts";
 
 /**
  * The transcript lines that the `serve` shorthand expands to, from startup until Envoy is LIVE. The numbers are
@@ -64,6 +65,7 @@ const SAMPLE = { intervalMs: 250, requests: 50 };
  *     commit FROM NEXT EPOCH PLAN   shorthand for a handoff from its preflight to the commit; prints the commit
  *     traffic ATTEMPT MS PERCENT    shorthand for MS of requests, of which PERCENT fail; stops at the first fact
  *     [+MS] fire TIMER           advances the clock to the timer's due time and fires it
+ *     finish probation           shorthand for `fire probation` and, if that waits for one, a sample without new requests
  *     poll OBSERVED...           shorthand for `fire drain_poll` and `polled`; prints only the output of the latter
  *     [+MS] EVENT                an event, MS milliseconds later (see script.ts for the syntax)
  *     50 times EVENT             repeats an event; prints only the last output
@@ -101,6 +103,7 @@ class Player {
       return this.#state === initialState ? [] : this.#processEvent({ kind: "settings" });
     }
     if (word === "serve") return this.#runShorthand(SERVE);
+    if (line === "finish probation") return this.#finishProbation();
     if (word === "traffic") return this.#sendTraffic(args[0] ?? "", Number(args[1]), Number(args[2]));
     const [from = "", next = "", epoch = "", plan = ""] = args;
     const fill = (one: string) =>
@@ -113,6 +116,15 @@ class Player {
   #runShorthand(lines: readonly string[]): string[] {
     for (const line of lines) this.#runLine(line);
     return [this.#formatState()];
+  }
+
+  #finishProbation(): string[] {
+    const output = this.#fireTimer("probation");
+    const step = this.#state.probation?.step;
+    if (step?.kind !== "running") return output;
+    const { attempt } = watchedEpoch(this.#state)!;
+    const traffic = step.errors?.last?.traffic ?? trafficOf({ total: 0, failed: 0 });
+    return this.#processEvent({ kind: "traffic", attempt, sentAtMs: this.#nowMs, traffic });
   }
 
   #sendTraffic(attempt: string, forMs: number, failedPercent: number): string[] {

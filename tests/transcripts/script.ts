@@ -14,6 +14,7 @@ import type {
   Trigger,
   WatchedFile,
 } from "../../lib/core/model/event.ts";
+import type { Stall } from "../../lib/core/model/health.ts";
 import { refusal, type RefusalName } from "../../lib/core/model/refusal.ts";
 import type { Owner, OwnerSlot, PeerObservation } from "../../lib/core/model/peer_observation.ts";
 import type { PodSlot } from "../../lib/core/model/pod_slot.ts";
@@ -57,7 +58,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     silent ATTEMPT refused|timeout [asked MS ago]
  *     inventory ATTEMPT none | inventory ATTEMPT LISTENERS CLUSTERS [away|connected] [lds|rds=ACCEPTED/REJECTED|none[:IN_MS/OF_MS]]
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
- *     vitals ATTEMPT alive|dead [listening|nowhere]     drained ATTEMPT ok|no
+ *     vitals ATTEMPT listening|nowhere|unknown [STALL FOR_MS]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
  *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING]   totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
@@ -212,9 +213,11 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       return {
         kind: "vitals",
         attempt,
-        alive: args[1] === "alive",
-        detail: `process is ${args[1]}`,
-        ...(args[2] === undefined ? {} : { isListening: args[2] === "listening" }),
+        sentAtMs: parseQueryTimeMs(args, nowMs),
+        isListening: args[1] === "unknown" ? undefined : args[1] === "listening",
+        stall: args[2] === undefined || args[2] === "asked"
+          ? undefined
+          : { kind: args[2] as Stall["kind"], forMs: Number(args[3]), detail: args[2] },
       };
     case "drained":
       return { kind: "drain_result", attempt, ok: args[1] === "ok", detail: "connection refused" };

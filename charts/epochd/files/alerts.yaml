@@ -53,9 +53,25 @@ groups:
         expr: sum by (namespace, pod, service) (increase(epochd_epoch_hangs_total{%SELECTOR%}[10m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.pod }}: the Envoy of {{ $labels.service }} is unresponsive'
-          description: In the last 10 minutes the serving Envoy in {{ $labels.namespace }}/{{ $labels.pod }} did not respond to the watchdog. Requests were stalled, and the pod was not Ready meanwhile.
+          summary: '{{ $labels.pod }}: the Envoy of {{ $labels.service }} is hung'
+          description: In the last 10 minutes the serving Envoy in {{ $labels.namespace }}/{{ $labels.pod }} was stopped, or accepted no connections on a listener. Requests were stalled, and the pod was not Ready meanwhile.
           runbook_url: '%RUNBOOK%#epochdepochhung'
+      - alert: EpochdEpochStalled
+        expr: epochd_epoch_stalled{%SELECTOR%} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.pod }}: the Envoy of {{ $labels.service }} leaves connections waiting'
+          description: An accept queue of the serving Envoy in {{ $labels.namespace }}/{{ $labels.pod }} has not shrunk for 2 minutes. A worker is blocked, or the overload manager has stopped accepting.
+          runbook_url: '%RUNBOOK%#epochdepochstalled'
+      - alert: EpochdAdminSilent
+        expr: epochd_admin_silent{%SELECTOR%} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.pod }}: the admin of {{ $labels.service }} does not respond'
+          description: The main thread of the serving Envoy in {{ $labels.namespace }}/{{ $labels.pod }} has not responded for 2 minutes. Its workers may still serve, but hot restarts and xDS updates wait.
+          runbook_url: '%RUNBOOK%#epochdadminsilent'
       - alert: EpochdMarkerFailing
         expr: sum by (namespace, pod, service) (increase(epochd_marker_failures_total{%SELECTOR%}[10m])) > 0
         labels: {severity: critical}

@@ -8,13 +8,9 @@
 import { dirname } from "node:path";
 import { readBytes } from "../../base/content.ts";
 import { type Refusal, refusal } from "../../core/model/refusal.ts";
-import type { AdminAddress } from "../../core/model/epoch.ts";
-import type { ProcessCheckResult, RepairOutcome } from "../../core/model/event.ts";
+import type { RepairOutcome } from "../../core/model/event.ts";
 import type { SharedMemorySegment } from "../../runtime/service/ports.ts";
 import { findSocketOwnerPids, type HotRestartSocket, readHotRestartSockets } from "./hot_restart_sockets.ts";
-import { type Descriptor, findDescriptor, isDescriptorUnchanged } from "../system/descriptor_link.ts";
-import { findTrafficListener } from "../sockets/listening_sockets.ts";
-import { describeHaltedState, readProcStatSync } from "../system/proc_stat.ts";
 import { describeError, getErrno } from "../../base/errors.ts";
 import { getTemporaryPath } from "../../base/temporary_name.ts";
 
@@ -67,14 +63,6 @@ export class SharedMemory implements SharedMemorySegment {
   readonly path: string;
   readonly #procDir: string;
   readonly #exitWaitMs: number;
-
-  /**
-   * The last successful health check of the Envoy process, with the file descriptors of its sockets. While those are
-   * unchanged, the next check need not read the socket tables in /proc/net.
-   */
-  #lastHealthy:
-    | { readonly process: string; readonly by: readonly Descriptor[]; readonly vitals: ProcessCheckResult }
-    | undefined;
 
   constructor(private readonly baseId: number, private readonly options: SharedMemoryOptions = {}) {
     this.path = `${options.shmDir ?? "/dev/shm"}/envoy_shared_memory_${baseId * 10}`;
@@ -151,42 +139,6 @@ export class SharedMemory implements SharedMemorySegment {
 
   listSockets(): Promise<HotRestartSocket[]> {
     return readHotRestartSockets(this.baseId, { procDir: this.#procDir, stateDir: this.options.stateDir });
-  }
-
-  async checkProcessHealth(pid: number, epoch: number, admin?: AdminAddress): Promise<ProcessCheckResult> {
-    const process = readProcStatSync(pid, this.#procDir);
-    if (process === undefined) return { alive: false, detail: `process ${pid} is gone` };
-    const dead = describeHaltedState(process.state);
-    if (dead !== undefined) return { alive: false, detail: `process ${pid} is ${dead}` };
-    const name = `parent socket of epoch ${epoch}`;
-    const identity = `${pid} ${process.startTicks}`;
-    try {
-      if (this.#lastHealthy?.process === identity && this.#lastHealthy.by.every(isDescriptorUnchanged)) {
-        return this.#lastHealthy.vitals;
-      }
-      const parent = (await this.listSockets()).find((socket) => socket.epoch === epoch);
-      const hasParentSocket = parent !== undefined;
-      const listener = admin && await findTrafficListener(pid, admin, this.#procDir);
-      const isListening = listener && listener !== "none";
-      const vitals: ProcessCheckResult = {
-        alive: hasParentSocket,
-        detail: `process ${pid} is running, the ${name} is ${hasParentSocket ? "present" : "gone"}${
-          isListening === false ? ", it has no listening socket" : ""
-        }`,
-        isListening,
-      };
-      this.#lastHealthy = undefined;
-      if (parent !== undefined && typeof listener === "object") {
-        const own = findDescriptor(`${this.#procDir}/${pid}/fd`, `socket:[${parent.inode}]`);
-        if (own !== undefined) this.#lastHealthy = { process: identity, by: [own, listener], vitals };
-      }
-      return vitals;
-    } catch (error) {
-      return {
-        alive: true,
-        detail: `process ${pid} is running, but the ${name} cannot be checked: ${describeError(error)}`,
-      };
-    }
   }
 
   /**

@@ -15,6 +15,7 @@ import {
   type StaticAddress,
 } from "../bootstrap/static_addresses.ts";
 import { parseBootstrapYaml } from "../bootstrap/bootstrap_yaml.ts";
+import { canStopAccepting } from "../bootstrap/overload_manager.ts";
 import { maskValues } from "../reasons/mask.ts";
 import { getErrorMessage } from "../../base/errors.ts";
 import { asJsonObject, asObjectList, getProtoField, type JsonObject } from "../../base/proto_json.ts";
@@ -28,6 +29,8 @@ export interface BootstrapSockets {
   readonly hasDynamicListeners: boolean;
   /** Whether it has a tracer, or an access log that is not a file. */
   readonly hasTelemetry: boolean;
+  /** See `Plan.canStopAccepting`. */
+  readonly canStopAccepting: boolean;
   /** See `Plan.adminLayer`. */
   readonly adminLayer: number | undefined;
   /** The addresses that Envoy binds at startup. */
@@ -68,6 +71,7 @@ export function findBootstrapSockets(trees: readonly JsonObject[]): BootstrapSoc
     listeners: findStaticListeners(trees),
     addresses: findStaticAddresses(trees),
     hasTelemetry: hasTelemetry(trees),
+    canStopAccepting: canStopAccepting(trees),
     adminLayer: findAdminLayer(trees),
     hasDynamicListeners: trees.some((tree) => {
       const dynamic = asJsonObject(getProtoField(tree, "dynamic_resources"));

@@ -221,6 +221,7 @@ export class EnvoyPreflight implements Preflight {
       ...this.#planSockets(content),
       ...(content.hasDynamicListeners ? { hasDynamicListeners: true } : {}),
       ...(content.hasDynamicListeners || content.hasTelemetry ? { buffersTelemetry: true } : {}),
+      ...(content.canStopAccepting ? { canStopAccepting: true } : {}),
       adminLayer: content.adminLayer,
     };
     if (request.joining || request.hotRestartVersion !== undefined) {

@@ -175,7 +175,7 @@ export function isLive({ path }: Pick<EpochDirectory, "path">): boolean {
 }
 
 /** Whether the handoff from this epoch to a successor has been committed. */
-export function isDraining({ path }: EpochDirectory): boolean {
+export function isDraining({ path }: Pick<EpochDirectory, "path">): boolean {
   return tryStat(join(path, "draining")) !== undefined;
 }
 

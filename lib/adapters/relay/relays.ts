@@ -147,7 +147,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     if (own === undefined) return;
     own.isCommitted = true;
     const { request, directory, parent, relay, process } = own;
-    // Otherwise the watchdog would find this Envoy hung if someone removed its directory.
+    // Otherwise the watchdog would find its admin silent if someone removed its directory.
     const pinned = pinSocketFile(getPrivateAdmin(directory).path);
     void process.exit.then(() => pinned[Symbol.dispose]());
     // First, so that a peer that sees the predecessor draining also finds the successor's list of sockets.

@@ -1,4 +1,4 @@
-import { parseUnconnectedUdpRows, readProcTable } from "../sockets/socket_tables.ts";
+import { formatRowAddress, parseUnconnectedUdpRows, readProcTable } from "../sockets/socket_tables.ts";
 import type { RunningEpoch } from "./epoch_directories.ts";
 import { encodePassListenSocketRequest, hasListenSocket } from "./protocol.ts";
 import { sendRelayRequest } from "./relay_client.ts";
@@ -13,7 +13,7 @@ export async function probeUdpListeners({ directory }: RunningEpoch): Promise<bo
   try {
     const tables = [await readProcTable("/proc/net/udp"), await readProcTable("/proc/net/udp6")];
     const rows = tables.flatMap(parseUnconnectedUdpRows).filter(({ port }) => port > 0);
-    for (const url of new Set(rows.map(({ host, port }) => `udp://${formatHost(host)}:${port}`))) {
+    for (const url of new Set(rows.map((row) => `udp://${formatRowAddress(row)}`))) {
       if (directory === undefined) return undefined;
       if (hasListenSocket((await sendRelayRequest(directory, encodePassListenSocketRequest(url))).reply)) return true;
     }
@@ -21,11 +21,4 @@ export async function probeUdpListeners({ directory }: RunningEpoch): Promise<bo
   } catch {
     return undefined;
   }
-}
-
-/** Formats an address from /proc/net, in which each 32-bit word is little-endian. */
-function formatHost(hex: string): string {
-  const bytes = hex.match(/.{8}/g)!.flatMap((word) => word.match(/../g)!.reverse());
-  if (bytes.length === 4) return bytes.map((byte) => Number.parseInt(byte, 16)).join(".");
-  return `[${bytes.join("").match(/.{4}/g)!.join(":")}]`;
 }

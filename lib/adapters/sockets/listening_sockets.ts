@@ -187,7 +187,12 @@ function hasRecentTimeWait(table: string, ports: ReadonlySet<number>): boolean {
   });
 }
 
-function listSocketInodes(fdDir: string): ReadonlySet<string> {
+/**
+ * Returns the inodes of the sockets in a /proc/PID/fd directory.
+ *
+ * @throws If the process has exited, or its descriptors are hidden.
+ */
+export function listSocketInodes(fdDir: string): ReadonlySet<string> {
   const inodes = [...Deno.readDirSync(fdDir)].flatMap(({ name }) =>
     /^socket:\[(\d+)\]$/.exec(readDescriptorLink(`${fdDir}/${name}`))?.[1] ?? []
   );

@@ -14,6 +14,8 @@ export interface InetRow {
   readonly host: string;
   /** The user who created the socket, as seen from this user namespace. */
   readonly uid: number;
+  /** For a TCP listener, the length of its accept queue. */
+  readonly queued: number;
 }
 
 export interface UnixRow {
@@ -52,7 +54,7 @@ export function parseListeningUnixRows(table: string): UnixRow[] {
 function parseInetRows(table: string, state: string): InetRow[] {
   return table.split("\n").slice(1).flatMap((row) => {
     const fields = row.trim().split(/\s+/);
-    const [, local = "", , seen] = fields;
+    const [, local = "", , seen, queues = ""] = fields;
     const [uid, inode] = [fields[7], fields[9]];
     if (seen !== state || inode === undefined) return [];
     const colon = local.lastIndexOf(":");
@@ -61,6 +63,7 @@ function parseInetRows(table: string, state: string): InetRow[] {
       port: Number.parseInt(local.slice(colon + 1), 16),
       host: local.slice(0, colon),
       uid: Number(uid),
+      queued: Number.parseInt(queues.slice(queues.indexOf(":") + 1), 16),
     }];
   });
 }
@@ -192,4 +195,11 @@ function toKernelAddressWords(host: string): readonly string[] | undefined {
   const all = [...first, ...new Array<number>(Math.max(0, 8 - first.length - last.length)).fill(0), ...last];
   const bytes = all.flatMap((group) => [group >> 8, group & 0xff]);
   return [0, 4, 8, 12].map((at) => hex(bytes.slice(at, at + 4)));
+}
+
+/** Formats the address of a row as `127.0.0.1:80` or `[::1]:80`. */
+export function formatRowAddress({ host, port }: Pick<InetRow, "host" | "port">): string {
+  const bytes = host.match(/.{8}/g)!.flatMap((word) => word.match(/../g)!.reverse());
+  if (bytes.length === 4) return `${bytes.map((byte) => Number.parseInt(byte, 16)).join(".")}:${port}`;
+  return `${new URL(`http://[${bytes.join("").match(/.{4}/g)!.join(":")}]`).hostname}:${port}`;
 }

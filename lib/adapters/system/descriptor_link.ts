@@ -32,12 +32,3 @@ export function readDescriptorLink(path: string): string {
 export function isDescriptorUnchanged({ path, target }: Descriptor): boolean {
   return readDescriptorLink(path) === target;
 }
-
-/** Returns the first descriptor in `fdDir` that points to `target`. */
-export function findDescriptor(fdDir: string, target: string): Descriptor | undefined {
-  for (const { name } of Deno.readDirSync(fdDir)) {
-    const path = `${fdDir}/${name}`;
-    if (readDescriptorLink(path) === target) return { path, target };
-  }
-  return undefined;
-}

@@ -75,13 +75,16 @@ export function readRunQueueWaitMs(pid: number, procDir = "/proc"): number {
   }
 }
 
-/**
- * Describes a /proc state letter in which a process cannot serve traffic, such as "stopped". Returns undefined for
- * other states.
- */
-export function describeHaltedState(state: string): string | undefined {
-  const states: Readonly<Record<string, string>> = { T: "stopped", t: "traced", Z: "a zombie", X: "dead", x: "dead" };
-  return states[state];
+/** Whether a signal or a debugger has stopped a whole process. Its own state is only that of its main thread. */
+export function areAllThreadsStopped({ pid, state }: ProcState): boolean {
+  const isStopped = (state = "") => state.toUpperCase() === "T";
+  const tasks = `/proc/${pid}/task`;
+  try {
+    return isStopped(state) &&
+      [...Deno.readDirSync(tasks)].every(({ name }) => isStopped(readProcStatSync(Number(name), tasks)?.state));
+  } catch {
+    return false;
+  }
 }
 
 /** 100 ms of CPU time. An idle or blocked Envoy uses far less between two calls. */

@@ -59,7 +59,7 @@ const waiting = z.looseObject(
   {
     sources: z.array(z.string()),
     forMs: ms,
-    reason: z.enum(["handoff", "predecessor_drains", "hung", "jitter", "gate"]).optional()
+    reason: z.enum(["handoff", "predecessor_drains", "admin_silent", "jitter", "gate"]).optional()
       .describe("what the restart is waiting for; absent if no epoch is serving yet"),
     why: z.string().optional().describe("the fleet gate's message, or why it is unreachable"),
     startsInMs: ms.optional().describe("maximum time until the handoff starts"),
@@ -76,6 +76,8 @@ const service = z.looseObject(
     step: z.string().optional(),
     ready: z.boolean(),
     note: z.string().optional().describe("why the service is not ready, or a warning if it is"),
+    isAdminSilent: z.boolean().optional().describe("whether the serving Envoy's admin does not respond"),
+    isStalled: z.boolean().optional().describe("whether the serving Envoy has left connections waiting for `watchdog`"),
     epochs: z.array(epoch),
     outlivesSupervisor: z.boolean().optional().describe(
       "whether the service's Envoys keep running if this supervisor dies",

@@ -49,7 +49,7 @@ function describeWaiting({ reason, startsInMs, handoff, epoch, refusal, why: gat
   const why = {
     handoff: handoff === undefined ? "a handoff is in progress" : "handoff " + handoff + " is in progress",
     predecessor_drains: "no more epochs can drain while " + (epoch === undefined ? "the oldest" : "epoch " + epoch) + " is draining",
-    hung: "the serving epoch is unresponsive",
+    admin_silent: "the admin of the serving epoch does not respond",
     jitter: "waiting for the jitter delay",
     gate: "waiting for the fleet gate" + (gateMessage === undefined ? "" : ": " + gateMessage),
   }[reason] || "no epoch is serving yet";

@@ -18,8 +18,8 @@ function formatQueueReason({ reason, handoff, epoch, why }: WaitingStatus): stri
       return handoff === undefined ? "a handoff is in progress" : `handoff ${handoff} is in progress`;
     case "predecessor_drains":
       return `no more epochs can drain while ${epoch === undefined ? "the oldest" : `epoch ${epoch}`} is draining`;
-    case "hung":
-      return "the serving epoch is unresponsive";
+    case "admin_silent":
+      return "the admin of the serving epoch does not respond";
     case "jitter":
       return "the random delay (--jitter) has not elapsed";
     case "gate":

@@ -7,7 +7,7 @@
  */
 
 import type { Epoch, Identity } from "../model/epoch.ts";
-import type { AdminState, Inventory, ProcessCheckResult } from "../model/event.ts";
+import type { AdminState, Inventory } from "../model/event.ts";
 import { lastKnownResources, queryLoadedResources, storeResourcesAndCheckIfXdsRejectionsCleared } from "./inventory.ts";
 import type { ListenerHealth, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
@@ -45,14 +45,9 @@ export function delayReadinessUntilListeners(b: StepBuilder, epoch: Epoch): void
   }
 }
 
-/** Queries the epoch's listening sockets. Runs at every refresh of the ready marker. */
-export function queryListeningSockets(b: StepBuilder, { attempt, number, admin }: Epoch): void {
-  b.addEffects({ kind: "query_vitals", attempt, epoch: number, admin });
-}
-
 /** Updates the listener health from the epoch's listening sockets. */
-export function onListeningSockets(b: StepBuilder, epoch: Epoch, { alive, isListening }: ProcessCheckResult): void {
-  if (!alive || isListening === undefined) return;
+export function onListeningSockets(b: StepBuilder, epoch: Epoch, isListening: boolean | undefined): void {
+  if (isListening === undefined) return;
   const listenerHealth = currentListenerHealth(b.state, epoch);
   if (!isListening && !listenerHealth.hasListened) return;
   const misses = isListening ? 0 : listenerHealth.misses + 1;

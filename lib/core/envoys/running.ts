@@ -45,6 +45,11 @@ export function currentServingEpoch(state: State): Epoch | undefined {
   return found !== undefined && "liveAtMs" in found ? found : undefined;
 }
 
+/** Returns the serving epoch while its health and traffic are polled, which ends when a shutdown begins. */
+export function watchedEpoch({ phase }: State): Epoch | undefined {
+  return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
+}
+
 /** Returns the starting and serving Envoys, which are stored in the phase. Draining ones are stored elsewhere. */
 function envoysInPhase(phase: Phase): readonly RunningEnvoy[] {
   switch (phase.kind) {

@@ -19,7 +19,7 @@ import { beginHandBack } from "../probation/hand_back.ts";
 
 /** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
 export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffRequest): void {
-  const { epoch: from, health } = serving;
+  const { epoch: from } = serving;
   const { source, requests, drained, force, rollbackTo, plan } = request;
   if (rollbackTo?.isInOtherSlot) return beginHandBack(b, from, request, rollbackTo);
   const handoff = b.createHandoff(request);
@@ -28,7 +28,7 @@ export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffR
   const cuts = drained ? undefined : describeCutsOfNextHandoff(b);
   b.report({ kind: "handoff_began", handoff: handoff.id, from: from.number, to, source, requests, cuts });
   const step = { kind: "preflight", attempt, beganAtMs: b.nowMs } as const;
-  const phase = { kind: "replacing", from, health, handoff, step } as const;
+  const phase = { kind: "replacing", from, handoff, step } as const;
   b.setPhase(phase);
   scheduleTrafficSampleNow(b);
   if (plan !== undefined) return continueWithPlan(b, phase, attempt, plan);

@@ -57,10 +57,10 @@ export function finishFailedHandoff(
   reason: Refusal,
   checked: CheckedDigests | undefined,
 ): void {
-  const { handoff, from, health } = phase;
+  const { handoff, from } = phase;
   reportHandoffFailedAndRevertBinary(b, phase, reason);
   applyRefusalPolicy(b, handoff, reason, checked);
-  enterServing(b, { epoch: from, health });
+  enterServing(b, { epoch: from });
   // A watched file was edited during this handoff, which used the older content.
   if (checked !== undefined && b.state.seenChangedAtMs >= handoff.beganAtMs) recheckWatchedFiles(b);
 }

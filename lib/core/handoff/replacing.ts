@@ -23,7 +23,7 @@ import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { beginColdRestartDrain } from "../lifecycle/cold_restart.ts";
 import { buildChildDiedRefusal, trackChildProgress } from "../envoys/initialising.ts";
 import { refusal } from "../model/refusal.ts";
-import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
+import { isAdminSilent, pollHealth, recordAdminResponse, recordStall } from "../envoys/health.ts";
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
@@ -47,10 +47,10 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
   }
   const step = phase.step;
   if (event.kind === "identity" && event.attempt === phase.from.attempt) {
-    return b.setPhase({
-      ...phase,
-      health: healthAfterAdminResponse(b, phase.from, phase.health, event.sentAtMs, event.response),
-    });
+    return recordAdminResponse(b, phase.from, event.response);
+  }
+  if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
+    return recordStall(b, phase.from, event.stall, event.sentAtMs);
   }
   switch (step.kind) {
     case "preflight":
@@ -156,7 +156,7 @@ function handleControlPlaneWait(
   }
   // If the query failed although the admin endpoint works, the state of the control plane is unknown. Query again.
   const isUnknown = event.inventory === undefined && known?.last.subscriptions !== undefined &&
-    phase.health.kind === "answering";
+    !isAdminSilent(b.state, phase.from);
   const isDisconnected = isUnknown || event.inventory?.controlPlaneConnected === false;
   if (!isDisconnected || phase.handoff.force) return lockAndSpawnSuccessor(b, step.plan, known?.last);
   if (b.state.pending?.force === true) {

@@ -7,6 +7,7 @@
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, Serving, WaitReason } from "../model/state.ts";
 import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
+import { isAdminSilent } from "../envoys/health.ts";
 import { beginHandoff } from "./begin.ts";
 import { describeCutsOfNextHandoff, drainTimeEndMs, listDisplacedEpochs } from "../drain/draining.ts";
 import { mayStartChange, needsFleetLock } from "../gate/approval.ts";
@@ -24,12 +25,12 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const { phase, pending, handBack } = b.state;
   if (phase.kind === "serving") {
     if (handBack !== undefined) return pending && deferTriggers(b, pending, "handoff");
-    const recovery = takeDueRollback(b, phase.health.kind === "hung") ?? takeDueUdpRecovery(b, phase);
+    const recovery = takeDueRollback(b, isAdminSilent(b.state, phase.epoch)) ?? takeDueUdpRecovery(b, phase);
     if (recovery !== undefined) {
       beginHandoff(b, phase, recovery);
       return startQueuedHandoffIfUnblocked(b);
     }
-    // Only a cold restart can replace a hung epoch, so it does not wait for the rollback.
+    // Only a cold restart can replace an epoch with a silent admin, so it does not wait for the rollback.
     if (rollbackPlan(b.state) !== undefined && !pending?.drained) {
       return pending && deferTriggers(b, pending, "handoff");
     }
@@ -42,8 +43,8 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   if (phase.kind !== "serving" || b.state.switched?.kind === "settling") return;
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
-  // A successor needs the serving epoch's sockets, which a hung epoch does not hand over.
-  if (phase.health.kind === "hung" && !pending.drained) return deferTriggers(b, pending, "hung");
+  // A successor needs the serving epoch's sockets, which only its main thread can hand over.
+  if (isAdminSilent(b.state, phase.epoch) && !pending.drained) return deferTriggers(b, pending, "admin_silent");
   const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
   if (!mayStartChange(b, pending)) return deferTriggers(b, pending, "gate");
@@ -68,8 +69,9 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
 }
 
 /** Returns a handoff to the same plan if nothing reads the UDP sockets, because the predecessor has died. */
-function takeDueUdpRecovery(b: StepBuilder, { epoch: { attempt, plan }, health }: Serving): HandoffRequest | undefined {
-  if (attempt !== b.state.unreadUdpAttempt || health.kind !== "answering" || rollbackPlan(b.state)) return undefined;
+function takeDueUdpRecovery(b: StepBuilder, { epoch }: Serving): HandoffRequest | undefined {
+  const { attempt, plan } = epoch;
+  if (attempt !== b.state.unreadUdpAttempt || isAdminSilent(b.state, epoch) || rollbackPlan(b.state)) return undefined;
   b.set({ unreadUdpAttempt: undefined });
   return { source: "recovery", requests: [], when: "always", force: false, tries: 0, plan };
 }

@@ -7,8 +7,8 @@
 import { digestInPlan, digestOfSnapshot, type Epoch } from "../model/epoch.ts";
 import type { Inventory, WatchedFile } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { type Health, isRecoveryHandoff } from "../model/envoys.ts";
-import { watchdogTickMs } from "../envoys/health.ts";
+import { isRecoveryHandoff } from "../model/envoys.ts";
+import { queryVitals, watchdogTickMs } from "../envoys/health.ts";
 import { delayReadinessUntilListeners } from "../envoys/listener_health.ts";
 import { startPollingLoadedResources } from "../envoys/inventory.ts";
 import { isRefusalFor, recheckWatchedFiles } from "../triggers/triggers.ts";
@@ -22,7 +22,6 @@ import { hasOwnPredecessor } from "../envoys/running.ts";
 export interface ServingEntry {
   readonly epoch: Epoch;
   readonly revivals?: number;
-  readonly health?: Health;
   readonly compare?: Inventory;
   /** Absent if no handoff of this supervisor has started the epoch. */
   readonly change?: Change;
@@ -30,12 +29,7 @@ export interface ServingEntry {
 
 /** Enters the `serving` phase and starts its timers. Every path into that phase must call this. */
 export function enterServing(b: StepBuilder, entry: ServingEntry): void {
-  b.setPhase({
-    kind: "serving",
-    epoch: entry.epoch,
-    health: entry.health ?? { kind: "answering" },
-    compare: entry.compare,
-  });
+  b.setPhase({ kind: "serving", epoch: entry.epoch, compare: entry.compare });
   b.setTimer("watchdog", watchdogTickMs(b.settings.watchdogMs));
   startPollingLoadedResources(b, entry.epoch);
   scheduleTrafficSampleNow(b);
@@ -62,6 +56,7 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   // With a predecessor the service stays Ready until the new epoch is known to lack listeners.
   if (!hasOwnPredecessor(b.state)) delayReadinessUntilListeners(b, epoch);
   enterServing(b, entry);
+  queryVitals(b, epoch);
   b.addEffects({ kind: "query_udp_listeners" });
   keepFilesOfRestartablePlans(b, epoch);
   recheckWatchedFiles(b);

@@ -92,8 +92,9 @@ export type Effect =
   | {
     readonly kind: "query_vitals";
     readonly attempt: number;
-    readonly epoch: number;
     readonly admin: AdminAddress;
+    /** See `Plan.canStopAccepting`. */
+    readonly canStopAccepting?: true;
   }
   /** `fail_health`: POST /healthcheck/fail. `listeners`: POST /drain_listeners?graceful. */
   | {

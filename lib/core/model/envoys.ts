@@ -80,11 +80,6 @@ export interface DrainingEpoch {
   readonly isOfOlderPod?: boolean;
 }
 
-/** The health of the serving epoch, by its admin. It is `hung` once it has been `silent` for the watchdog's timeout. */
-export type Health =
-  | { readonly kind: "answering" }
-  | { readonly kind: "silent" | "hung"; readonly sinceMs: number };
-
 /** The epoch that a successor is compared with before the commit. */
 export interface CheckedPredecessor {
   readonly admin: AdminAddress;

@@ -38,6 +38,8 @@ export interface Plan {
   readonly inputs?: string;
   /** Set if Envoy gets its listeners by xDS. */
   readonly hasDynamicListeners?: true;
+  /** Set if Envoy's overload manager has the action that leaves connections in the accept queue. */
+  readonly canStopAccepting?: true;
   /** Set if Envoy may have a tracer or an access log that sends in batches. It drops the last batch when it exits. */
   readonly buffersTelemetry?: true;
   /** The index of the runtime layer that holds the values of POST /runtime_modify, if there is one. */

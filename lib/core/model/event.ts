@@ -6,6 +6,7 @@
 
 import type { AdminAddress, Exit, Identity, Plan } from "./epoch.ts";
 import type { GateRecord, GateResponse } from "./gate.ts";
+import type { Vitals } from "./health.ts";
 import type { Refusal } from "./refusal.ts";
 import type { PeerObservation } from "./peer_observation.ts";
 import type { PodSlot } from "./pod_slot.ts";
@@ -286,7 +287,7 @@ export type EventData =
     readonly isMemoryShort: boolean;
   }
   | { readonly kind: "udp_listeners"; readonly isPresent: boolean }
-  | ({ readonly kind: "vitals"; readonly attempt: number } & ProcessCheckResult)
+  | ({ readonly kind: "vitals"; readonly attempt: number; readonly sentAtMs: number } & Vitals)
   | { readonly kind: "drain_result"; readonly attempt: number; readonly ok: boolean; readonly detail: string }
   | { readonly kind: "segment_repaired"; readonly attempt: number; readonly outcome: RepairOutcome }
   | { readonly kind: "marker"; readonly problem: string | undefined }
@@ -297,15 +298,6 @@ export type EventData =
   | { readonly kind: "peers_observed"; readonly sentAtMs: number; readonly observation: PeerObservation }
   | { readonly kind: "published"; readonly problem: string | undefined }
   | { readonly kind: "timer"; readonly name: TimerName };
-
-/** The state of an Envoy's process and sockets, read without its admin endpoint. */
-export interface ProcessCheckResult {
-  /** True if the process is running and holds its hot restart socket. */
-  readonly alive: boolean;
-  readonly detail: string;
-  /** Whether the Envoy holds a listening socket other than its admin's. Absent if /proc does not show that. */
-  readonly isListening?: boolean;
-}
 
 /** The result of clearing the INITIALIZING flag in shared memory. `clean` means that the flag was not set. */
 export type RepairOutcome =

@@ -34,7 +34,7 @@ export type Fact =
     readonly kind: "trigger_deferred";
     /** See `ServiceStatus.nextHandoffCuts`. */
     readonly cuts?: string;
-    readonly reason: "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
+    readonly reason: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
     readonly waitMs?: number;
   }
   /** The gate did not approve: another node holds the lock, or the rollout has not reached this node. */
@@ -212,6 +212,8 @@ export type Fact =
   | { readonly kind: "update_rejected"; readonly epoch: number; readonly subscriptions: readonly string[] }
   | { readonly kind: "update_accepted"; readonly epoch: number }
   | { readonly kind: "epoch_restored"; readonly epoch: number }
+  | { readonly kind: "admin_silent"; readonly epoch: number; readonly unresponsiveMs: number; readonly detail: string }
+  | { readonly kind: "epoch_stalled"; readonly epoch: number; readonly unresponsiveMs: number; readonly detail: string }
   | { readonly kind: "admin_restored"; readonly epoch: number; readonly unresponsiveMs: number }
   | {
     readonly kind: "epoch_hung";

@@ -36,8 +36,8 @@ export interface Probation {
   /** The traffic that the epoch is compared with. */
   readonly baseline?: Baseline;
   readonly step:
-    /** `errors` is absent if the change was forced. */
-    | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck }
+    /** `errors` is absent if the change was forced. `isExtended` is set while the end waits for evidence. */
+    | { readonly kind: "running"; readonly endsAtMs: number; readonly errors?: ErrorCheck; readonly isExtended?: true }
     /** The probation has failed, and the last good plan does not serve yet. */
     | {
       readonly kind: "rolling_back";

@@ -12,16 +12,9 @@ import {
   type StandingBy,
   type Superseded,
 } from "./peer_phases.ts";
-import type {
-  CheckedPredecessor,
-  ColdRestart,
-  DrainingEpoch,
-  Handoff,
-  Health,
-  PendingHandBack,
-  StartGoal,
-} from "./envoys.ts";
+import type { CheckedPredecessor, ColdRestart, DrainingEpoch, Handoff, PendingHandBack, StartGoal } from "./envoys.ts";
 import type { Child, Epoch, Exit, Identity, Plan } from "./epoch.ts";
+import type { Health } from "./health.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
@@ -31,7 +24,7 @@ import type { TrafficHistory } from "./traffic.ts";
 import type { Rejection } from "./xds.ts";
 
 /** Why queued triggers cannot start their handoff yet. */
-export type WaitReason = "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
+export type WaitReason = "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
 
 /** The queued triggers, merged into one entry. The handoff reads the latest files when it starts. */
 export interface QueuedTriggers {
@@ -170,7 +163,6 @@ export type Phase =
 export interface Serving {
   readonly kind: "serving";
   readonly epoch: Epoch;
-  readonly health: Health;
   /** The predecessor's loaded resources, kept until the first poll of this epoch's. */
   readonly compare: Inventory | undefined;
 }
@@ -179,7 +171,6 @@ export interface Serving {
 export interface Replacing {
   readonly kind: "replacing";
   readonly from: Epoch;
-  readonly health: Health;
   readonly handoff: Handoff;
   readonly step: ReplaceStep;
 }
@@ -319,6 +310,7 @@ export interface ServingState {
   readonly inventory?: KnownInventory;
   /** Whether the serving epoch accepts connections, according to its sockets and admin endpoint. */
   readonly listenerHealth?: ListenerHealth;
+  readonly health?: Health;
   readonly reopenWanted: boolean;
   readonly markerProblem?: string;
 }

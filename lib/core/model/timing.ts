@@ -48,6 +48,10 @@ export const PARENTLESS_LIVE_TIMEOUT_MS = 3_000;
 
 /** Attempts to restart a dead successor while older epochs are draining. See `decideRecovery`. */
 export const REVIVAL_TRIES = 3;
+/** How old the last sample of the traffic may be when a probation ends. */
+export const FINAL_SAMPLE_AGE_MS = 1_000;
+/** How long, in addition to `watchdog`, the end of a probation waits for a sample or for the outcome of a stall. */
+export const PROBATION_EXTENSION_MS = 30_000;
 /** Attempts to roll back a failed probation by a handoff. */
 export const ROLLBACK_TRIES = 5;
 /** How long a pod's other container has to begin a hand-back. This covers the backoffs between `ROLLBACK_TRIES`. */

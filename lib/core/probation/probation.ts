@@ -1,5 +1,5 @@
 /**
- * The probation of a change: for `probation` after the commit, a crash or more errors for clients make it fail.
+ * The probation of a change: for `probation` after the commit, a crash, a hang or more errors for clients make it fail.
  * `rollback_on` decides whether a failure is rolled back to the last good plan (ADR 29).
  *
  * @module
@@ -13,8 +13,10 @@ import { refusal } from "../model/refusal.ts";
 import type { Settings } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
-import { currentServingEpoch } from "../envoys/running.ts";
-import { addSample, beginErrorCheck, concludeErrorCheck, findFailure } from "./error_check.ts";
+import { FINAL_SAMPLE_AGE_MS, PROBATION_EXTENSION_MS } from "../model/timing.ts";
+import { getHealth, isAdminSilent, isHung, mayBeHung } from "../envoys/health.ts";
+import { currentServingEpoch, watchedEpoch } from "../envoys/running.ts";
+import { addSample, beginErrorCheck, concludeErrorCheck, findFailure, isFailureLikely } from "./error_check.ts";
 import { failHandBack } from "./hand_back.ts";
 import { restartablePlans, setLastGood } from "./last_good.ts";
 import {
@@ -25,6 +27,7 @@ import {
   restoreLastGood,
   ROLLED_BACK_ON_REQUEST,
 } from "./rollback.ts";
+import { scheduleTrafficSampleNow } from "./sampling.ts";
 
 /** The change that has started an epoch. */
 export interface Change {
@@ -122,9 +125,22 @@ export function checkErrors(b: StepBuilder, attempt: number, traffic: Traffic | 
 export function failProbationAfterCrash(b: StepBuilder, { number }: Epoch, exit: Exit, mayRollBack: boolean): void {
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
-  const isWanted = b.settings.rollbackOn !== "never" || isStoredBinaryOnProbation(b.state);
   const why = `epoch ${number} died: ${formatExit(exit)}`;
-  failProbation(b, probation, why, mayRollBack && isWanted && canRollBack(b));
+  failProbation(b, probation, why, mayRollBack && isCrashRolledBack(b) && canRollBack(b));
+}
+
+/** Fails the running probation, if any, of a hung epoch. With `on_hang: kill` that counts as a crash. */
+export function failProbationIfHung(b: StepBuilder): void {
+  const { state, settings: { rollbackOn, onHang } } = b;
+  const epoch = watchedEpoch(state);
+  if (state.probation?.step.kind !== "running" || epoch === undefined || !isHung(state, epoch)) return;
+  const isWanted = rollbackOn === "errors" || (onHang === "kill" && isCrashRolledBack(b));
+  const why = `epoch ${epoch.number} is hung: ${getHealth(state, epoch).stall?.detail}`;
+  failProbation(b, state.probation, why, isWanted && canRollBack(b));
+}
+
+function isCrashRolledBack({ state, settings }: StepBuilder): boolean {
+  return settings.rollbackOn !== "never" || isStoredBinaryOnProbation(state);
 }
 
 function canRollBack({ state, settings }: StepBuilder): boolean {
@@ -143,23 +159,53 @@ function failProbation(b: StepBuilder, probation: Probation, why: string, isRoll
   if (isRolledBack) beginRollback(b, probation, why);
 }
 
-/** Ends a probation that has lasted its full time, and makes its plan the last good one unless clients are waiting. */
+/** Ends a probation that has lasted its full time. If it lacks evidence that may still come, extends it once. */
 export function onProbationElapsed(b: StepBuilder): void {
   const { probation } = b.state;
   if (probation?.step.kind !== "running") return;
-  const result = concludeProbation(b, probation.step.errors);
+  const { errors, isExtended } = probation.step;
+  if (isExtended || !lacksEvidence(b, errors)) return completeProbation(b, probation, errors);
+  const limitMs = b.settings.watchdogMs + PROBATION_EXTENSION_MS;
+  b.set({ probation: { ...probation, step: { ...probation.step, endsAtMs: b.nowMs + limitMs, isExtended: true } } });
+  b.setTimer("probation", limitMs);
+  scheduleTrafficSampleNow(b);
+}
+
+/** Ends an extended probation as soon as it has the evidence. */
+export function endProbationIfDue(b: StepBuilder): void {
+  const { probation } = b.state;
+  if (probation?.step.kind !== "running" || !probation.step.isExtended || watchedEpoch(b.state) === undefined) return;
+  const { errors } = probation.step;
+  // One sample cannot fail the error check, however long the outage that it shows.
+  if (!lacksEvidence(b, errors) && !(errors && isFailureLikely(errors))) completeProbation(b, probation, errors);
+}
+
+function lacksEvidence({ state, nowMs }: StepBuilder, errors: ErrorCheck | undefined): boolean {
+  const needsSample = errors !== undefined && nowMs - (errors.last?.atMs ?? errors.beganAtMs) > FINAL_SAMPLE_AGE_MS;
+  return (needsSample && watchedEpoch(state) !== undefined) || findHealthDoubt(state) !== undefined;
+}
+
+function findHealthDoubt(state: State): string | undefined {
+  const epoch = currentServingEpoch(state);
+  if (epoch === undefined) return undefined;
+  if (mayBeHung(state, epoch)) return getHealth(state, epoch).stall?.detail;
+  return isAdminSilent(state, epoch) ? "Envoy's admin does not respond" : undefined;
+}
+
+/** Ends a probation that has not failed, and makes its plan the last good one unless Envoy may not be serving. */
+function completeProbation(b: StepBuilder, probation: Probation, errors: ErrorCheck | undefined): void {
+  const doubt = findHealthDoubt(b.state);
+  const result: ProbationResult = doubt === undefined
+    ? concludeProbation(b, errors)
+    : { outcome: "unknown", why: doubt };
   const isFirstStart = probation.handoff === undefined && probation.plan.key === b.state.lastGood?.key;
   endProbation(b, probation, result);
-  if (!result.areClientsWaiting) setLastGood(b, probation.plan);
+  if (doubt === undefined && !result.areClientsWaiting) setLastGood(b, probation.plan);
   const why = `the result of the probation is unknown: ${result.why}`;
   b.reportResult(result.outcome === "passed" ? { kind: "passed" } : { kind: "unknown", why, isFirstStart });
 }
 
 function concludeProbation(b: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
-  const { phase } = b.state;
-  if ("health" in phase && phase.health.kind === "hung") {
-    return { outcome: "unknown", why: "Envoy is hung", areClientsWaiting: true };
-  }
   if (errors === undefined) return { outcome: "passed", why: "it did not crash; errors were not checked" };
   const result = concludeErrorCheck(errors, b.nowMs);
   // Only a user who has asked for the error check wants a fleet to stop for lack of evidence.

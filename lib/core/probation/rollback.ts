@@ -98,12 +98,12 @@ export function buildAutomaticRollback(b: StepBuilder): HandoffRequest | undefin
 }
 
 /** Returns the automatic rollback if an attempt is due, and counts that. Gives it up after `ROLLBACK_TRIES`. */
-export function takeDueRollback(b: StepBuilder, isHung: boolean): HandoffRequest | undefined {
+export function takeDueRollback(b: StepBuilder, isAdminSilent: boolean): HandoffRequest | undefined {
   const { probation } = b.state;
   const request = buildAutomaticRollback(b);
   // The other container has its own attempts.
   if (request?.rollbackTo?.isInOtherSlot) return request;
-  if (probation?.step.kind !== "rolling_back" || isHung) return undefined;
+  if (probation?.step.kind !== "rolling_back" || isAdminSilent) return undefined;
   const { step } = probation;
   if (step.tries >= ROLLBACK_TRIES) return void finishRollback(b, undefined);
   if (b.nowMs < step.notBeforeMs) return undefined;

@@ -8,6 +8,7 @@ import type { Epoch } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Baseline } from "../model/traffic.ts";
+import { watchedEpoch } from "../envoys/running.ts";
 import { buildBaseline, recordTraffic } from "./baseline.ts";
 import { isFailureLikely } from "./error_check.ts";
 
@@ -25,7 +26,7 @@ export function scheduleTrafficSampleNow(b: StepBuilder): void {
 
 /** Queries the serving epoch's traffic counters. */
 export function queryTraffic(b: StepBuilder): void {
-  const epoch = findSampledEpoch(b);
+  const epoch = watchedEpoch(b.state);
   if (epoch !== undefined) b.addEffects({ kind: "query_traffic", attempt: epoch.attempt, admin: epoch.admin });
 }
 
@@ -34,7 +35,7 @@ export function onTrafficSample(
   b: StepBuilder,
   { attempt, sentAtMs, traffic }: Extract<Event, { kind: "traffic" }>,
 ): void {
-  const epoch = findSampledEpoch(b);
+  const epoch = watchedEpoch(b.state);
   if (epoch?.attempt !== attempt) return;
   if (traffic !== undefined) b.set({ traffic: recordTraffic(b.state.traffic, epoch, traffic, b.nowMs) });
   b.setTimer("traffic", Math.round(choosePauseMs(b, b.nowMs - sentAtMs)));
@@ -43,10 +44,6 @@ export function onTrafficSample(
 /** Returns an epoch's recent traffic, or undefined if it has not been sampled. */
 export function baselineTraffic({ state: { traffic } }: StepBuilder, { attempt, plan }: Epoch): Baseline | undefined {
   return traffic?.attempt === attempt ? { ...buildBaseline(traffic), drainTimeMs: plan.drainTimeMs } : undefined;
-}
-
-function findSampledEpoch({ state: { phase } }: StepBuilder): Epoch | undefined {
-  return phase.kind === "serving" ? phase.epoch : phase.kind === "replacing" ? phase.from : undefined;
 }
 
 function choosePauseMs({ state: { phase, probation }, settings }: StepBuilder, queryMs: number): number {

@@ -9,7 +9,6 @@ import type { Event, Inventory } from "../model/event.ts";
 import {
   listenerProblem,
   onListeningSockets,
-  queryListeningSockets,
   recordHealthCheckFailureFromServerInfo,
   recordResourcesAndCheckIfXdsRejectionsCleared,
 } from "../envoys/listener_health.ts";
@@ -17,7 +16,7 @@ import { queryLoadedResources, scheduleLoadedResourcesPoll } from "../envoys/inv
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Serving } from "../model/state.ts";
 import { remainingPredecessors, signalDrainingEpoch } from "../drain/draining.ts";
-import { healthAfterAdminResponse, pollHealth } from "../envoys/health.ts";
+import { pollHealth, queryVitals, recordAdminResponse, recordStall } from "../envoys/health.ts";
 import { onServingEpochDied, rejoinPeerAfterCrash } from "../lifecycle/recovery.ts";
 import { PEER_POLL_FAST_MS, REVIVAL_TRIES } from "../model/timing.ts";
 import { isQuit, stopAfterEnvoyQuit } from "../lifecycle/shutdown.ts";
@@ -41,20 +40,18 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
       if (event.response.kind === "answered") {
         recordHealthCheckFailureFromServerInfo(b, phase.epoch, event.response.identity);
       }
-      return b.setPhase({
-        ...phase,
-        health: healthAfterAdminResponse(b, phase.epoch, phase.health, event.sentAtMs, event.response),
-      });
+      return recordAdminResponse(b, phase.epoch, event.response);
     case "vitals":
-      if (event.attempt === phase.epoch.attempt) onListeningSockets(b, phase.epoch, event);
-      return;
+      if (event.attempt !== phase.epoch.attempt) return;
+      onListeningSockets(b, phase.epoch, event.isListening);
+      return recordStall(b, phase.epoch, event.stall, event.sentAtMs);
     case "inventory":
       // A response to a request sent before LIVE describes an unfinished start.
       if (event.attempt !== phase.epoch.attempt || event.sentAtMs < phase.epoch.liveAtMs) return;
       onLoadedResourcesPolled(b, phase, event.inventory);
       return;
     case "timer":
-      if (event.name === "watchdog") onWatchdogTick(b, phase);
+      if (event.name === "watchdog") pollHealth(b, phase.epoch);
       else if (event.name === "observe_peers") pollPeersAndScheduleNextPoll(b, phase.epoch);
       else if (event.name === "inventory") queryLoadedResources(b, phase.epoch);
       return;
@@ -101,12 +98,6 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }
 
-function onWatchdogTick(b: StepBuilder, { epoch }: Serving): void {
-  // The ready marker's refresh, which otherwise does this, has stopped.
-  if (listenerProblem(b.state, epoch) !== undefined) queryListeningSockets(b, epoch);
-  pollHealth(b, epoch);
-}
-
 function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory | undefined): void {
   const { epoch, compare } = phase;
   if (seen !== undefined) {
@@ -114,7 +105,7 @@ function onLoadedResourcesPolled(b: StepBuilder, phase: Serving, seen: Inventory
     if (isResolved && b.state.retry !== undefined) b.setTimer("retry", 0);
   } else if (listenerProblem(b.state, epoch) === "listeners_unasked") {
     // `admin.allow_paths` may block this query forever, so let the kernel tell whether there is a listener.
-    queryListeningSockets(b, epoch);
+    queryVitals(b, epoch);
   }
   scheduleLoadedResourcesPoll(b, epoch, listenerProblem(b.state, epoch) === "listeners_awaited");
   if (compare !== undefined) b.setPhase({ ...phase, compare: undefined });

@@ -5,21 +5,24 @@
  */
 
 import type { StepBuilder } from "../model/step_builder.ts";
-import { listenerProblem, queryListeningSockets } from "../envoys/listener_health.ts";
+import { isHung } from "../envoys/health.ts";
+import { listenerProblem } from "../envoys/listener_health.ts";
 import type { Epoch } from "../model/epoch.ts";
 import type { State } from "../model/state.ts";
 
 /** Returns the epoch that receives new connections, or undefined if no healthy epoch does. */
 export function readyEpoch(state: State): Epoch | undefined {
-  const epoch = readyEpochIgnoringListenerHealth(state);
-  return epoch !== undefined && listenerProblem(state, epoch) !== undefined ? undefined : epoch;
+  const epoch = readyEpochIgnoringHealth(state);
+  if (epoch === undefined || listenerProblem(state, epoch) !== undefined) return undefined;
+  // A superseded supervisor is Ready on behalf of its successor.
+  return state.phase.kind !== "superseded" && isHung(state, epoch) ? undefined : epoch;
 }
 
-function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
+function readyEpochIgnoringHealth(state: State): Epoch | undefined {
   const { phase } = state;
   switch (phase.kind) {
     case "serving":
-      return phase.health.kind === "hung" || isOlderPodReady(state) ? undefined : phase.epoch;
+      return isOlderPodReady(state) ? undefined : phase.epoch;
     // This epoch's listeners stay open until the commit.
     case "handing_over":
       return phase.hasClosedListeners || isOlderPodReady(state) ? undefined : phase.epoch;
@@ -29,7 +32,7 @@ function readyEpochIgnoringListenerHealth(state: State): Epoch | undefined {
     case "stopping":
       return phase.step.kind === "awaiting_successor" && !isOlderPodReady(state) ? phase.newest : undefined;
     case "replacing":
-      return phase.health.kind === "hung" || isOlderPodReady(state) ? undefined : phase.from;
+      return isOlderPodReady(state) ? undefined : phase.from;
     case "idle":
     case "standing_by":
     case "joining":
@@ -76,5 +79,4 @@ export function refreshReadyMarker(b: StepBuilder): void {
   if (epoch === undefined) return;
   b.addEffects({ kind: "write_marker", epoch: epoch.number });
   b.setTimer("marker", b.settings.markerRefreshMs);
-  if (b.state.phase.kind === "serving") queryListeningSockets(b, epoch);
 }

@@ -51,7 +51,7 @@ export interface WaitingStatus {
   readonly sources: readonly TriggerSource[];
   readonly forMs: number;
   /** Why the triggers wait. Absent if no epoch is serving yet. */
-  readonly reason?: "handoff" | "predecessor_drains" | "hung" | "jitter" | "gate";
+  readonly reason?: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
   /** The gate's reason for not approving the change, or the error from contacting the gate. */
   readonly why?: string;
   /** The longest remaining wait, if it is known. */
@@ -97,6 +97,10 @@ export interface ServiceStatus {
   readonly ready: boolean;
   /** Why the service is not Ready, or a problem that it has despite being Ready. */
   readonly note?: string;
+  /** Set while the serving epoch's admin does not respond. Its workers may still serve. */
+  readonly isAdminSilent?: true;
+  /** Set if the serving epoch has left some or all connections waiting for `watchdog`. */
+  readonly isStalled?: true;
   readonly epochs: readonly EpochStatus[];
   /** Set if this service's Envoys keep running when the supervisor dies. */
   readonly outlivesSupervisor?: true;

@@ -1,3 +1,4 @@
+import { getHealth, isAdminSilent, isHung } from "../envoys/health.ts";
 import { listenerProblem } from "../envoys/listener_health.ts";
 import { formatAddress } from "../../base/address.ts";
 import { type Child, type Epoch, extractEnvoyReleaseNumber } from "../model/epoch.ts";
@@ -8,7 +9,7 @@ import { drainDeadlineMs, isBeingTerminated } from "../drain/draining.ts";
 import type { StandingBy } from "../model/peer_phases.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
 import type { DrainingStatus, EpochStatus, ProbationStatus, ServiceStatus } from "./status.ts";
-import { currentServingEpoch, listPredecessors, runningEnvoys } from "../envoys/running.ts";
+import { currentServingEpoch, listPredecessors, runningEnvoys, watchedEpoch } from "../envoys/running.ts";
 import { isReady } from "./readiness.ts";
 import type { Probation, WatchedFile } from "../model/probation.ts";
 
@@ -16,12 +17,15 @@ import type { Probation, WatchedFile } from "../model/probation.ts";
 export function deriveStatus(state: State, nowMs: number): ServiceStatus {
   const { phase, pending } = state;
   const step = currentStep(state);
-  const note = statusNote(state);
+  const watched = watchedEpoch(state);
+  const notes = [...(watched ? healthNotes(state, watched) : []), statusNote(state)];
   return {
     phase: phase.kind,
     step,
     ready: isReady(state),
-    note,
+    note: notes.filter((note) => note !== undefined).join("; ") || undefined,
+    isAdminSilent: (watched && isAdminSilent(state, watched)) || undefined,
+    isStalled: (watched && getHealth(state, watched).stall?.isOverdue) || undefined,
     epochs: runningEnvoys(state).map(([child, role]) => epochStatus(child, role, nowMs)),
     draining: state.draining.map((entry) => drainingStatus(state, entry, nowMs)),
     hasAdminLayer: currentServingEpoch(state)?.plan.adminLayer !== undefined || undefined,
@@ -182,14 +186,20 @@ function loadedResourcesStatus(state: State, nowMs: number): Pick<ServiceStatus,
   return { loaded: { listeners, clusters, rejected, controlPlane } };
 }
 
+function healthNotes(state: State, epoch: Epoch): readonly string[] {
+  const { stall } = getHealth(state, epoch);
+  if (isHung(state, epoch)) return [`the serving epoch is hung: ${stall?.detail}`];
+  return [
+    ...(stall?.isOverdue ? [stall.detail] : []),
+    ...(isAdminSilent(state, epoch) ? ["the admin of the serving epoch does not respond, so handoffs wait"] : []),
+  ];
+}
+
 function statusNote(state: State): string | undefined {
   const { phase, markerProblem } = state;
   if (phase.kind === "ended") return phase.reason;
   if (phase.kind === "stopping" && phase.after === "stand_by") return "draining; the other slot starts afterwards";
   if (phase.kind === "stopping" && phase.after !== undefined) return "draining; restarts at epoch 0 afterwards";
-  if (phase.kind === "serving" || phase.kind === "replacing") {
-    if (phase.health.kind === "hung") return "the serving epoch is unresponsive";
-  }
   if (phase.kind === "serving") {
     if (state.handBack !== undefined) return "rolling back: waiting for the other slot to take over";
     const problem = listenerProblem(state, phase.epoch);

@@ -16,7 +16,7 @@ const subjectText = { bootstrap: "bootstrap", binary: "Envoy binary" } as const;
 const deferredText = {
   handoff: "another handoff is in progress",
   predecessor_drains: "no more epochs can drain until the oldest has had its drain_time",
-  hung: "the serving epoch is unresponsive",
+  admin_silent: "the admin of the serving epoch does not respond",
   jitter: "waiting for the random jitter delay",
   gate: "waiting for approval from the fleet gate",
 } as const;
@@ -394,18 +394,34 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number" },
     message: (fact) => `epoch ${fact.epoch} is accepting connections again`,
   },
+  admin_silent: {
+    level: "warn",
+    fields: { epoch: "number", unresponsiveMs: "ms", detail: "text" },
+    message: (fact) =>
+      `the admin interface of epoch ${fact.epoch} has not responded for ${formatDuration(fact.unresponsiveMs)}; ` +
+      `handoffs wait until it does: ${fact.detail}`,
+  },
   admin_restored: {
     level: "info",
     fields: { epoch: "number", unresponsiveMs: "ms" },
     message: (fact) =>
       `the admin interface of epoch ${fact.epoch} is responding again after ${formatDuration(fact.unresponsiveMs)}`,
   },
+  epoch_stalled: {
+    level: "warn",
+    fields: { epoch: "number", unresponsiveMs: "ms", detail: "text" },
+    message: (fact) =>
+      `epoch ${fact.epoch} has left connections waiting for ${formatDuration(fact.unresponsiveMs)}, ` +
+      `but does not count as hung: ${fact.detail}`,
+  },
   epoch_hung: {
     level: "error",
     fields: { epoch: "number", unresponsiveMs: "ms", policy: "text", detail: "text" },
     message: (fact) =>
-      `epoch ${fact.epoch} has been unresponsive for ${formatDuration(fact.unresponsiveMs)}; ` +
-      `${fact.policy === "kill" ? "killing it" : "the service is not ready until it responds"}: ${fact.detail}`,
+      `epoch ${fact.epoch} has been hung for ${formatDuration(fact.unresponsiveMs)}; ` +
+      `${
+        fact.policy === "kill" ? "killing it unless a rollback replaces it" : "the service is not ready"
+      }: ${fact.detail}`,
   },
   gate_closed: {
     level: "info",

@@ -123,7 +123,7 @@ export class Metrics {
       "service",
     ],
   );
-  readonly #hung = this.#createCounter("epochd_epoch_hangs_total", "Times the serving Envoy became unresponsive", [
+  readonly #hung = this.#createCounter("epochd_epoch_hangs_total", "Times the serving Envoy was found hung", [
     "service",
   ]);
   readonly #requests = this.#createCounter("epochd_api_requests_total", "Requests to epochd's own API", [

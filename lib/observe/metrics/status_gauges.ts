@@ -55,6 +55,12 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
   gauge("epochd_ready", "1 if the service is ready, otherwise 0", [], (metric) => {
     forEachService((service, { ready }) => metric.set({ service }, ready ? 1 : 0));
   });
+  gauge("epochd_admin_silent", "1 while the serving Envoy's admin does not respond, otherwise 0", [], (metric) => {
+    forEachService((service, { isAdminSilent }) => metric.set({ service }, isAdminSilent ? 1 : 0));
+  });
+  gauge("epochd_epoch_stalled", "1 while the serving Envoy leaves connections waiting, otherwise 0", [], (metric) => {
+    forEachService((service, { isStalled }) => metric.set({ service }, isStalled ? 1 : 0));
+  });
   gauge(
     "epochd_failed_change_serving",
     "1 while a change serves that has failed its probation, otherwise 0. `epochd rollback` undoes it",

@@ -18,6 +18,7 @@ import type {
   SharedMemorySegment,
   Stats,
   SuccessorCheck,
+  VitalsReader,
 } from "./ports.ts";
 import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
@@ -29,6 +30,7 @@ export interface ServicePorts {
   readonly processes: Processes;
   readonly admin: Admin;
   readonly stats: Stats;
+  readonly vitals: VitalsReader;
   readonly preflight: Preflight;
   readonly segment: SharedMemorySegment;
   readonly draining: DrainingEpochs;
@@ -143,11 +145,13 @@ export class EffectRunner {
         );
       }
       case "query_vitals": {
-        const { attempt, epoch, admin } = effect;
+        const { attempt, admin, canStopAccepting } = effect;
         return this.#runQueryOrReplaceQueuedOne(`vitals ${attempt}`, async () => {
           const pid = this.#getEnvoyPid(attempt);
           if (pid === undefined) return;
-          this.submit({ kind: "vitals", attempt, ...await this.ports.segment.checkProcessHealth(pid, epoch, admin) });
+          const sentAtMs = this.clock.nowMs();
+          const vitals = await this.ports.vitals.read(pid, admin, canStopAccepting);
+          this.submit({ kind: "vitals", attempt, sentAtMs, ...vitals });
         });
       }
       case "drain": {

@@ -12,12 +12,12 @@ import type {
   Content,
   IdentityResult,
   Inventory,
-  ProcessCheckResult,
   RepairOutcome,
   SuccessorCheckResult,
   ValidationShortcut,
   WatchMode,
 } from "../../core/model/event.ts";
+import type { Vitals } from "../../core/model/health.ts";
 import type { GateResponse } from "../../core/model/gate.ts";
 import type { RolledBackFile, RolledBackFiles, Substitutes } from "../../core/model/probation.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
@@ -154,7 +154,11 @@ export interface Preflight {
 export interface SharedMemorySegment {
   /** Clears the INITIALIZING flag in Envoy's shared memory (bit 0 of the u64 at offset 96). */
   clearInitializingFlag(): Promise<RepairOutcome>;
-  checkProcessHealth(pid: number, epoch: number, admin: AdminAddress): Promise<ProcessCheckResult>;
+}
+
+/** Reads what the kernel shows about the serving Envoy. See `Plan.canStopAccepting`. */
+export interface VitalsReader {
+  read(pid: number, admin: AdminAddress, canStopAccepting?: boolean): Promise<Vitals>;
 }
 
 /**

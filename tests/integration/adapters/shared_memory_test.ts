@@ -2,7 +2,6 @@ import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { readSharedMemoryFlags } from "../../support/envoy/base_ids.ts";
 import { ENVOY_VERSIONS } from "../../support/envoy/envoys.ts";
 import { fetchOnce } from "../../support/traffic/http_client.ts";
-import { until } from "../../support/until.ts";
 import { RealEnvoy } from "./real_envoy.ts";
 
 for (const version of ENVOY_VERSIONS) {
@@ -21,31 +20,6 @@ for (const version of ENVOY_VERSIONS) {
     strictEqual(readSharedMemoryFlags(envoy.baseId), 0n);
     await envoy.startLive(1);
     strictEqual((await fetchOnce({ port: envoy.listenPort }, { path: "/direct" })).status, 200);
-  });
-
-  Deno.test(`SharedMemory, Envoy ${version}: only a running, unpaused process of the given epoch counts as alive`, async () => {
-    await using envoy = new RealEnvoy(version);
-    const first = await envoy.startLive(0);
-    const isEpochAlive = async (pid: number, epoch: number) =>
-      (await envoy.segment.checkProcessHealth(pid, epoch)).alive;
-    strictEqual(await isEpochAlive(first.pid, 0), true);
-    strictEqual(await isEpochAlive(first.pid, 1), false);
-    Deno.kill(first.pid, "SIGSTOP");
-    const stopped = `process ${first.pid} is stopped`;
-    await until(
-      "Envoy is reported as stopped",
-      async () => (await envoy.segment.checkProcessHealth(first.pid, 0)).detail === stopped,
-    );
-    strictEqual(await isEpochAlive(first.pid, 0), false);
-    Deno.kill(first.pid, "SIGCONT");
-    const second = await envoy.startLive(1);
-    strictEqual(await isEpochAlive(second.pid, 1), true);
-    await envoy.terminate(first);
-    strictEqual(await isEpochAlive(first.pid, 0), false);
-    strictEqual(await isEpochAlive(second.pid, 1), true);
-    second.signal("SIGKILL");
-    await second.exit;
-    strictEqual(await isEpochAlive(second.pid, 1), false);
   });
 
   Deno.test(`SharedMemory, Envoy ${version}: a running Envoy blocks its base id, but its leftover segment does not`, async () => {

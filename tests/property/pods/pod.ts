@@ -279,9 +279,12 @@ export class Pod {
       case "query_vitals":
         return this.#scheduleAfterRandomDelay(1, 10, () => {
           const envoy = this.#findEnvoy(effect.attempt);
-          const alive = envoy !== undefined;
-          const isListening = alive && envoy.accepts;
-          this.submitEvent({ kind: "vitals", attempt: effect.attempt, alive, detail: "vitals", isListening });
+          this.submitEvent({
+            kind: "vitals",
+            attempt: effect.attempt,
+            sentAtMs: node.scheduler.nowMs,
+            isListening: envoy?.accepts,
+          });
         });
       case "drain": {
         const envoy = node.findByAdmin(effect.admin);

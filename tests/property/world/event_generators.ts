@@ -194,10 +194,14 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
   vitals: fc.record({
     kind: kind("vitals"),
     attempt,
-    alive: fc.boolean(),
-    detail: text,
+    sentAtMs: fc.nat({ max: 100_000 }),
     isListening: fc.boolean(),
-  }, { requiredKeys: ["kind", "attempt", "alive", "detail"] }),
+    stall: fc.record({
+      kind: fc.constantFrom("stopped", "listener", "overload", "sockets"),
+      forMs: fc.nat({ max: 20_000 }),
+      detail: text,
+    }),
+  }, { requiredKeys: ["kind", "attempt", "sentAtMs"] }),
   drain_result: fc.record({ kind: kind("drain_result"), attempt, ok: fc.boolean(), detail: text }),
   segment_repaired: fc.record({
     kind: kind("segment_repaired"),

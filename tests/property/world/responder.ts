@@ -6,6 +6,7 @@
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
 import type { EventData } from "../../../lib/core/model/event.ts";
+import type { Stall } from "../../../lib/core/model/health.ts";
 import type { Traffic } from "../../../lib/core/model/traffic.ts";
 import { trafficOf } from "../../transcripts/traffic.ts";
 import { ADMIN_TIMEOUT_MS, RELAY_TIMEOUT_MS } from "./time_limits.ts";
@@ -43,6 +44,8 @@ export class Responder {
   #drainPoll: "idle" | "running" | "queued" = "idle";
   /** When each frozen Envoy got the Stats request that it has not responded to. */
   readonly #askedAtMs = new Map<Envoy, number>();
+  /** When a query of the vitals first found each Envoy frozen. */
+  readonly #stalledAtMs = new Map<Envoy, number>();
 
   constructor(
     private readonly envoys: Envoys,
@@ -101,9 +104,15 @@ export class Responder {
       }
       case "query_vitals": {
         return this.respondAfter(1, 10, () => {
-          const alive = envoy !== undefined && envoy.state !== "dead" && envoy.frozen !== "stopped";
-          const isListening = this.seesSockets ? alive && envoy.state === "live" && !envoy.draining : undefined;
-          this.submit({ kind: "vitals", attempt, alive, detail: "vitals", isListening });
+          const isAlive = envoy !== undefined && envoy.state !== "dead";
+          const isListening = this.seesSockets && isAlive ? envoy.state === "live" && !envoy.draining : undefined;
+          this.submit({
+            kind: "vitals",
+            attempt,
+            sentAtMs,
+            isListening,
+            stall: isAlive ? this.#measureStall(envoy) : undefined,
+          });
         });
       }
       case "check_successor": {
@@ -191,6 +200,17 @@ export class Responder {
 
   scheduleAfterRandomDelay(fromMs: number, toMs: number, act: () => void): void {
     this.envoys.scheduler.schedule(this.random.between(fromMs, toMs), act);
+  }
+
+  #measureStall(envoy: Envoy): Stall | undefined {
+    if (envoy.frozen === "no") return void this.#stalledAtMs.delete(envoy);
+    const sinceMs = this.#stalledAtMs.get(envoy) ?? this.#nowMs;
+    this.#stalledAtMs.set(envoy, sinceMs);
+    return {
+      kind: envoy.frozen === "stopped" ? "stopped" : "listener",
+      forMs: this.#nowMs - sinceMs,
+      detail: "frozen",
+    };
   }
 
   #readTraffic(envoy: Envoy | undefined): Traffic | "refused" | "timeout" {

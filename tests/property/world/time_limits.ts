@@ -4,6 +4,7 @@
  * @module
  */
 
+import { watchdogTickMs } from "../../../lib/core/envoys/health.ts";
 import { BACKOFF_MAX_MS, KILL_AFTER_MS } from "../../../lib/core/model/timing.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 
@@ -57,10 +58,7 @@ export function maxTimeToSteadyStateMs(settings: Settings): number {
   return waitsMs + retriesMs + BACKOFF_MAX_MS + handoffsMs + maxDrainMs(settings);
 }
 
-/**
- * Returns the longest time to detect a frozen serving epoch: the watchdog timeout, or a poll interval plus a request
- * timeout.
- */
-export function maxHangDetectionMs(settings: Settings): number {
-  return Math.max(settings.watchdogMs, settings.watchdogMs / 3 + ADMIN_TIMEOUT_MS) + 100;
+/** Returns the longest time to detect a frozen serving epoch: `watchdog`, and a poll interval before and after it. */
+export function maxHangDetectionMs({ watchdogMs }: Settings): number {
+  return watchdogMs + 2 * watchdogTickMs(watchdogMs) + 100;
 }

@@ -49,12 +49,12 @@ Deno.test("config set changes fields of several types, and FIELD= resets one to 
   );
   assert.deepEqual([set.code, set.stderr], [0, ""]);
   assert.match(set.stdout, /^applied \(dynamic\)\n/);
-  assert.match(set.stdout, /\n {2}services\.edge\.watchdog: 3s -> 5s \(dynamic\)\n/);
+  assert.match(set.stdout, /\n {2}services\.edge\.watchdog: 10s -> 5s \(dynamic\)\n/);
   assert.match(set.stdout, /\n {2}edge applies it immediately\n$/);
   const list = await cli("config", "set", 'services.edge.envoy_args=["--log-level","debug"]', "--wait=live", "--json");
   assert.equal(JSON.parse(list.stdout).services.edge.outcome, "live");
   const unset = await cli("config", "set", "services.edge.watchdog=");
-  assert.match(unset.stdout, /watchdog: 5s -> 3s/);
+  assert.match(unset.stdout, /watchdog: 5s -> 10s/);
   assert.equal(
     (await cli("config", "set", "log.level=debug")).stdout,
     "nothing to do: this configuration is already running\n",
@@ -237,7 +237,7 @@ Deno.test("--reason is recorded in the audit log, the handoff history, the revis
   );
   assert.deepEqual([...api.telemetry.reasons.values()].slice(0, 2), ["why 0", "why 1"]);
   const { stdout } = await cli("history");
-  assert.ok(stdout.includes(`watchdog 3s to 5s (reason: ${userReason})`), stdout);
+  assert.ok(stdout.includes(`watchdog 10s to 5s (reason: ${userReason})`), stdout);
   assert.match(stdout, /refused +patch +uid .*, pid .* static_parameter: .* \(reason: no\)/);
   assert.match((await cli("history")).stdout, /\(reason: why 2\)/);
   const misuse = await cli("reload", "--reason", "two\nlines");

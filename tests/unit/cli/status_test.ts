@@ -121,14 +121,14 @@ Deno.test("the status text explains each reason why a trigger is queued, with th
     text({ reason: "predecessor_drains", startsInMs: 10_000, epoch: 3 }),
     text({ reason: "predecessor_drains", epoch: 3, refusal: refusal("bootstrap_invalid", "no such field") }),
     text({ reason: "handoff", handoff: 5 }),
-    text({ reason: "hung" }),
+    text({ reason: "admin_silent" }),
     text({}),
   ], [
     "the random delay (--jitter) has not elapsed, starts in about 40.7 s",
     "no more epochs can drain while epoch 3 is draining, starts in about 10 s",
     "no more epochs can drain while epoch 3 is draining, and will be refused (bootstrap_invalid): no such field",
     "handoff 5 is in progress",
-    "the serving epoch is unresponsive",
+    "the admin of the serving epoch does not respond",
     "no epoch is serving yet",
   ]);
 });
@@ -197,10 +197,13 @@ Deno.test("status --check reports OK, WARNING or CRITICAL with the exit codes of
     1,
     "WARNING: edge refused bootstrap_invalid: no such field\n",
   ]);
-  assert.deepEqual(await runStatusCheck({ edge: { ...ready, note: "the serving epoch is unresponsive" } }), [
-    1,
-    "WARNING: edge: the serving epoch is unresponsive\n",
-  ]);
+  assert.deepEqual(
+    await runStatusCheck({ edge: { ...ready, note: "the admin of the serving epoch does not respond" } }),
+    [
+      1,
+      "WARNING: edge: the admin of the serving epoch does not respond\n",
+    ],
+  );
   const down: ServiceStatus = { ...ready, ready: false, phase: "pausing", note: "died" };
   assert.deepEqual(await runStatusCheck({ edge: down, core: { ...ready, note: "odd" } }), [
     2,

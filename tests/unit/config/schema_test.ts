@@ -34,7 +34,7 @@ Deno.test("the schema has the documented defaults", () => {
     udpParentShutdownTimeMs: 45_000,
     maxDrainingEpochs: 3,
     liveTimeoutMs: 60_000,
-    watchdogMs: 3_000,
+    watchdogMs: 10_000,
     markerRefreshMs: 2_000,
     onCrash: "exit",
     crashBudget: 5,

@@ -20,7 +20,6 @@ function applyEvent(state: State, event: EventData): State {
 const initialising = makeState({
   kind: "replacing",
   from: makeEpoch(2, 0),
-  health: { kind: "answering" },
   handoff,
   step: {
     kind: "initialising",

@@ -7,7 +7,6 @@ function makePhaseWithInitialisingSuccessor(): Replacing {
   return {
     kind: "replacing",
     from: makeEpoch(2, 0),
-    health: { kind: "answering" },
     handoff: {
       id: 1,
       source: "bootstrap",
@@ -40,9 +39,9 @@ Deno.test("an admin request that epochd itself failed to send does not affect En
   let state = makeServingState();
   for (let atMs = 10_000; atMs < 60_000; atMs += 1_000) {
     const response = { kind: "silent", why: "unasked", detail: "Too many open files" } as const;
-    const step = transition(state, { kind: "identity", attempt: 2, sentAtMs: atMs - 1, response, atMs }, settings);
-    assert.deepEqual(step.facts, []);
+    const poll = transition(state, { kind: "timer", name: "watchdog", atMs: atMs - 1 }, settings);
+    const step = transition(poll.state, { kind: "identity", attempt: 2, sentAtMs: atMs - 1, response, atMs }, settings);
+    assert.deepEqual([...poll.facts, ...step.facts], []);
     state = step.state;
   }
-  assert.equal(state.phase.kind === "serving" && state.phase.health.kind, "answering");
 });

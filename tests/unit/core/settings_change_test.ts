@@ -35,7 +35,6 @@ const serving: State = {
   phase: {
     kind: "serving",
     epoch,
-    health: { kind: "answering" },
     compare: undefined,
   },
 };
@@ -104,7 +103,6 @@ Deno.test("shortening parent_shutdown_time does not shorten the deadline of a ha
     phase: {
       kind: "replacing",
       from: epoch,
-      health: { kind: "answering" },
       handoff: { id: 1, source: "api", requests: [], when: "always", force: false, tries: 0, beganAtMs: 0 },
       step: {
         kind: "initialising",

@@ -44,7 +44,6 @@ export function makeServingState(patch: Partial<Serving> = {}, draining: readonl
   const phase: Serving = {
     kind: "serving",
     epoch: makeEpoch(2, 0),
-    health: { kind: "answering" },
     compare: undefined,
     ...patch,
   };

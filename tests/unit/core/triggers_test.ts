@@ -51,7 +51,6 @@ Deno.test("the target plan is that of the starting child if there is one, otherw
   const phase = {
     kind: "replacing",
     from: makeEpoch(2, 0),
-    health: { kind: "answering" },
     handoff,
   } as const;
   const initialising = {

@@ -50,9 +50,10 @@ Deno.test("the status shows each draining epoch's age, usage and deadline, which
 });
 
 Deno.test("the status of a hung epoch is not ready, with a note", () => {
-  const state = makeServingState({ health: { kind: "hung", sinceMs: 1_000 } });
+  const stall = { kind: "stopped", sinceMs: 1_000, isOverdue: true, detail: "it is stopped" } as const;
+  const state = { ...makeServingState(), health: { attempt: 2, stall } };
   const { ready, note } = deriveStatusWithJsonRoundTrip(state, 2_000);
-  assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is unresponsive" });
+  assert.deepEqual({ ready, note }, { ready: false, note: "the serving epoch is hung: it is stopped" });
 });
 
 Deno.test("the status is not ready if the ready marker cannot be written", () => {

@@ -234,11 +234,11 @@ Deno.test("an API change is refused if epochd.yaml was edited or is read-only, u
   const refusal = expectRefused(await applyPatch(fixture, edgePatch({ watchdog: "5s" })));
   assert.equal(refusal.name, "config_read_only");
   assert.match(refusal.detail, /with --no-persist \(API: persist=false\) /);
-  assert.equal(fixture.configuration.running.written.services.edge?.watchdog, "3s");
+  assert.equal(fixture.configuration.running.written.services.edge?.watchdog, "10s");
   const kept = expectApplied(await applyPatch(fixture, edgePatch({ watchdog: "5s" }), { persist: false }));
   assert.equal(kept.persisted, false);
   assert.deepEqual(fixture.configuration.summary().differences, [
-    { field: "services.edge.watchdog", running: "5s", file: "3s" },
+    { field: "services.edge.watchdog", running: "5s", file: "10s" },
   ]);
   assert.equal(fixture.readYaml(), theirs);
 });

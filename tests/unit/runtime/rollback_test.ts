@@ -147,7 +147,7 @@ Deno.test("a repeated rollback is refused while the first is queued, and with --
 Deno.test("settings whose handoff has failed are in no revision, and are undone without a handoff", async () => {
   await using fixture = await createConfigFixture();
   await patch(fixture, { services: { edge: { drain_time: "20s", watchdog: "5s" } } }, ["edge"]);
-  assert.equal((await fixture.revisions.list())[0]!.why, "services.edge.watchdog 3s to 5s");
+  assert.equal((await fixture.revisions.list())[0]!.why, "services.edge.watchdog 10s to 5s");
   assert.equal(await rollBack(fixture), 2);
   assert.deepEqual([getEdgeSetting(fixture, "drain_time"), fixture.epochs.rolledBack], ["10s", []]);
 });

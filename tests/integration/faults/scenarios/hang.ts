@@ -7,9 +7,7 @@
 import assert from "node:assert/strict";
 import { serverInfo } from "../../../support/envoy/admin.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
-import { fakeEnvoy } from "../../../support/fake_envoy/fake_envoy.ts";
 import { freePort } from "../../../support/ports.ts";
-import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 import { startBlackHole } from "../../../support/xds/xds.ts";
 import { assertStreamCompletes } from "../../fixture.ts";
@@ -57,7 +55,7 @@ async function waitForHangDetection(fixture: ScenarioFixture, since: number, wat
     () => !fixture.hasReadyMarker() || fixture.countEvents("epoch_live", since) > 0,
   );
   const tookMs = hung.receivedAtMs - stoppedAtMs;
-  // epochd polls the admin three times per watchdog period, and each request takes at most a second.
+  // epochd polls at least three times per watchdog period.
   assert.ok(tookMs < watchdogMs * 2 + MAX_RECOVERY_MS, `the hang was detected only after ${tookMs} ms`);
   return Math.round(tookMs);
 }
@@ -79,9 +77,9 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing();
     const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
-    const tookMs = await waitForHangDetection(fixture, since, 3_000);
+    const tookMs = await waitForHangDetection(fixture, since, 10_000);
     const { ready, note } = await fixture.fetchStatus();
-    assert.deepEqual([ready, note], [false, "the serving epoch is unresponsive"]);
+    assert.deepEqual([ready, note], [false, "the serving epoch is hung: its process is stopped"]);
     const again = fixture.getLogPosition();
     stopped.resume();
     await fixture.waitForEvent("admin_restored", undefined, again);
@@ -131,7 +129,7 @@ export const scenarios: readonly Scenario[] = [{
     await waitForHangDetection(fixture, since, 1_000);
     fixture.writeBootstrap({ generation: "waits" });
     fixture.epochd.signal("SIGHUP");
-    await fixture.waitForEvent("trigger_deferred", ({ reason }) => reason === "hung", since);
+    await fixture.waitForEvent("trigger_deferred", ({ reason }) => reason === "admin_silent", since);
     await fixture.waitForEvent("trigger_coalesced", undefined, since);
     assert.equal(fixture.countEvents("epoch_spawned"), 1);
     stopped.resume();
@@ -240,21 +238,5 @@ export const scenarios: readonly Scenario[] = [{
     const live = await fixture.sighupAndWait();
     assert.equal(live.to, 1);
     return "detected in time; the marker was written again once there was space";
-  },
-}, {
-  name: "an admin that accepts connections but never responds (fake Envoy) makes the service not ready",
-  async run(context) {
-    const fakes = context.use(tempDir());
-    const envoy = fakeEnvoy(fakes.path);
-    const fixture = context.startEpochd({ envoyPath: envoy.path, extraArguments: SHORT_WATCHDOG });
-    await fixture.waitForEvent("epoch_live", undefined, 0);
-    const since = fixture.getLogPosition();
-    envoy.setBehaviour({ admin: "hang" });
-    await waitForHangDetection(fixture, since, 1_000);
-    const again = fixture.getLogPosition();
-    envoy.setBehaviour({ admin: "answer" });
-    await fixture.waitForEvent("admin_restored", undefined, again);
-    await fixture.waitForEvent("ready_changed", ({ ready }) => ready === true, again);
-    return "not ready while the admin was unresponsive";
   },
 }];

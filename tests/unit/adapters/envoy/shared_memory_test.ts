@@ -1,8 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
 import { SharedMemory } from "../../../../lib/adapters/envoy/shared_memory.ts";
-import { EpochDirectories, getSocketName, type SocketRole } from "../../../../lib/adapters/relay/epoch_directories.ts";
-import { SOCK_DGRAM } from "../../../../lib/adapters/system/libc.ts";
-import { UnixSocket } from "../../../support/system/unix_socket.ts";
 import { type TempDir, tempDir } from "../../../support/tempdir.ts";
 
 const BASE_ID = 7;
@@ -25,13 +22,6 @@ async function withFakeSharedMemory(act: (fake: SegmentFixture) => Promise<void>
       exitWaitMs: 0,
     }),
   });
-}
-
-/** Binds a hot restart socket in a new socket directory, and lists it in the fake /proc. */
-function bindEpochSocket(dir: TempDir, epoch: number, role: SocketRole): UnixSocket {
-  const name = getSocketName(new EpochDirectories(dir.path, BASE_ID).create(epoch).socketPath, role, BASE_ID, epoch);
-  dir.write("proc/net/unix", `0: 00000002 00000000 00000000 0002 01 4242 ${name}`);
-  return UnixSocket.bind(name, SOCK_DGRAM);
 }
 
 function writeSharedMemorySegment(
@@ -119,57 +109,6 @@ Deno.test("inspecting the segment distinguishes absent, clean, initialising, unk
     Deno.removeSync(fake.segment.path);
     Deno.mkdirSync(fake.segment.path);
     deepStrictEqual(await fake.segment.inspect(), { kind: "unreadable", why: "not a regular file" });
-  }));
-
-Deno.test("an epoch counts as alive only if its process is running and its parent socket exists", () =>
-  withFakeSharedMemory(async (fake) => {
-    const readVitals = async (state: string, epoch = 4, role: SocketRole = "parent") => {
-      fake.dir.write("proc/42/stat", `42 (envoy) ${state} 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1`);
-      using _socket = bindEpochSocket(fake.dir, epoch, role);
-      return await fake.segment.checkProcessHealth(42, 4);
-    };
-    deepStrictEqual(await readVitals("S"), {
-      alive: true,
-      detail: "process 42 is running, the parent socket of epoch 4 is present",
-      isListening: undefined,
-    });
-    deepStrictEqual(await readVitals("D"), {
-      alive: true,
-      detail: "process 42 is running, the parent socket of epoch 4 is present",
-      isListening: undefined,
-    });
-    deepStrictEqual(await readVitals("T"), { alive: false, detail: "process 42 is stopped" });
-    deepStrictEqual(await readVitals("Z"), { alive: false, detail: "process 42 is a zombie" });
-    for (const [epoch, role] of [[1, "parent"], [4, "child"], [4, "udp_parent"]] as const) {
-      deepStrictEqual(await readVitals("S", epoch, role), {
-        alive: false,
-        detail: "process 42 is running, the parent socket of epoch 4 is gone",
-        isListening: undefined,
-      });
-    }
-    deepStrictEqual(await fake.segment.checkProcessHealth(43, 4), { alive: false, detail: "process 43 is gone" });
-  }));
-
-Deno.test("a healthy epoch's sockets are cached until one of its file descriptors changes", () =>
-  withFakeSharedMemory(async ({ dir, segment }) => {
-    const admin = { kind: "unix", path: "/run/admin", epoch: 4 } as const;
-    const makeTcpRow = (port: string, inode: number) => ` 0: 0100007F:${port} 0:0 0A 0:0 0:0 0 0 0 ${inode} 1`;
-    dir.write("proc/42/stat", "42 (envoy) S 1 7 7 0 -1 4194560 1 0 0 0 5 6 0 0 20 0 1 0 987654 1 1");
-    using sockets = new DisposableStack();
-    sockets.use(bindEpochSocket(dir, 4, "parent"));
-    dir.write("proc/42/net/tcp", [" sl", makeTcpRow("1F90", 101), ""].join("\n"));
-    Deno.mkdirSync(dir.at("proc/42/fd"));
-    for (const [fd, inode] of [[3, 4242], [5, 101]]) {
-      Deno.symlinkSync(`socket:[${inode}]`, dir.at(`proc/42/fd/${fd}`));
-    }
-    const healthy = await segment.checkProcessHealth(42, 4, admin);
-    deepStrictEqual([healthy.alive, healthy.isListening], [true, true]);
-    // The result comes from the cache, so closing the socket has no effect.
-    sockets.dispose();
-    deepStrictEqual(await segment.checkProcessHealth(42, 4, admin), healthy);
-    Deno.removeSync(dir.at("proc/42/fd/5"));
-    const after = await segment.checkProcessHealth(42, 4, admin);
-    deepStrictEqual([after.alive, after.isListening], [false, false]);
   }));
 
 Deno.test("a missing, clean or stuck INITIALIZING segment does not block epoch 0", () =>

@@ -54,7 +54,7 @@ Deno.test("listeners are found by port among 60,000 sockets, without reading the
     const found = parseListeningTcpRows(await readListeningTable(table, port));
     // Check the length first, because the assertion diff of 60,000 rows would exhaust memory.
     strictEqual(found.length, 1);
-    deepStrictEqual(found, [{ inode: String(100_000 + port), port, host: "0100007F", uid: port % 7 }]);
+    deepStrictEqual(found, [{ inode: String(100_000 + port), port, host: "0100007F", uid: port % 7, queued: 0 }]);
   }
   strictEqual(parseListeningTcpRows(await readListeningTable(table, 61_000)).length, 0);
   const all = await readListeningTable(table);

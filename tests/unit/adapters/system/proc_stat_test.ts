@@ -1,10 +1,5 @@
 import { deepStrictEqual, match, strictEqual } from "node:assert/strict";
-import {
-  describeHaltedState,
-  parseProcStat,
-  readBootId,
-  readProcStat,
-} from "../../../../lib/adapters/system/proc_stat.ts";
+import { parseProcStat, readBootId, readProcStat } from "../../../../lib/adapters/system/proc_stat.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until } from "../../../support/until.ts";
 
@@ -43,12 +38,6 @@ Deno.test("a stopped child has state T in /proc/PID/stat", async () => {
     child.kill("SIGKILL");
     await child.status;
   }
-});
-
-Deno.test("stopped and zombie processes count as unable to serve, but those in disk wait do not", () => {
-  strictEqual(describeHaltedState("Z"), "a zombie");
-  strictEqual(describeHaltedState("T"), "stopped");
-  for (const state of ["R", "S", "D", "I"]) strictEqual(describeHaltedState(state), undefined, state);
 });
 
 Deno.test("the boot id is read from /proc, and is undefined without it", async () => {

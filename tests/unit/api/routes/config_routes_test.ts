@@ -45,7 +45,7 @@ Deno.test("PATCH of a service is a merge patch in which null resets a field to i
   assert.deepEqual([edge.watchdog, edge.drain_time], ["5s", "15s"]);
   const dynamic = await patchEdgeService(api, { watchdog: null });
   assert.deepEqual([dynamic.status, parseJsonBody(dynamic).verdict], [200, "dynamic"]);
-  const unchanged = await patchEdgeService(api, { watchdog: "3s" });
+  const unchanged = await patchEdgeService(api, { watchdog: "10s" });
   assert.deepEqual([unchanged.status, parseJsonBody(unchanged).verdict], [200, "unchanged"]);
   assert.equal((await sendRequest(api.path, "PATCH", "/v1/config/services/nobody", "", {})).status, 404);
 });
