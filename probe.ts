@@ -6,7 +6,7 @@
 
 import { runProbe } from "./lib/native/probe/main.ts";
 
-const { exitCode, stdout, stderr, waitsForSignal } = runProbe(Deno.args, Date.now());
+const { exitCode, stdout, stderr, waitsForSignal } = runProbe(Deno.args);
 if (waitsForSignal) {
   await new Promise<void>((resolve) => {
     for (const signal of ["SIGTERM", "SIGINT"] as const) Deno.addSignalListener(signal, resolve);

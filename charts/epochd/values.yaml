@@ -113,11 +113,12 @@ ports: []
 
 readinessProbe:
   # Used with hot restart. epochd refreshes its ready marker file every 2 s, and the probe fails if it is older than
-  # maxAge.
+  # maxAge. epochd removes the file when Envoy does not serve, so maxAge and timeoutSeconds only limit how slow epochd and
+  # the node may be. Keep them long: during a roll, Kubernetes deletes an old pod that is not Ready.
   periodSeconds: 2
-  timeoutSeconds: 5
+  timeoutSeconds: 30
   failureThreshold: 3
-  maxAge: 10s
+  maxAge: 1m
 # The readiness probe to use without hot restart, for example {tcpSocket: {port: 10000}}.
 plainReadinessProbe: {}
 

@@ -2,10 +2,7 @@ import type { Settings } from "../core/model/settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
 
 const DEBOUNCE_MAX_MS = 5_000;
-/**
- * How often the readiness file is rewritten: a third of the age at which the readiness probe considers it stale, so
- * that two writes may fail.
- */
+/** How often the ready marker is rewritten. The probe accepts a much older one, so a late refresh is harmless. */
 const MARKER_REFRESH_MS = 2_000;
 const RETRY_BACKOFF_MS = 1_000;
 

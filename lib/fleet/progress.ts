@@ -63,9 +63,16 @@ export function findServingContainer({ slotStatuses }: Pod): Slot | undefined {
   return SLOTS.find((slot) => slotStatuses[slot]?.kind === "serves");
 }
 
-/** Whether the operator could not get a status from any of the pod's epochd containers. */
-export function isUnreachable({ slotStatuses }: Pod): boolean {
-  return SLOTS.every((slot) => slotStatuses[slot] === undefined || slotStatuses[slot].kind === "silent");
+/** Returns the status of the container that serves, or else of one that may serve because it has not responded. */
+export function getLeadingStatus({ slotStatuses }: Pod): SlotStatus | undefined {
+  const all = SLOTS.flatMap((slot) => slotStatuses[slot] ?? []);
+  return all.find(({ kind }) => kind === "serves") ?? all.find(({ kind }) => kind === "silent") ?? all[0];
+}
+
+/** Whether the operator has no status from any of the pod's epochd containers, or from the one that makes it Ready. */
+export function isUnreachable(pod: Pod): boolean {
+  if (pod.ready && getLeadingStatus(pod)?.kind === "silent") return true;
+  return SLOTS.every((slot) => (pod.slotStatuses[slot]?.kind ?? "silent") === "silent");
 }
 
 function computeNextBootstrapAction(

@@ -5,7 +5,7 @@
  */
 
 import { type Fleet, type Pod, SLOTS, type Step } from "./model.ts";
-import { findServingContainer } from "./progress.ts";
+import { getLeadingStatus } from "./progress.ts";
 import { getEffectiveGoal, isRolloutStopped, type Rollout } from "./rollout.ts";
 
 /** `reconciling` may become `ready` by itself. `stalled` needs a new change or a command. */
@@ -75,8 +75,7 @@ function findMismatchWithSpec({ spec: { expected = {} }, goal, workload }: Fleet
 function findPodProblem(pod: Pod, bootstrap: string | undefined): string | undefined {
   if (pod.terminating) return "the pod is terminating";
   if (!pod.ready) return "the pod is not Ready";
-  const slot = findServingContainer(pod);
-  const status = pod.slotStatuses[slot ?? "a"];
+  const status = getLeadingStatus(pod);
   if (status?.kind === "silent") return `its state is unknown: ${status.problem}`;
   if (status?.kind !== "serves") return "no Envoy is known to serve";
   if (bootstrap === undefined || status.bootstrap === bootstrap) return undefined;

@@ -21,7 +21,12 @@ import {
   type SlotStatus,
   type Step,
 } from "./model.ts";
-import { checkStandbyContainerCanTakeOver, describeStandbyProblem, findServingContainer } from "./progress.ts";
+import {
+  checkStandbyContainerCanTakeOver,
+  describeStandbyProblem,
+  findServingContainer,
+  getLeadingStatus,
+} from "./progress.ts";
 import { parseFleetSpec } from "./resource.ts";
 import { computeReadiness, describeTemplateDrift, type Readiness } from "./readiness.ts";
 
@@ -266,7 +271,7 @@ function buildNodeStatusEntry(
 ): Member {
   const { nowMs, spec } = fleet;
   const slot = findServingContainer(pod);
-  const slotStatus = slot === undefined ? pod.slotStatuses.a ?? pod.slotStatuses.b : pod.slotStatuses[slot];
+  const slotStatus = getLeadingStatus(pod);
   const podState = rollout?.podStates.find((one) => one.pod === pod);
   const reported: Omit<Member, "node"> = slotStatus === undefined
     ? { state: "silent", problem: "epochd has not been queried yet" }

@@ -65,7 +65,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     terminate EPOCH                     udp_listeners yes|no
  *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
- *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
+ *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH [beat_age=MS]] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
  *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:drained]]      in owner.json; to b0
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
@@ -374,7 +374,9 @@ function parsePeerObservation(args: readonly string[], nowMs: number, state: Sta
       },
     };
   return {
-    heartbeat: beat === undefined ? { kind: "none" } : { kind: "beat", epoch: Number(beat), ageMs: 400 },
+    heartbeat: beat === undefined
+      ? { kind: "none" }
+      : { kind: "beat", epoch: Number(beat), ageMs: Number(value("beat_age") ?? 400) },
     isOwnRecord: args.includes("mine"),
     ...(args.includes("succeeded") ? { hasSucceededUs: true } : {}),
     epochs: epochs?.split(",").map((one) => parseObservedEpoch(one, nowMs, state)) ?? [],

@@ -9,7 +9,7 @@
       exec:
         command: [/opt/epochd/epochd-probe, --ready-marker, /run/epochd/ready]
       periodSeconds: 2
-      timeoutSeconds: 5
+      timeoutSeconds: 30
       failureThreshold: 3
     resources:
       requests: { cpu: 1m, memory: 4Mi }

@@ -123,8 +123,11 @@ export const VANISHED_SUCCESSOR_WAIT_MS = 5_000;
 export const VANISHED_LIVE_SUCCESSOR_WAIT_MS = 500;
 /** Timeout for acquiring handoff.lock for the last peer check of a shutdown. */
 export const VERIFY_LOCK_MS = 1_000;
-/** How long a superseded supervisor keeps its ready marker while it waits for the new one to become Ready. */
-export const READY_HANDOVER_MS = 30_000;
+/**
+ * How long a superseded supervisor keeps its ready marker while the new one sends no heartbeat, or does not become
+ * Ready. The probe allows a supervisor as long to refresh its own marker.
+ */
+export const SLOW_PEER_MS = 60_000;
 
 /** How long a successor may initialise before a newer edit replaces it. */
 export const REPLACE_SUCCESSOR_AFTER_MS = 5_000;

@@ -12,7 +12,7 @@ import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver, Superseded } from "../model/peer_phases.ts";
 import {
   PEER_POLL_FAST_MS,
-  READY_HANDOVER_MS,
+  SLOW_PEER_MS,
   VANISHED_LIVE_SUCCESSOR_WAIT_MS,
   VANISHED_SUCCESSOR_WAIT_MS,
 } from "../model/timing.ts";
@@ -189,10 +189,11 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
   }
   // The new pod becomes Ready only after our last epoch has exited.
   const drainedAtMs = hasOwnPredecessor(b.state) ? undefined : phase.drainedAtMs ?? b.nowMs;
-  const isOverdue = b.nowMs - (drainedAtMs ?? b.nowMs) >= READY_HANDOVER_MS;
+  const isOverdue = b.nowMs - (drainedAtMs ?? b.nowMs) >= SLOW_PEER_MS;
   const isUp = phase.markerHeld ? !isPeerRestarting(seen, b.nowMs - event.sentAtMs) : seen.identity?.state === "LIVE";
-  // A peer that is shutting down stops its heartbeat, and later closes its listeners.
-  const isPeerServing = isServed && isUp && (b.settings.slot !== undefined || hasFreshHeartbeat(seen));
+  // A peer that is shutting down stops its heartbeat, and later closes its listeners. Any other may be slow.
+  const isBeating = hasFreshHeartbeat(seen, seen.owner?.isStopping ? undefined : SLOW_PEER_MS);
+  const isPeerServing = isServed && isUp && (b.settings.slot !== undefined || isBeating);
   const markerHeld = mayBeReady(b, phase) && isPeerServing && !isPeerReady(epoch, seen) && !isOverdue;
   if (!markerHeld && b.settings.slot !== undefined && phase.stop === undefined) {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });

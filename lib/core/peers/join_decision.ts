@@ -40,7 +40,7 @@ export function decideJoin(seen: PeerObservation): JoinDecision | undefined {
 }
 
 /** Whether the supervisor that wrote the heartbeat file is still running. */
-export function hasFreshHeartbeat({ heartbeat, sameBoot }: PeerObservation): boolean {
-  return heartbeat.kind === "beat" && heartbeat.ageMs <= HEARTBEAT_STALE_MS &&
+export function hasFreshHeartbeat({ heartbeat, sameBoot }: PeerObservation, maxAgeMs = HEARTBEAT_STALE_MS): boolean {
+  return heartbeat.kind === "beat" && heartbeat.ageMs <= maxAgeMs &&
     heartbeat.ageMs >= -HEARTBEAT_MAX_SKEW_MS && sameBoot !== false;
 }

@@ -18,7 +18,7 @@ export interface ProbeResult {
 }
 
 /** Runs the probe and returns its output and exit code: 0 if ready, 1 if not ready, 2 for a usage error. */
-export function runProbe(args: readonly string[], nowMs: number): ProbeResult {
+export function runProbe(args: readonly string[], nowMs?: number): ProbeResult {
   const parsed = parseArguments(args);
   switch (parsed.kind) {
     case "help":

@@ -3,8 +3,8 @@ import { maxFutureMs, statErrorMessages } from "./messages.ts";
 export interface MarkerCheck {
   readonly path: string;
   readonly maxAgeMs: number;
-  /** The current time in Unix milliseconds. */
-  readonly nowMs: number;
+  /** The current time in Unix milliseconds. By default it is read after the marker, which may be newer otherwise. */
+  readonly nowMs?: number;
 }
 
 /**
@@ -23,7 +23,7 @@ export function checkReadyMarker({ path, maxAgeMs, nowMs }: MarkerCheck): string
   // An mtime outside the range of Date is NaN, which would pass both age checks below.
   const writtenMs = info.mtime?.getTime() ?? NaN;
   if (Number.isNaN(writtenMs)) return `${path} has no usable modification time`;
-  const ageMs = nowMs - writtenMs;
+  const ageMs = (nowMs ?? Date.now()) - writtenMs;
   if (ageMs < -maxFutureMs) return `${path} was modified ${-ageMs} ms in the future`;
   if (ageMs > maxAgeMs) {
     return `${path} is too old by ${ageMs - maxAgeMs} ms: written ${ageMs} ms ago, expected ${maxAgeMs} ms at most`;

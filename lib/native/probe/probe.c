@@ -194,12 +194,13 @@ static int check_ready_marker(const char *path, double max_age_ms) {
   struct stat info;
   int64_t now_ms = 0;
   int64_t written_ms = 0;
-  clock_gettime(CLOCK_REALTIME, &now);
   if (stat(path, &info) != 0) {
     int error = errno;
     return error == ENOENT ? report_not_ready(path, " does not exist") : report_stat_error(path, error);
   }
   if (!S_ISREG(info.st_mode)) return report_not_ready(path, " is not a regular file");
+  /* After the stat, or a probe that had to wait for a CPU would find a marker from the future. */
+  clock_gettime(CLOCK_REALTIME, &now);
   if (!to_unix_ms(now, &now_ms) || !to_unix_ms(info.st_mtim, &written_ms)) {
     return report_not_ready(path, " has no usable modification time");
   }

@@ -96,6 +96,16 @@ Deno.test("an unresponsive node is shown in the fleet status and not counted as 
   assert.deepEqual(members?.map(({ state }) => state), ["current", "silent", "current"]);
 });
 
+Deno.test("a Ready pod whose serving slot is slow to respond is silent, and does not start a rollout", () => {
+  const world = new SimulatedFleet(1, GOAL, new Map());
+  for (let pass = 0; pass < 10; pass++) world.applyOperatorStep(nextStep(world.fleet));
+  const pod = world.fleet.pods[0]!;
+  const slotStatuses = { a: pod.slotStatuses.b, b: { kind: "silent", problem: "timeout" } } as const;
+  const fleet = { ...world.fleet, pods: [{ ...pod, slotStatuses }] };
+  const { phase, members } = buildFleetStatus(fleet, nextStep(fleet), 1, undefined);
+  assert.deepEqual([phase, members?.[0]?.state, members?.[0]?.problem], ["Current", "silent", "timeout"]);
+});
+
 Deno.test("an unusable fleet shows the reason in a stable status and keeps the persisted state", () => {
   const proven = { bootstrap: "one" };
   const before = { phase: "Current", nodes: 3, updated: 3, failed: 0, proven };

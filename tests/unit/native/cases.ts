@@ -43,7 +43,7 @@ export function createProbeCases(): ProbeCases {
   };
   const markerArgs = (path: string, ...more: string[]) => ["--ready-marker", path, ...more];
   const fresh = createMarker("fresh", 0);
-  const old = createMarker("old", 60_000);
+  const old = createMarker("old", 110_000);
   const link = dir.at("link");
   Deno.symlinkSync(fresh, link);
   const dangling = dir.at("dangling");
@@ -67,7 +67,7 @@ export function createProbeCases(): ProbeCases {
     { name: "fresh marker", args: markerArgs(fresh), exitCode: 0 },
     { name: "fresh marker, values after =", args: [`--ready-marker=${fresh}`, "--max-age=10s"], exitCode: 0 },
     { name: "flags in the other order", args: ["--max-age", "10s", ...markerArgs(fresh)], exitCode: 0 },
-    { name: "marker within --max-age", args: markerArgs(old, "--max-age", "2m"), exitCode: 0 },
+    { name: "marker within --max-age", args: markerArgs(old, "--max-age", "3m"), exitCode: 0 },
     { name: "link to a fresh marker", args: markerArgs(link), exitCode: 0 },
     { name: "marker dated a second in the future", args: markerArgs(createMarker("soon", -1_000)), exitCode: 0 },
     { name: "marker with an = in its name", args: [`--ready-marker=${createMarker("a=b", 0)}`], exitCode: 0 },
@@ -79,7 +79,7 @@ export function createProbeCases(): ProbeCases {
     },
 
     {
-      name: "marker older than 10 s",
+      name: "marker older than a minute",
       args: markerArgs(old),
       exitCode: 1,
       line: /^not ready: .*old is too old by 5\d{4} ms/,
