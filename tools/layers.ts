@@ -28,8 +28,8 @@ const LAYERS: Readonly<Record<string, Layers>> = {
   ],
   "lib/adapters": [
     ["system"],
-    ["files", "http", "gate"],
-    ["sockets", "bootstrap", "binary_store"],
+    ["files", "http"],
+    ["sockets", "bootstrap", "binary_store", "gate"],
     ["relay", "reasons", "rollback"],
     ["processes", "xds"],
     ["envoy", "peers"],

@@ -1,3 +1,4 @@
+import { watchApprovalMarks } from "../adapters/gate/approval_file.ts";
 import { EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
 import { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
@@ -104,6 +105,13 @@ export class Services implements RunningServices {
     const envoyMetrics = new EnvoyMetrics(() => service.newest?.admin);
     const entry: ServiceEntry = { config, service, adapters, watches, envoyMetrics };
     this.#entries.set(name, entry);
+    if (config.gateApproved !== undefined) {
+      const { close } = watchApprovalMarks(
+        config.gateApproved,
+        (digestPrefix, mark) => service.submit({ kind: "approved_again", digestPrefix, mark }),
+      );
+      watches.addCloseCallback(close);
+    }
     if (config.slotFile !== undefined) {
       const { first, close } = watchSlotFile(
         config.slotFile,

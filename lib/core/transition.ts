@@ -45,7 +45,7 @@ import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
 import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
-import { onGateBackoffElapsed, onGateRecordLoaded, onGateResponse } from "./gate/approval.ts";
+import { onApprovedAgain, onGateBackoffElapsed, onGateRecordLoaded, onGateResponse } from "./gate/approval.ts";
 import {
   forceReleaseFleetLock,
   onChangeResult,
@@ -143,6 +143,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       return onGateRecordLoaded(b, event.record);
     case "gate_response":
       return onGateResponse(b, event.response);
+    case "approved_again":
+      return onApprovedAgain(b, event.digestPrefix, event.mark);
     case "fleet_lock_released":
       return onFleetLockReleased(b, event.problem);
     case "force_release_fleet_lock":

@@ -27,8 +27,14 @@ import {
   SLOTS,
   type Step,
 } from "./model.ts";
-import { getApprovedDigest, isApprovalFor, uniqueApprovals } from "./approval.ts";
-import { computeNextActionForPod, describeStandbyProblem, findServingContainer, isUnreachable } from "./progress.ts";
+import { formatBootstrapApproval, getApprovedDigest, isApprovalFor, uniqueApprovals } from "./approval.ts";
+import {
+  computeNextActionForPod,
+  describeStandbyProblem,
+  findServingContainer,
+  getLeadingStatus,
+  isUnreachable,
+} from "./progress.ts";
 
 /** Returns the single next step for the fleet, which is a `wait` if there is nothing to do. */
 export function nextStep(fleet: Fleet): Step {
@@ -169,16 +175,32 @@ function planRecordingPodFailure({ podStates, target }: Rollout, { spec, nowMs }
 function nextStepForUpdatingPod({ podStates, aspect, target }: Rollout, spec: FleetSpec): Step | undefined {
   for (const { pod, kind, progress, sinceMs } of podStates) {
     if (kind !== "in_progress") continue;
+    const isResumed = (pod.changeMarkers[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs;
     // After a resume, stop waiting for a node that is down. Its change starts over when it returns.
-    if (isUnreachable(pod) && !pod.ready && (pod.changeMarkers[aspect]?.sinceMs ?? Infinity) < spec.resumedAtMs) {
+    if (isUnreachable(pod) && !pod.ready && isResumed) {
       return buildPodChangeStep(pod, { kind: "forget", aspect });
     }
+    const isUndecided = progress.kind === "wait" && progress.atDeadline === "ProbationUnknown";
+    const retry = isUndecided && isResumed ? planRepeatingProbation(pod, spec) : undefined;
+    if (retry !== undefined) return retry;
     if (progress.kind === "act") return buildPodChangeStep(pod, progress.action);
     if (progress.kind === "there") {
       return buildPodChangeStep(pod, { kind: "arrive" }, { aspect, target, sinceMs, arrived: true });
     }
   }
   return undefined;
+}
+
+/** Approves the serving bootstrap with a new mark, once for each resume. epochd then repeats an undecided probation. */
+function planRepeatingProbation(pod: Pod, { resumedAtMs }: FleetSpec): Step | undefined {
+  const status = getLeadingStatus(pod);
+  const { approvals = [] } = pod;
+  // The status comes from the pod, so it must not be able to add an approval.
+  if (status?.kind !== "serves" || !isApproved(approvals, status.bootstrap)) return undefined;
+  const approval = formatBootstrapApproval(status.bootstrap, `${resumedAtMs}`);
+  if (approvals.includes(approval)) return undefined;
+  const others = approvals.filter((one) => !isApprovalFor(one, status.bootstrap));
+  return buildPodChangeStep(pod, { kind: "approve", digests: [approval, ...others] });
 }
 
 /**

@@ -1,6 +1,8 @@
 import type { GateResponse } from "../../core/model/gate.ts";
 import type { RolledBackFile } from "../../core/model/probation.ts";
-import { readAndHashFile } from "../../base/content.ts";
+import { type FileContent, readAndHashFile } from "../../base/content.ts";
+import { TaskQueue } from "../../base/task_queue.ts";
+import { ContentWatch } from "../files/file_watch.ts";
 import type { GateBackend } from "./recorded_gate.ts";
 
 /**
@@ -28,8 +30,7 @@ export class ApprovalFile implements GateBackend {
     if (digest === "" || digest === servingBootstrapDigest) return { kind: "open", digest };
     const read = await readAndHashFile(this.path);
     if (read.kind === "unusable" && read.why !== "empty") return { kind: "away", problem: read.problem };
-    const text = read.kind === "read" ? new TextDecoder().decode(read.bytes) : "";
-    const entries = text.split(/[\s,]+/).filter((word) => word !== "");
+    const entries = listEntries(read);
     const invalid = entries.find((word) => !APPROVAL_PATTERN.test(word));
     if (invalid !== undefined) {
       const shown = JSON.stringify(invalid.slice(0, 80));
@@ -59,4 +60,27 @@ export class ApprovalFile implements GateBackend {
   releaseLock(): Promise<undefined> {
     return Promise.resolve(undefined);
   }
+}
+
+/** Watches an approval file, and reports each `DIGEST@MARK` that is added to it. For `*` the prefix is empty. */
+export function watchApprovalMarks(
+  path: string,
+  onNewMark: (digestPrefix: string, mark: string) => void,
+): { close(): void } {
+  let known: readonly string[] | undefined;
+  const queue = new TaskQueue();
+  const readAgain = async () => {
+    const entries = listEntries(await readAndHashFile(path));
+    for (const entry of entries) {
+      const { of = "", mark } = APPROVAL_PATTERN.exec(entry)?.groups ?? {};
+      if (mark !== undefined && known?.includes(entry) === false) onNewMark(of === "*" ? "" : of, mark);
+    }
+    known = entries;
+  };
+  return new ContentWatch().watch(path, () => void queue.run(readAgain), () => {});
+}
+
+function listEntries(file: FileContent): readonly string[] {
+  const text = file.kind === "read" ? new TextDecoder().decode(file.bytes) : "";
+  return text.split(/[\s,]+/).filter((word) => word !== "");
 }

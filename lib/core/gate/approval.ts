@@ -11,8 +11,9 @@ import type { Handoff } from "../model/envoys.ts";
 import type { QueuedTriggers, State } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { GATE_BACKOFF_FIRST_MS, GATE_BACKOFF_MAX_MS } from "../model/timing.ts";
-import { currentServingEpoch } from "../envoys/running.ts";
+import { currentServingEpoch, watchedEpoch } from "../envoys/running.ts";
 import { liftRollback, setLastGood } from "../probation/last_good.ts";
+import { repeatUndecidedProbation } from "../probation/probation.ts";
 
 /** Changes fields of the gate's state, if there is a gate. */
 export function updateGate(b: StepBuilder, patch: Partial<GateState>): void {
@@ -108,6 +109,15 @@ function liftRollbackIfApprovedAgain(b: StepBuilder, response: GateResponse): Ga
   b.set({ rolledBack: { ...rolledBack, bootstrap: { ...file, mark: response.mark } } });
   if (lastGood !== undefined) setLastGood(b, lastGood);
   return { kind: "closed", why: "the bootstrap was rolled back on this node; to retry it, approve it with a new mark" };
+}
+
+/** Repeats a probation without a result if the serving bootstrap gets a new mark, as `epochd fleet resume` gives it. */
+export function onApprovedAgain(b: StepBuilder, digestPrefix: string, mark: string): void {
+  const epoch = watchedEpoch(b.state);
+  if (!epoch?.plan.bootstrapDigest.startsWith(digestPrefix)) return;
+  // If the bootstrap is rolled back now, this mark must not count as a request to retry it.
+  if (b.state.gate?.digest === epoch.plan.bootstrapDigest) updateGate(b, { mark });
+  repeatUndecidedProbation(b, epoch);
 }
 
 function markApproved(b: StepBuilder, isUnreachable: boolean): void {

@@ -204,6 +204,8 @@ export type EventData =
   /** The fleet lock as the previous supervisor saved it. Sent before `start` if the fleet has a gate. */
   | { readonly kind: "gate_found"; readonly record: GateRecord }
   | { readonly kind: "gate_response"; readonly response: GateResponse }
+  /** The approval file has a new mark for the bootstrap whose digest starts with `digestPrefix`. */
+  | { readonly kind: "approved_again"; readonly digestPrefix: string; readonly mark: string }
   | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
   /** An operator asked to release this node's fleet lock. */
   | { readonly kind: "force_release_fleet_lock" }

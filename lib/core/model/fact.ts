@@ -212,6 +212,7 @@ export type Fact =
   | { readonly kind: "update_rejected"; readonly epoch: number; readonly subscriptions: readonly string[] }
   | { readonly kind: "update_accepted"; readonly epoch: number }
   | { readonly kind: "epoch_restored"; readonly epoch: number }
+  | { readonly kind: "probation_repeated"; readonly epoch: number; readonly probationMs: number }
   | { readonly kind: "admin_silent"; readonly epoch: number; readonly unresponsiveMs: number; readonly detail: string }
   | { readonly kind: "epoch_stalled"; readonly epoch: number; readonly unresponsiveMs: number; readonly detail: string }
   | { readonly kind: "admin_restored"; readonly epoch: number; readonly unresponsiveMs: number }

@@ -106,6 +106,20 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   if (unfinished?.kind === "rolling_back" && hasFailedBinary) failProbation(b, probation, unfinished.why, true);
 }
 
+/** Puts the serving epoch on probation again if it has had none, or one whose outcome is unknown. */
+export function repeatUndecidedProbation(b: StepBuilder, { number: epoch, plan, attempt }: Epoch): void {
+  const { state: { probation: last, traffic }, settings: { probationMs }, nowMs } = b;
+  if (last !== undefined && (last.step.kind !== "ended" || last.step.outcome !== "unknown")) return;
+  // Only the traffic since the latest sample counts.
+  const latest = traffic?.attempt === attempt ? { atMs: nowMs, traffic: traffic.last } : undefined;
+  const errors = { ...beginErrorCheck(last?.baseline, nowMs), last: latest };
+  const step = { kind: "running", endsAtMs: nowMs + probationMs, errors } as const;
+  b.set({ probation: { ...last, epoch, plan, requests: [], step } });
+  b.report({ kind: "probation_repeated", epoch, probationMs });
+  b.setTimer("probation", probationMs);
+  scheduleTrafficSampleNow(b);
+}
+
 /** Adds a sample of the serving epoch's traffic to the error check, and fails the probation once that is clear. */
 export function checkErrors(b: StepBuilder, attempt: number, traffic: Traffic | undefined): void {
   const { probation } = b.state;

@@ -326,6 +326,12 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", why: "text" },
     message: ({ epoch, why }) => `epoch ${epoch} takes over without a full comparison with its predecessor: ${why}`,
   },
+  probation_repeated: {
+    level: "info",
+    fields: { epoch: "number", probationMs: "ms" },
+    message: ({ epoch, probationMs }) =>
+      `epoch ${epoch} is on probation again for ${formatDuration(probationMs)}, because its approval has a new mark`,
+  },
   probation_ended: {
     level: ({ outcome, isCutShort }) =>
       outcome === "failed" ? "error" : outcome === "unknown" && !isCutShort ? "warn" : "info",

@@ -143,3 +143,19 @@ Deno.test("with --gate-when-unreachable go, a handoff proceeds although the lock
   server.fault = undefined;
   await until("the lock is released", () => server.holders.size === 0);
 });
+
+Deno.test("a new mark in the approval file repeats a probation that had no result", async () => {
+  await using node = createFixture();
+  const file = node.directory.write("approved", "*");
+  const epochd = await node.start({
+    extraArguments: ["--gate-approved", file, "--rollback-on", "errors", "--probation", "2s"],
+  });
+  node.editBootstrap({ generation: "second" });
+  assert.equal((await epochd.waitForEvent("probation_ended", ({ epoch }) => epoch === 1)).outcome, "unknown");
+  const { bootstrapDigest } = epochd.log.events.findLast(({ event }) => event === "preflight_passed")!;
+  const since = epochd.log.nextEventIndex();
+  node.startTraffic();
+  Deno.writeTextFileSync(file, `${bootstrapDigest}@1`);
+  const { epoch, outcome } = await epochd.waitForEvent("probation_ended", undefined, { since });
+  assert.deepEqual([epoch, outcome], [1, "passed"]);
+});

@@ -235,6 +235,7 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     ),
   }),
   fleet_lock_released: fc.record({ kind: kind("fleet_lock_released"), problem: fc.option(text, { nil: undefined }) }),
+  approved_again: fc.record({ kind: kind("approved_again"), digestPrefix: fc.constantFrom("", "b1"), mark: text }),
   force_release_fleet_lock: fc.record({ kind: kind("force_release_fleet_lock") }),
   config_file: fc.record({ kind: kind("config_file"), state: fc.constantFrom("rolled_back", "changed", "reapplied") }),
   settings: fc.record({ kind: kind("settings") }),

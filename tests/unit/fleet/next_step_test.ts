@@ -165,6 +165,27 @@ for (
   });
 }
 
+for (
+  const [when, change, waitMs, approved] of [
+    ["a bootstrap before the deadline", { bootstrap: "two" }, SPEC.deadlineMs / 2, "two@MARK,one"],
+    ["a bootstrap after the deadline", { bootstrap: "two" }, SPEC.deadlineMs * 2, "two@MARK,one"],
+    ["an image before the deadline", { images: NEW_IMAGES }, SPEC.deadlineMs / 2, "one@MARK"],
+  ] as const
+) {
+  Deno.test(`a resume asks once to repeat the undecided probation of ${when}`, () => {
+    const world = createStableFleet(2, { "two": "no_traffic", "envoy:2": "no_traffic" });
+    world.goal = { ...OLD, ...change };
+    for (const endMs = world.nowMs + waitMs; world.nowMs < endMs; world.advanceTime(1_000)) {
+      world.applyOperatorStep(nextStep(world.fleet));
+    }
+    world.spec = { ...SPEC, resumedAtMs: world.nowMs };
+    assert.deepEqual(runUntilIdle(world).slice(0, 2), [
+      `pod-node1 approve ${approved.replace("MARK", `${world.spec.resumedAtMs}`)}`,
+      "wait for a probation that passes: no traffic (pod-node1)",
+    ]);
+  });
+}
+
 Deno.test("a takeover that the node has rolled back is tried again only after a resume", () => {
   const flaws = new Map<string, Flaw>([["envoy:2", "bad_traffic"]]);
   const world = new SimulatedFleet(2, OLD, flaws);
