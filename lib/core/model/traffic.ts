@@ -115,6 +115,18 @@ export interface CheckedCount extends Count {
   /** The highest share of failures that is acceptable. At 1 or more, this count cannot fail. */
   readonly limit: number;
   readonly test: SequentialTest;
+  /** Only for a signal whose failures follow the response headers. */
+  readonly late?: LateFailures;
+}
+
+/** The failures of responses that an earlier sample has counted. */
+export interface LateFailures {
+  /** The successes that were counted and have failed since, less those that were deducted for that. */
+  readonly overcounted: number;
+  /** The samples with more responses than failures, since the last one with fewer. */
+  readonly rises: number;
+  /** The failures since the last sample with a success. */
+  readonly sinceSuccess: number;
 }
 
 /** The progress of the error check of one epoch. */

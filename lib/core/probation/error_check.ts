@@ -35,6 +35,7 @@ import {
   toCountKey,
 } from "./counts.ts";
 import { measureEvidence, NEW_TEST, type Observation, updateTest } from "./cusum.ts";
+import { deductLateFailures, hasOnlyLateFailures } from "./late_failures.ts";
 import { SIGNAL_RULES } from "./signals.ts";
 import type { ProbationResult } from "../model/probation.ts";
 
@@ -71,20 +72,24 @@ export function addSample(check: ErrorCheck, sample: Traffic, nowMs: number, max
   const counts = indexCounts(check.counts);
   const observations = new Map<Signal, Observation[]>(SIGNALS.map((signal) => [signal, []]));
   const interval = subtractCounts(traffic, check.last?.traffic);
-  for (const added of interval) {
-    const { total = 0, failed = 0, peakPending = 0, activeAtMs = check.beganAtMs, test = NEW_TEST } =
-      counts.get(toCountKey(added)) ?? {};
+  const previous = indexCounts(check.last?.traffic.counts ?? []);
+  for (const [at, increase] of interval.entries()) {
+    const key = toCountKey(increase);
+    const { total = 0, failed = 0, peakPending = 0, activeAtMs = check.beganAtMs, test = NEW_TEST } = counts.get(key) ??
+      {};
+    const { canBeClientsFault, isLate } = SIGNAL_RULES[increase.signal];
+    const responses = traffic.counts[at]!.total - (previous.get(key)?.total ?? 0);
+    const { added = increase, late } = isLate ? deductLateFailures(increase, responses, counts.get(key)?.late) : {};
     const before = findBaseline(added);
-    const { canBeClientsFault } = SIGNAL_RULES[added.signal];
     const limit = canBeClientsFault ? COLLAPSE_SHARE : computeLimit(before, maxErrorIncrease);
-    const earlier = { ...added, total, failed, peakPending, activeAtMs, before, limit, test };
+    const earlier = { ...added, total, failed, peakPending, activeAtMs, before, limit, test, late };
     const observation = added.total === 0 || limit >= 1
       ? undefined
       : canBeClientsFault
       ? observeLostSuccesses(check, earlier, added, interval, nowMs)
       : observe(earlier, added, nowMs);
     if (observation !== undefined) observations.get(added.signal)!.push(observation);
-    counts.set(toCountKey(added), {
+    counts.set(key, {
       ...earlier,
       ...sumCounts([earlier, added]),
       peakPending: Math.max(peakPending, added.pending ?? 0),
@@ -154,7 +159,9 @@ function observeLostSuccesses(
   interval: readonly Count[],
   nowMs: number,
 ): Observation | undefined {
-  const isRequests = (one: Count) => one.signal === "responses" && one.listener === (listener ?? one.listener);
+  // A filter that the change has added has no baseline of its own, and may be in front of a TCP proxy.
+  const signals: readonly Signal[] = before === undefined ? ["responses", "tcp_connections"] : ["responses"];
+  const isRequests = (one: Count) => signals.includes(one.signal) && one.listener === (listener ?? one.listener);
   const requests = SIGNAL_RULES[signal].isOfConnections ? baseline?.counts.filter(isRequests) ?? [] : [];
   const usualRate = (requests.length > 0 ? requests : [before])
     .reduce((sum, one) => sum + (one?.leastSuccessesPerSecond ?? 0), 0);
@@ -223,7 +230,7 @@ export function concludeErrorCheck(check: ErrorCheck, nowMs: number): ProbationR
     findSilentScope(check);
   if (doubt !== undefined) return { outcome: "unknown", why: doubt };
   const successes = [
-    { count: countSuccessfulRequests(check.counts), of: sumSignal(check.counts, "responses"), unit: "requests" },
+    { count: countCompleteResponses(check.counts), of: sumSignal(check.counts, "responses"), unit: "requests" },
     { count: countProxied(check.counts), of: sumSignal(check.counts, "tcp_connections"), unit: "TCP connections" },
   ].filter(({ count }) => count > 0).map(({ count, of, unit }) => `${count} of ${of.total} ${unit}`);
   if (successes.length > 0) return { outcome: "passed", why: `${successes.join(" and ")} succeeded` };
@@ -292,6 +299,11 @@ function findHangingRequests({ counts, last, beganAtMs }: ErrorCheck): string | 
 /** Returns the number of successes that the baseline predicts within a time. */
 function expectSuccesses(before: BaselineCount | undefined, withinMs: number): number {
   return before === undefined ? 0 : (before.total - before.failed) * Math.min(1, withinMs / before.durationMs);
+}
+
+function countCompleteResponses(counts: readonly CheckedCount[]): number {
+  const doomed = sumCounts(counts.filter(hasOnlyLateFailures)).total;
+  return Math.min(countSuccessfulRequests(counts), sumSignal(counts, "responses").total - doomed);
 }
 
 function countProxied(counts: readonly Count[]): number {

@@ -14,6 +14,8 @@ export interface SignalRules {
   readonly canBeClientsFault?: true;
   /** Set if a connection is counted, and not its requests. Clients that keep their connections cause no success. */
   readonly isOfConnections?: true;
+  /** Set if the failure can come after the response was counted. */
+  readonly isLate?: true;
 }
 
 /** The properties of each signal. */
@@ -27,9 +29,9 @@ export const SIGNAL_RULES: Readonly<Record<Signal, SignalRules>> = {
   grpc_statuses: { description: "gRPC calls ended with an error status" },
   grpc_rejections: { description: "gRPC calls were rejected or timed out", canBeClientsFault: true },
   // Envoy also resets a request that it has responded to before the end of its body.
-  resets: { description: "responses were cut off by Envoy", canBeClientsFault: true },
+  resets: { description: "responses were cut off by Envoy", canBeClientsFault: true, isLate: true },
   unanswered: { description: "requests were given up before a response", canBeClientsFault: true },
-  cancellations: { description: "requests were cancelled by the client", canBeClientsFault: true },
+  cancellations: { description: "requests were cancelled by the client", canBeClientsFault: true, isLate: true },
   tcp_connections: { description: "TCP connections were routed to an unknown cluster" },
   tcp_upstreams: { description: "TCP connections reached no upstream" },
   connections: {

@@ -13,6 +13,8 @@ import type { Fixture } from "../fixture.ts";
 
 export interface ClientOptions {
   readonly requestsPerSecond?: number;
+  /** Replaces the fixed rate by this many clients, each of which sends a request within 50 ms after its last has ended. */
+  readonly concurrency?: number;
   readonly headers?: Readonly<Record<string, string>>;
   /** How long a client waits for a complete response. */
   readonly timeoutMs?: number;
@@ -27,7 +29,7 @@ export interface Clients extends AsyncDisposable {
 
 /** Sends requests, by default 100 a second, whether or not the earlier ones have finished. */
 export function startClients(url: string, options: ClientOptions = {}): Clients {
-  const { requestsPerSecond = 100, headers, timeoutMs = 20_000, caPath } = options;
+  const { requestsPerSecond = 100, concurrency, headers, timeoutMs = 20_000, caPath } = options;
   const client = Deno.createHttpClient({ caCerts: caPath ? [Deno.readTextFileSync(caPath)] : [], http2: false });
   const counts = { successes: 0, failures: 0 };
   const inFlight = new Set<Promise<unknown>>();
@@ -44,9 +46,11 @@ export function startClients(url: string, options: ClientOptions = {}): Clients 
     counts[isSuccess ? "successes" : "failures"]++;
   };
   const interval = setInterval(() => {
-    const request: Promise<unknown> = send().then(() => inFlight.delete(request));
-    inFlight.add(request);
-  }, 1_000 / requestsPerSecond);
+    for (let count = concurrency === undefined ? 1 : concurrency - inFlight.size; count > 0; count--) {
+      const request: Promise<unknown> = send().then(() => inFlight.delete(request));
+      inFlight.add(request);
+    }
+  }, concurrency === undefined ? 1_000 / requestsPerSecond : 50);
   return {
     counts,
     async waitFor(count, outcome = "successes") {

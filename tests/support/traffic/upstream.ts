@@ -22,6 +22,7 @@ export interface Upstream extends AsyncDisposable {
  * - `/slow?ms=500` responds after a delay.
  * - `/upload` returns the size of the request body.
  * - `/status?code=503` responds with that status.
+ * - `/grpc?status=14` responds with that gRPC status.
  * - `/ws` echoes WebSocket messages.
  */
 export function startUpstream(port: number, hostname = "127.0.0.1"): Upstream {
@@ -44,6 +45,10 @@ export function startUpstream(port: number, hostname = "127.0.0.1"): Upstream {
         return respondWithUploadSize(request, (bytes) => counts.uploadedBytes += bytes);
       case "/status":
         return new Response("as asked\n", { status: number("code", 200) });
+      case "/grpc":
+        return new Response(null, {
+          headers: { "content-type": "application/grpc", "grpc-status": String(number("status", 0)) },
+        });
       case "/ws":
         return echoWebSocket(request, streams);
       default:

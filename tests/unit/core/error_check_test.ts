@@ -100,7 +100,7 @@ Deno.test("max_error_increase is the increase that is accepted", () => {
 Deno.test("without a baseline, only a clear majority of failures fails", () => {
   assert.match(check(undefined, (s) => traffic([count(100 * s, 40 * s)])), /^passed: 1200 of 2000 requests/);
   assert.match(check(undefined, (s) => traffic([count(100 * s, 90 * s)])), /^failed .* no earlier traffic/);
-  assert.match(check(undefined, (s) => withSignal("cancellations", 100 * s, 100 * s)), /^passed/);
+  assert.match(check(undefined, (s) => withSignal("cancellations", 100 * s, 100 * s)), /^unknown/);
 });
 
 Deno.test("an upstream that began to fail just before the change does not fail it", () => {
@@ -292,4 +292,15 @@ Deno.test("the history and the baseline are limited in size, and keep the scopes
   const many = Array.from({ length: 3_000 }, (_, at) => count(100, 0, { scope: `web${at}` }));
   const { counts } = buildBaseline(recordTraffic(undefined, EPOCH, traffic([...many, count(1, 1)]), 1_000));
   assert.deepEqual([counts.length, counts[0]?.scope], [MAX_BASELINE_ENTRIES, "web"]);
+});
+
+Deno.test("responses that are counted one sample before they are cut off are no successes", () => {
+  const inStep: Script = (s) => withSignal("resets", 50 * Math.floor(s + 1), 50 * Math.floor(s + 0.5));
+  assert.match(check((s) => withSignal("resets", 100 * s, 0), inStep), /^failed at [23].5 s: .* cut off/);
+  assert.equal(check(undefined, inStep), "unknown: no request or TCP connection succeeded");
+});
+
+Deno.test("many streams that end together do not hide the successes that follow", () => {
+  const after: Script = (s) => withSignal("cancellations", 10_000 + 100 * s, (s < 2 ? 0 : 10_000) + 4 * s);
+  assert.match(check((s) => withSignal("cancellations", 100 * s, 0), after), /^passed/);
 });
