@@ -158,8 +158,7 @@ async function fileContentEquals(path: string, bytes: Uint8Array): Promise<boole
   try {
     const info = await Deno.lstat(path);
     if (!info.isFile || info.size !== bytes.length) return false;
-    const existing = await Deno.readFile(path);
-    return existing.length === bytes.length && existing.every((byte, i) => byte === bytes[i]);
+    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).equals(await Deno.readFile(path));
   } catch {
     return false;
   }

@@ -118,7 +118,9 @@ function parseYamlOrJsonObject(text: string, yaml: boolean): JsonObject | string
 }
 
 /** Bootstrap fields whose value is the path of a file that Envoy reads. */
-const FILE_KEYS = new Set([...INPUT_FILE_FIELDS, "path"]);
+const FILE_KEYS = new Set(
+  [...INPUT_FILE_FIELDS, "path"].flatMap((key) => [key, key.replace(/_(\w)/g, (_, letter) => letter.toUpperCase())]),
+);
 const NON_INPUT_FIELDS = new Set(["access_log", "accessLog", "admin", "pipe", "stats_sinks", "statsSinks"]);
 
 /**
@@ -135,7 +137,7 @@ export function* collectInputFiles(tree: unknown, seen = new Set<unknown>()): Ge
   for (const [key, value] of Object.entries(asJsonObject(tree) ?? {})) {
     if (NON_INPUT_FIELDS.has(key)) continue;
     if (typeof value !== "string") yield* collectInputFiles(value, seen);
-    else if (FILE_KEYS.has(key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`))) yield value;
+    else if (FILE_KEYS.has(key)) yield value;
   }
 }
 

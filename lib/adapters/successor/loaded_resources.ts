@@ -46,8 +46,11 @@ function parseListeners(body: string): LoadedResources["listeners"] {
   });
 }
 
-/** The first line of a cluster in /clusters, or the health of one of its hosts. */
-const CLUSTER_LINE = /^(?:(.*)::observability_name::.*|.*::health_flags::(.*))$/gm;
+/**
+ * The first line of a cluster in /clusters, or the health of one of its hosts. The name is in a lookbehind, so that the
+ * other lines, of which there are megabytes, need no backtracking.
+ */
+const CLUSTER_LINE = /::(?:observability_name::(?<=^(.*)::observability_name::)|health_flags::(.*))/gm;
 /**
  * The flags of a host that Envoy does not use, or that the control plane has removed. Outlier detection is left out,
  * because it depends on the requests that each Envoy happened to get.
