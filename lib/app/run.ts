@@ -7,6 +7,7 @@
 
 import { checkSocketCanBeCreated } from "../api/listeners/socket_path.ts";
 import type { ApiOptions, RunningApi } from "../api/server.ts";
+import { releaseFreeMemory } from "../adapters/system/memory.ts";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { installSignalHandlers } from "../adapters/system/signals.ts";
 import {
@@ -161,6 +162,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     update: (change) => revisions.journal.update(change),
   };
   supervisor.subscribe((record) => recordCrash(journal, record));
+  supervisor.subscribe(({ fact }) => fact.kind === "epoch_exited" && releaseFreeMemory());
   const observatory = new Telemetry({
     control: supervisor,
     pid: Deno.pid,

@@ -24,7 +24,7 @@ export interface ReplyScope {
  * never flushes once it is draining, so this is the only way in which its counts reach a stats sink.
  */
 export class StatsMerger {
-  /** By the id of the epoch that counted them, or by the empty string if that is unknown. */
+  /** By the id of the epoch that counted them, or by the empty string if that is unknown or has exited. */
   readonly #counterDeltas = new Map<string, Map<string, Stat>>();
   readonly #latestByEpoch = new Map<string, StatsReply>();
   /** The highest value that each Envoy has been sent. It adds 1, and must not fall when its parent exits. */
@@ -47,9 +47,14 @@ export class StatsMerger {
     this.#counterDeltas.set(id, sums);
   }
 
-  /** Forgets the gauges of epochs that have exited. */
+  /** Forgets the gauges of epochs that have exited, and adds up their counter deltas, which may wait for long. */
   keepOnly(ids: readonly string[]): void {
     for (const id of this.#latestByEpoch.keys()) if (!ids.includes(id)) this.#latestByEpoch.delete(id);
+    for (const [id, deltas] of this.#counterDeltas) {
+      if (id === "" || ids.includes(id)) continue;
+      this.#counterDeltas.delete(id);
+      this.addCounterDeltas(deltas);
+    }
   }
 
   /** Removes and returns the counter deltas as a reply without gauges. */
@@ -65,7 +70,7 @@ export class StatsMerger {
 
   /** Returns the next reply for an Envoy, with the gauges that differ from `sent`, and updates `sent`. */
   takeReply(sent: SentGauges, scope: ReplyScope = {}): StatsReply {
-    const sums = new Map<string, Stat>([...sent].map(([name, { metadata }]) => [name, { value: 0n, metadata }]));
+    const sums = new Map<string, Stat>();
     let [memoryAllocated, numConnections] = [0n, 0n];
     let generation = this.#generations.get(sent);
     for (const [id, reply] of this.#latestByEpoch) {
@@ -82,12 +87,19 @@ export class StatsMerger {
       this.#generations.set(sent, generation);
       sums.set(GENERATION, generation);
     }
-    const gauges = new Map([...sums].filter(([name, { value }]) => sent.get(name)?.value !== value));
+    const gauges = new Map<string, Stat>();
+    sent.forEach(({ value, metadata }, name) => {
+      if (value !== 0n && !sums.has(name)) gauges.set(name, { value: 0n, metadata });
+    });
+    sums.forEach((stat, name) => {
+      if (sent.get(name)?.value !== stat.value) gauges.set(name, stat);
+    });
     for (const [name, stat] of gauges) sent.set(name, stat);
     return { ...this.takeCounterDeltas(scope), memoryAllocated, numConnections, gauges };
   }
 }
 
-function addStat(sums: Map<string, Stat>, name: string, { value, metadata }: Stat): void {
-  sums.set(name, { value: (sums.get(name)?.value ?? 0n) + value, metadata });
+function addStat(sums: Map<string, Stat>, name: string, stat: Stat): void {
+  const sum = sums.get(name);
+  sums.set(name, sum === undefined ? stat : { ...stat, value: sum.value + stat.value });
 }

@@ -147,6 +147,7 @@ const FUNCTIONS = {
   setuid: { parameters: ["u32"], result: "i32" },
   signal: { parameters: ["i32", "pointer"], result: "pointer" },
   pthread_sigmask: { parameters: ["i32", "buffer", "pointer"], result: "i32" },
+  malloc_trim: { parameters: ["usize"], result: "i32" },
   clock_gettime: { parameters: ["i32", "buffer"], result: "i32" },
   __errno_location: { parameters: [], result: "pointer" },
 } as const;

@@ -1,5 +1,6 @@
 import { statfsSync } from "node:fs";
 import { listCgroupAncestors, parseCgroupMounts, parseCgroupPaths } from "./cpus.ts";
+import { libc } from "./libc.ts";
 
 /** The `f_type` values of tmpfs and ramfs in statfs(2). */
 const MEMORY_FILE_SYSTEMS = [0x01021994, 0x858458f6];
@@ -57,4 +58,12 @@ function readOrEmpty(path: string): string {
   } catch {
     return "";
   }
+}
+
+/**
+ * Returns malloc's free pages to the kernel. By itself glibc does that only at the top of a heap, so the buffers of many
+ * handoffs would stay resident (docs/design/benchmarks.md).
+ */
+export function releaseFreeMemory(): void {
+  libc().malloc_trim(0n);
 }

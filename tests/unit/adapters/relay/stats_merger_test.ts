@@ -72,3 +72,11 @@ Deno.test("a reply that is limited to one epoch's gauges still counts the connec
   const { gauges, numConnections } = merger.takeReply(new Map(), { only: "1" });
   assert.deepEqual([toValues(gauges), numConnections], [{ b: 3 }, 3n]);
 });
+
+Deno.test("the counter deltas of epochs that have exited are kept as one sum", () => {
+  const merger = new StatsMerger();
+  for (const id of ["a", "b"]) merger.addCounterDeltas(new Map([["requests", { value: 2n, metadata: [] }]]), id);
+  merger.keepOnly([]);
+  assert.equal(merger.takeCounterDeltas({ only: "a" }).counterDeltas.size, 0);
+  assert.equal(merger.takeCounterDeltas().counterDeltas.get("requests")?.value, 4n);
+});
