@@ -6,6 +6,7 @@
  */
 
 import type { Event, TimerName } from "./model/event.ts";
+import { recordQueryCost } from "./model/pacing.ts";
 import type { Settings } from "./model/settings.ts";
 import type { State } from "./model/state.ts";
 import { type PhaseChange, type Step, StepBuilder } from "./model/step_builder.ts";
@@ -107,7 +108,10 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
 export function transition(state: State, event: Event, settings: Settings): Step {
   const b = new StepBuilder(state, event.atMs, settings);
   if (state.phase.kind === "ended") return b.build();
-  if (isEventStillRelevant(state, event)) routeEventToHandler(b, event);
+  if (isEventStillRelevant(state, event)) {
+    b.set({ queryCosts: recordQueryCost(state.queryCosts, event) });
+    routeEventToHandler(b, event);
+  }
   for (let change = b.takePhaseChange(); change !== undefined; change = b.takePhaseChange()) enterPhase(b, change);
   for (const step of AFTER_EVERY_EVENT) step(b, state);
   return b.build();
@@ -186,8 +190,9 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
       dispatchToPhase(b, event);
       return continueShutdownOnceDrained(b);
     case "traffic":
-      onTrafficSample(b, event);
-      return checkErrors(b, event.attempt, event.traffic);
+      // First, because the time until the next sample depends on what this one shows.
+      checkErrors(b, event.attempt, event.traffic);
+      return onTrafficSample(b, event);
     default:
       return dispatchToPhase(b, event);
   }

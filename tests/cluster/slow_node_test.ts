@@ -62,7 +62,8 @@ await clusterTest(
     await step("the roll completes beside 20 busy loops", async () => {
       await using loops = new AsyncDisposableStack();
       for (let count = 0; count < 20; count++) {
-        loops.use(new Deno.Command("sh", { args: ["-c", "while :; do :; done"] }).spawn());
+        // With autogroup scheduling, all processes of one session would get a single share of the CPU.
+        loops.use(new Deno.Command("setsid", { args: ["sh", "-c", "while :; do :; done"] }).spawn());
       }
       await kubectl("set", "image", "ds/epochd", "envoy=localhost/envoy:1.39.3");
       await waitForOnlyPod(old);

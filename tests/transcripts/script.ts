@@ -60,7 +60,7 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     connections ATTEMPT none | connections ATTEMPT ACTIVE TOTAL
  *     vitals ATTEMPT listening|nowhere|unknown [STALL FOR_MS]     drained ATTEMPT ok|no
  *     content SUBJECT DIGEST | content SUBJECT unusable PROBLEM...     file PATH
- *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING]   totals since the epoch started
+ *     sample ATTEMPT none | sample ATTEMPT REQUESTS FAILED [WAITING [asked MS ago]]   totals since the epoch started
  *     polled [busy|OBSERVED...] [short_of_memory]      a poll of the draining epochs; `busy`: each has a connection
  *     terminate EPOCH                     udp_listeners yes|no
  *     linked                              the binary store's links were written
@@ -207,7 +207,7 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       const traffic = args[1] === "none"
         ? undefined
         : trafficOf({ total: Number(args[1]), failed: Number(args[2]), waiting: Number(args[3] ?? 0) });
-      return { kind: "traffic", attempt, sentAtMs: nowMs, traffic };
+      return { kind: "traffic", attempt, sentAtMs: parseQueryTimeMs(args, nowMs), traffic };
     }
     case "vitals":
       return {

@@ -6,6 +6,7 @@
 
 import { join } from "node:path";
 import { resolveWithin } from "../../base/resolve_within.ts";
+import { addRun, pacedDelayMs } from "../../core/model/pacing.ts";
 import { type EpochDirectories, type EpochDirectory, listNames } from "./epoch_directories.ts";
 import { decodeStatsReply, encodeStatsReply, encodeStatsRequest, type StatsReply } from "./protocol.ts";
 import { type RelayResponse, sendRelayRequest, type StatsSupplier } from "./relay_client.ts";
@@ -36,6 +37,8 @@ export class EpochStats {
   readonly #inFlight = new Map<string, { readonly sinceMs: number; readonly done: Promise<void> }>();
   /** The latest sample of each epoch, until `sample` has returned it. */
   readonly #unread = new Map<string, StatsSample>();
+  /** The durations of the last Stats requests to each epoch, and when the last one ended. */
+  readonly #costs = new Map<string, { readonly runsMs: readonly number[]; readonly endedAtMs: number }>();
 
   constructor(private readonly directories: EpochDirectories) {}
 
@@ -64,7 +67,9 @@ export class EpochStats {
         const parent = older.find(({ number }) => number === directory.number - 1);
         // A successor that may still fail consumes as few counter deltas as possible.
         const only = isParentServing() ? parent : undefined;
-        await Promise.all((only === undefined ? older : [only]).map((epoch) => this.#query(epoch, FLUSH_WAIT_MS)));
+        // A draining epoch keeps its deltas, so they only arrive later if this flush leaves it out.
+        const due = only === undefined ? older.filter((epoch) => this.#isDue(epoch)) : [only];
+        await Promise.all(due.map((epoch) => this.#query(epoch, FLUSH_WAIT_MS)));
         this.forgetAllExcept([...older, directory]);
         if (only === undefined) this.#takeLeftovers();
         const scope = { recipient: directory.path, only: only?.path };
@@ -81,6 +86,7 @@ export class EpochStats {
     const paths = running.map(({ path }) => path);
     this.#merger.keepOnly(paths);
     for (const path of this.#unread.keys()) if (!paths.includes(path)) this.#unread.delete(path);
+    for (const path of this.#costs.keys()) if (!paths.includes(path)) this.#costs.delete(path);
   }
 
   /** Leaves the collected counter deltas in a file, for the supervisor whose epoch serves now. */
@@ -114,6 +120,11 @@ export class EpochStats {
     }
   }
 
+  #isDue({ path }: EpochDirectory): boolean {
+    const { runsMs, endedAtMs = 0 } = this.#costs.get(path) ?? {};
+    return performance.now() >= endedAtMs + pacedDelayMs(runsMs, 0);
+  }
+
   /** Starts a query unless one is in flight, and waits until it is `waitMs` old. A later reply is still recorded. */
   async #query(epoch: EpochDirectory, waitMs: number): Promise<void> {
     const query = this.#inFlight.get(epoch.path) ?? { sinceMs: performance.now(), done: this.#fetch(epoch) };
@@ -122,11 +133,15 @@ export class EpochStats {
   }
 
   async #fetch(epoch: EpochDirectory): Promise<void> {
+    const beganAtMs = performance.now();
     try {
       const { reply, ...header } = await sendRelayRequest(epoch, encodeStatsRequest());
       const stats = decodeStatsReply(reply);
       this.#merger.addReply(epoch.path, stats);
       this.#unread.set(epoch.path, { ...header, stats });
+      const endedAtMs = performance.now();
+      const runsMs = addRun(this.#costs.get(epoch.path)?.runsMs, endedAtMs - beganAtMs);
+      this.#costs.set(epoch.path, { runsMs, endedAtMs });
     } catch {
       // The epoch has exited, or its relay is being restarted.
     } finally {

@@ -5,6 +5,7 @@
  */
 
 import type { Stall } from "../../core/model/health.ts";
+import { addRun, pacedDelayMs } from "../../core/model/pacing.ts";
 import { listSocketInodes } from "./listening_sockets.ts";
 import { queryTcpListeners } from "./sock_diag.ts";
 import { formatRowAddress, type InetRow, readProcTable, readTcpListeners } from "./socket_tables.ts";
@@ -59,6 +60,8 @@ export class AcceptQueues {
   #backlogs = new Map<string, Backlog>();
   /** Whether the process holds a listening socket, by inode. */
   #isOwn = new Map<string, boolean>();
+  /** The durations of the last listings of the waiting connections, and when the next comparison may begin. */
+  #listing: { readonly runsMs?: readonly number[]; readonly dueAtMs: number } = { dueAtMs: 0 };
 
   constructor(private readonly source: QueueSource) {}
 
@@ -90,8 +93,9 @@ export class AcceptQueues {
   /** Returns the process's sockets on these ports, by address. */
   #groupOwnSockets(rows: readonly InetRow[], ports: ReadonlySet<number>): readonly [string, InetRow[]][] {
     const candidates = rows.filter(({ port }) => ports.has(port));
+    const isStalled = this.#backlogs.values().some(({ isConfirmed }) => isConfirmed);
     // A socket that the process has closed goes on listening if another one shares it, so check again during a stall.
-    if (this.#backlogs.size > 0 || candidates.some(({ inode }) => !this.#isOwn.has(inode))) {
+    if (isStalled || candidates.some(({ inode }) => !this.#isOwn.has(inode))) {
       const own = this.source.listOwnInodes();
       this.#isOwn = new Map(rows.map(({ inode }) => [inode, own.has(inode)]));
     }
@@ -102,7 +106,15 @@ export class AcceptQueues {
   async #compareBacklogs(listeners: readonly [string, InetRow[]][]): Promise<Map<string, Backlog>> {
     const backlogs = new Map<string, Backlog>();
     if (listeners.length === 0) return backlogs;
+    const beganAtMs = performance.now();
+    // A saturated Envoy raises a suspicion every few polls.
+    if (this.#backlogs.size === 0 && beganAtMs < this.#listing.dueAtMs) {
+      for (const { inode } of listeners.flatMap(([, sockets]) => sockets)) this.#queues.delete(inode);
+      return backlogs;
+    }
     const waiting = Map.groupBy(await this.source.listWaiting(), ({ port }) => port);
+    const runsMs = addRun(this.#listing.runsMs, performance.now() - beganAtMs);
+    this.#listing = { runsMs, dueAtMs: beganAtMs + pacedDelayMs(runsMs, 0) };
     // Read the lengths again, so that they include every connection that has just been listed.
     const latest = new Map((await this.source.listListeners()).map((row) => [row.inode, row]));
     for (const [address, sockets] of listeners) {

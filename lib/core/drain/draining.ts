@@ -16,6 +16,7 @@ import type { Event } from "../model/event.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { isReplaceablePod } from "../model/settings.ts";
 import type { State } from "../model/state.ts";
+import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { DRAIN_POLL_FIRST_MS, DRAIN_POLL_MAX_MS, EMPTY_FOR_MS, KILL_AFTER_MS } from "../model/timing.ts";
 import { currentServingEpoch, getRole, listPredecessors } from "../envoys/running.ts";
@@ -203,7 +204,7 @@ function listPollTimesMs(b: StepBuilder, entry: DrainingEpoch): readonly number[
   const intervalMs = Math.min(DRAIN_POLL_MAX_MS, Math.max(DRAIN_POLL_FIRST_MS, (nowMs - sinceMs) / 4));
   if (signalledAtMs !== undefined) return [nowMs + DRAIN_POLL_FIRST_MS];
   const emptyAtMs = (quietSinceMs ?? -Infinity) + EMPTY_FOR_MS;
-  const nextMs = emptyAtMs > nowMs ? emptyAtMs : nowMs + Math.round(intervalMs);
+  const nextMs = emptyAtMs > nowMs ? emptyAtMs : nowMs + pacedDelayMs(state.queryCosts.draining_observed, intervalMs);
   return [nextMs, drainTimeEndMs(b, entry), drainDeadlineMs(state, entry), state.stopDrainsAtMs ?? 0];
 }
 

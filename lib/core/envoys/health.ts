@@ -79,12 +79,13 @@ export function recordAdminResponse(b: StepBuilder, epoch: Epoch, response: Iden
 }
 
 /** Records the stall that a query of the vitals has found, if any, and reports when one begins or ceases to matter. */
-export function recordStall(b: StepBuilder, epoch: Epoch, seen: Stall | undefined, sentAtMs: number): void {
+export function recordStall(b: StepBuilder, epoch: Epoch, seen: Stall | undefined): void {
   const { nowMs, settings: { watchdogMs, onHang: policy } } = b;
   const { stall: before, overloadedAtMs = 0 } = getHealth(b.state, epoch);
   const wasHung = isHung(b.state, epoch);
-  // A stall that goes on is checked again soon, whatever that costs.
-  updateHealth(b, epoch, { vitalsDueAtMs: nowMs + (seen ? 0 : pacedDelayMs(0, nowMs - sentAtMs)) });
+  updateHealth(b, epoch, {
+    vitalsDueAtMs: nowMs + Math.min(pacedDelayMs(b.state.queryCosts.vitals, 0), watchdogMs / 3),
+  });
   // A hang lasts until Envoy accepts again, even if the state of its overload manager has become unknown.
   if (wasHung && seen !== undefined && seen.kind !== "sockets") return;
   const sinceMs = Math.max(nowMs - (seen?.forMs ?? 0), epoch.liveAtMs, seen?.kind === "listener" ? overloadedAtMs : 0);

@@ -7,6 +7,7 @@
 import type { Epoch } from "../model/epoch.ts";
 import type { Inventory } from "../model/event.ts";
 import type { KnownInventory, State } from "../model/state.ts";
+import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { CONTROL_PLANE_POLL_MS, INVENTORY_POLL_MS } from "../model/timing.ts";
 import type { Subscription } from "../model/xds.ts";
@@ -93,7 +94,8 @@ function firstBaseline(
 export function scheduleLoadedResourcesPoll(b: StepBuilder, epoch: Epoch, isUrgent: boolean): void {
   const known = lastKnownResources(b.state, epoch);
   if (known !== undefined && known.last.subscriptions === undefined) return;
-  b.setTimer("inventory", isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_POLL_MS);
+  const intervalMs = isUrgent ? CONTROL_PLANE_POLL_MS : INVENTORY_POLL_MS;
+  b.setTimer("inventory", pacedDelayMs(b.state.queryCosts.inventory, intervalMs));
 }
 
 /**

@@ -6,6 +6,7 @@
 
 import { type Epoch, type Exit } from "../model/epoch.ts";
 import type { Event, Inventory } from "../model/event.ts";
+import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Replacing } from "../model/state.ts";
 import { CONTROL_PLANE_POLL_MS, POLL_FAST_FOR_MS } from "../model/timing.ts";
@@ -50,7 +51,7 @@ export function handleEventDuringHandoff(b: StepBuilder, phase: Replacing, event
     return recordAdminResponse(b, phase.from, event.response);
   }
   if (event.kind === "vitals" && event.attempt === phase.from.attempt) {
-    return recordStall(b, phase.from, event.stall, event.sentAtMs);
+    return recordStall(b, phase.from, event.stall);
   }
   switch (step.kind) {
     case "preflight":
@@ -169,7 +170,7 @@ function handleControlPlaneWait(
     b.setTimer("control_plane_deadline", b.settings.controlPlaneWaitMs);
     b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
-  b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
+  b.setTimer("control_plane_poll", pacedDelayMs(b.state.queryCosts.inventory, CONTROL_PLANE_POLL_MS));
 }
 
 /**

@@ -18,6 +18,7 @@ import type { Health } from "./health.ts";
 import type { GateState } from "./gate.ts";
 import type { Connections, Content, Inventory, TriggerSource, WatchedFile, WatchMode } from "./event.ts";
 import type { ExitCode } from "./fact.ts";
+import type { QueryCosts } from "./pacing.ts";
 import type { Refusal } from "./refusal.ts";
 import type { Probation, RollbackTarget, RolledBackFiles, Substitutes } from "./probation.ts";
 import type { TrafficHistory } from "./traffic.ts";
@@ -229,6 +230,7 @@ export interface State extends TriggerState, ProbationState, DrainState, Recover
   readonly handoffs: number;
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
+  readonly queryCosts: QueryCosts;
   /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
   readonly gate?: GateState;
 }
@@ -355,6 +357,7 @@ export const initialState: State = {
   attempts: 0,
   handoffs: 0,
   refusals: 0,
+  queryCosts: {},
   seen: {},
   seenChangedAtMs: 0,
   filesChangedAtMs: 0,

@@ -6,6 +6,7 @@
  */
 
 import type { Event, Inventory } from "../model/event.ts";
+import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import { type Plan, snapshotName } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
@@ -408,7 +409,7 @@ function continueJoinIfPeerHasControlPlane(
     b.report({ kind: "control_plane_awaited", epoch: step.epoch, timeoutMs });
     b.setPhase({ ...phase, step: { ...step, hasReportedWait: true } });
   }
-  b.setTimer("control_plane_poll", CONTROL_PLANE_POLL_MS);
+  b.setTimer("control_plane_poll", pacedDelayMs(b.state.queryCosts.inventory, CONTROL_PLANE_POLL_MS));
 }
 
 function predecessorSearchTimeoutMs(b: StepBuilder, seen: PeerObservation): number {

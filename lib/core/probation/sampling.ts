@@ -6,17 +6,16 @@
 
 import type { Epoch } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
+import { pacedDelayMs } from "../model/pacing.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Baseline } from "../model/traffic.ts";
+import { isAdminSilent } from "../envoys/health.ts";
 import { watchedEpoch } from "../envoys/running.ts";
 import { buildBaseline, recordTraffic } from "./baseline.ts";
 import { isFailureLikely } from "./error_check.ts";
 
 /** The time between samples. During a handoff it is short, so that the baseline has the predecessor's last moments. */
 export const SAMPLE_INTERVAL_MS = { idle: 5_000, idleWithoutRollback: 30_000, handoff: 100, probation: 250 } as const;
-/** A slow query is followed by a pause of this many times its duration, to leave Envoy's main thread time for others. */
-const PAUSE_FACTOR = 4;
-const MAX_PAUSE_MS = 1_000;
 const MIN_PAUSE_MS = 50;
 
 /** Schedules an immediate sample. */
@@ -38,7 +37,7 @@ export function onTrafficSample(
   const epoch = watchedEpoch(b.state);
   if (epoch?.attempt !== attempt) return;
   if (traffic !== undefined) b.set({ traffic: recordTraffic(b.state.traffic, epoch, traffic, b.nowMs) });
-  b.setTimer("traffic", Math.round(choosePauseMs(b, b.nowMs - sentAtMs)));
+  b.setTimer("traffic", Math.round(choosePauseMs(b, epoch, b.nowMs - sentAtMs)));
 }
 
 /** Returns an epoch's recent traffic, or undefined if it has not been sampled. */
@@ -46,11 +45,13 @@ export function baselineTraffic({ state: { traffic } }: StepBuilder, { attempt, 
   return traffic?.attempt === attempt ? { ...buildBaseline(traffic), drainTimeMs: plan.drainTimeMs } : undefined;
 }
 
-function choosePauseMs({ state: { phase, probation }, settings }: StepBuilder, queryMs: number): number {
+function choosePauseMs({ state, settings }: StepBuilder, epoch: Epoch, queryMs: number): number {
+  const { phase, probation, queryCosts } = state;
   const check = probation?.step.kind === "running" ? probation.step.errors : undefined;
   const idle = settings.rollbackOn === "errors" ? "idle" : "idleWithoutRollback";
   const activity = check !== undefined ? "probation" : phase.kind === "replacing" ? "handoff" : idle;
-  const isUrgent = check !== undefined && isFailureLikely(check);
-  const leastMs = isUrgent ? 0 : Math.min(PAUSE_FACTOR * queryMs, MAX_PAUSE_MS);
-  return Math.max(SAMPLE_INTERVAL_MS[activity] - queryMs, leastMs, MIN_PAUSE_MS);
+  const pauseMs = Math.max(SAMPLE_INTERVAL_MS[activity] - queryMs, MIN_PAUSE_MS);
+  // A request that times out is slow, but costs nothing.
+  const isUrgent = check !== undefined && (isFailureLikely(check) || isAdminSilent(state, epoch));
+  return isUrgent ? pauseMs : pacedDelayMs(queryCosts.traffic, pauseMs);
 }

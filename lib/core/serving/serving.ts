@@ -44,7 +44,7 @@ export function handleServing(b: StepBuilder, phase: Serving, event: Event): voi
     case "vitals":
       if (event.attempt !== phase.epoch.attempt) return;
       onListeningSockets(b, phase.epoch, event.isListening);
-      return recordStall(b, phase.epoch, event.stall, event.sentAtMs);
+      return recordStall(b, phase.epoch, event.stall);
     case "inventory":
       // A response to a request sent before LIVE describes an unfinished start.
       if (event.attempt !== phase.epoch.attempt || event.sentAtMs < phase.epoch.liveAtMs) return;
