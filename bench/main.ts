@@ -20,7 +20,9 @@ import { benchmarkCrossPodHandoff } from "./pods.ts";
 import { benchmarkChangesInARow } from "./reloads.ts";
 import { type Figure, toMarkdown, writeReport } from "./support/report.ts";
 import { benchmarkHandoffWithManyConnections } from "./scale/connections.ts";
+import { benchmarkLargeBootstrap } from "./scale/large_bootstrap.ts";
 import { benchmarkHandoffsByListenerCount } from "./scale/listeners.ts";
+import { benchmarkMemoryOverManyHandoffs } from "./scale/many_handoffs.ts";
 import { benchmarkHandoffPhaseDurations } from "./scale/phases.ts";
 import { benchmarkMemoryAndCpuUsage } from "./scale/resources.ts";
 import { benchmarkParallelServiceRestarts } from "./scale/services.ts";
@@ -36,6 +38,8 @@ const PARTS = {
   load: benchmarkRestartsUnderLoad,
   continuity: benchmarkMetricsContinuity,
   scale: runScaleBenchmarks,
+  large: benchmarkLargeBootstrap,
+  memory: benchmarkMemoryOverManyHandoffs,
   meter: (progress: (text: string) => void) => runMeterBenchmark(progress, peer),
   meter_defaults: runMeterWithDefaultTimes,
 };
