@@ -18,9 +18,9 @@ import { isFailureLikely } from "./error_check.ts";
 export const SAMPLE_INTERVAL_MS = { idle: 5_000, idleWithoutRollback: 30_000, handoff: 100, probation: 250 } as const;
 const MIN_PAUSE_MS = 50;
 
-/** Schedules an immediate sample. */
+/** Schedules an immediate sample, if an epoch is being watched. */
 export function scheduleTrafficSampleNow(b: StepBuilder): void {
-  b.setTimer("traffic", 0);
+  if (watchedEpoch(b.state) !== undefined) b.setTimer("traffic", 0);
 }
 
 /** Queries the serving epoch's traffic counters. */
