@@ -81,6 +81,7 @@ export function onDrainingEpochsObserved(
     } else updateFromPoll(b, entry, seen);
   }
   for (const entry of b.state.draining) if (sentAtMs >= entry.sinceMs) terminateIfDue(b, entry);
+  if (b.state.draining.some(({ sinceMs }) => sentAtMs < sinceMs)) return b.setTimer("drain_poll", 0);
   const dueTimes = b.state.draining.flatMap((entry) => listPollTimesMs(b, entry)).filter((atMs) => atMs > b.nowMs);
   if (dueTimes.length > 0) b.setTimer("drain_poll", Math.min(...dueTimes) - b.nowMs);
 }
