@@ -46,7 +46,11 @@ export async function handOff(fixture: Fixture, epochd: Epochd): Promise<LogEven
 }
 
 /** Waits until `epoch` is LIVE and alone has the main listener's socket. Sends no request, which a test may count. */
-export async function waitUntilOnlyOneEpochAccepts({ listener }: Fixture, epochd: Epochd, epoch: number) {
+export async function waitUntilOnlyOneEpochAccepts(
+  { listener }: Pick<Fixture, "listener">,
+  epochd: Epochd,
+  epoch: number,
+) {
   await epochd.waitForEvent("epoch_live", (event) => event.epoch === epoch);
   const pid = findPid(epochd, epoch);
   const address = `0100007F:${listener.port.toString(16).toUpperCase().padStart(4, "0")}`;

@@ -77,9 +77,12 @@ export const scenarios: readonly Scenario[] = [{
     const fixture = await context.startServing();
     const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
-    const tookMs = await waitForHangDetection(fixture, since, 10_000);
+    // The clients give up after 10 s, which is also the default.
+    await fixture.patchSettings({ watchdog: "2s" });
+    const tookMs = await waitForHangDetection(fixture, since, 2_000);
     const { ready, note } = await fixture.fetchStatus();
     assert.deepEqual([ready, note], [false, "the serving epoch is hung: its process is stopped"]);
+    await fixture.waitForEvent("admin_silent", undefined, since);
     const again = fixture.getLogPosition();
     stopped.resume();
     await fixture.waitForEvent("admin_restored", undefined, again);
@@ -127,6 +130,7 @@ export const scenarios: readonly Scenario[] = [{
     const since = fixture.getLogPosition();
     const stopped = context.use(pauseProcess(fixture.getEpochPid(0)));
     await waitForHangDetection(fixture, since, 1_000);
+    await fixture.waitForEvent("admin_silent", undefined, since);
     fixture.writeBootstrap({ generation: "waits" });
     fixture.epochd.signal("SIGHUP");
     await fixture.waitForEvent("trigger_deferred", ({ reason }) => reason === "admin_silent", since);

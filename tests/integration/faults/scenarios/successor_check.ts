@@ -22,6 +22,7 @@ import { startServingWithXds } from "../../triggers/support/control_plane.ts";
 import type { FixtureOptions, ScenarioContext } from "../support/context.ts";
 import type { ScenarioFixture } from "../support/fixture.ts";
 import type { Scenario } from "../support/scenario.ts";
+import { waitUntilOnlyOneEpochAccepts } from "../../draining/helpers.ts";
 import { serverInfo } from "../../../support/envoy/admin.ts";
 
 function createFiles(context: ScenarioContext, clusterFields?: string): XdsFiles {
@@ -88,7 +89,7 @@ export const scenarios: readonly Scenario[] = [{
   mayFail: ["bad_status"],
   async run(context) {
     const files = createFiles(context);
-    const fixture = await startWithFiles(context, files, { envoyPath: envoyPath("1.38.3") });
+    const fixture = await startWithFiles(context, files, { envoyPath: envoyPath("1.38.3"), drainTimeMs: 60_000 });
     const traffic = context.startTraffic(files.listenPort, { path: "/" });
     const cases: readonly [XdsFileName, string | undefined, ...string[]][] = [
       ["rds", undefined, "route configuration main"],
@@ -102,6 +103,7 @@ export const scenarios: readonly Scenario[] = [{
       files.writeInPlace(name, text);
       await assertAborted(fixture, missing);
       files.restore(name);
+      await waitUntilOnlyOneEpochAccepts({ listener: { port: files.listenPort } }, fixture.epochd, 0);
       await fixture.waitForMoreRequests(10);
       const { requests, failed } = traffic.snapshot();
       await until("30 more requests were sent", () => traffic.snapshot().requests >= requests + 30);
