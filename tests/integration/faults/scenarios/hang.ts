@@ -235,7 +235,7 @@ export const scenarios: readonly Scenario[] = [{
       `the hang was detected only after ${hung.unresponsiveMs} ms`,
     );
     stopped.resume();
-    await fixture.waitForEvent("admin_restored", undefined, since);
+    await fixture.waitForEvent("epoch_restored", undefined, since);
     disk.empty();
     await fixture.waitForEvent("marker_restored", undefined, since);
     await fixture.waitForMoreRequests();
