@@ -7,7 +7,6 @@
 import { resetInheritedSignals } from "./lib/adapters/system/inherited_signals.ts";
 import { readCommandLineArguments } from "./lib/adapters/system/command_line.ts";
 import { main } from "./lib/app/main.ts";
-import { trustSystemCas } from "./lib/base/system_cas.ts";
 
 /**
  * Timeout for writing a crash report, in case stderr is blocked. The write is asynchronous because a synchronous one
@@ -37,8 +36,6 @@ if (problem !== undefined) {
   Deno.stderr.writeSync(new TextEncoder().encode(`error: ${problem}\n`));
   Deno.exit(2);
 }
-
-trustSystemCas();
 
 try {
   Deno.exit(await main(readCommandLineArguments()));

@@ -96,8 +96,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "compiled/envoy_link_test.ts": ALL,
 
   // Fleets
-  "integration/fleet/gate_test.ts": ["two nodes that share one lock", "an edit waits until the approval file"],
-  "integration/fleet/hosts_test.ts": ["reachable, unreachable and unauthorised hosts"],
+  "integration/fleet/gate_test.ts": ["an edit waits until the approval file"],
 
   // Commands, API and telemetry
   "integration/commands_test.ts": [

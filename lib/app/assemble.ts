@@ -13,9 +13,6 @@ import { getAddedAdminPath } from "../adapters/bootstrap/admin_address.ts";
 import { describeBlockedPathLoss, RestrictedAdminIdentity } from "../adapters/envoy/restricted_admin.ts";
 import { queryActiveAndDrainingConnections } from "../adapters/stats/connection_count.ts";
 import { CurrentPreflight, type PreflightWithFlags } from "../adapters/preflight/current_preflight.ts";
-import { ApprovalFile } from "../adapters/gate/approval_file.ts";
-import { FleetLock } from "../adapters/gate/fleet_lock.ts";
-import { type GateBackend, RecordedGate } from "../adapters/gate/recorded_gate.ts";
 import { BinaryDigests, fingerprintExecutable } from "../adapters/files/binary_digests.ts";
 import { BinaryFinder } from "../adapters/rollback/binary_finder.ts";
 import type { EpochFlags } from "../adapters/bootstrap/argv.ts";
@@ -54,11 +51,6 @@ import { readRuntimeOverrides } from "../adapters/successor/admin_state.ts";
 
 export interface ServiceAdapters {
   readonly ports: ServicePorts;
-  /**
-   * Approves hot restarts across the fleet, through a lock server or a file of approvals. Undefined if neither is
-   * configured.
-   */
-  readonly gate: RecordedGate | undefined;
   readonly lastGood: LastGoodPlan;
   /** Decides what the first epoch runs, and counts the attempt. */
   loadStartup(): Promise<Startup>;
@@ -97,15 +89,10 @@ export interface ServiceAdapters {
   applyConfig(config: ServiceConfig): void;
 }
 
-/** How this supervisor identifies itself to other supervisors on the same base ID and to the fleet's lock server. */
+/** How this supervisor identifies itself to other supervisors on the same base ID. */
 export interface SupervisorIdentity {
   readonly instance: string;
   readonly pod: string;
-  /**
-   * The name (by default the host name) under which this node locks at the lock server that limits concurrent hot
-   * restarts in a fleet.
-   */
-  readonly node: string;
   readonly bootId: string;
   readonly version: string;
 }
@@ -244,10 +231,8 @@ export function createServiceAdapters(
     pids: () => processes.living,
   });
   const stats = new EnvoyStats(admin, () => config, (pid) => relays.getMergedCounters(pid));
-  const gateBackend = createGateBackend(config, self, () => config.envoyConfig);
   const { gateBootstrap } = config;
   const snapshotFleetBootstrap = gateBootstrap === undefined ? undefined : () => snapshots.saveFromFile(gateBootstrap);
-  const gate = gateBackend && new RecordedGate(config.stateDir, gateBackend);
   const lastGood = new LastGoodPlan(
     journal,
     new LastGoodBinary({ copyPath, binaries, finder, emit }),
@@ -256,9 +241,11 @@ export function createServiceAdapters(
   const loadStartup = async () => {
     // If the base ID is in use, this start will be refused, and the state directory may belong to the running supervisor.
     const isCounted = config.crossPod || await segment.listSockets().then(({ length }) => length === 0, () => true);
-    const gated = gate && { snapshotFleetBootstrap, hasSlots: config.slot !== undefined };
+    const gate = config.gateApproved === undefined
+      ? undefined
+      : { snapshotFleetBootstrap, hasSlots: config.slot !== undefined };
     const { envoyConfig: bootstrapPath, envoyPath } = config;
-    return await lastGood.loadAtStartup({ bootstrapPath, envoyPath, gate: gated, isCounted });
+    return await lastGood.loadAtStartup({ bootstrapPath, envoyPath, gate, isCounted });
   };
   const pods = config.crossPod
     ? new SharedPodState({
@@ -295,13 +282,11 @@ export function createServiceAdapters(
       handoffs: relays,
       successorCheck: new AdminSuccessorCheck(admin),
       marker,
-      gate,
       lastGood,
       pods,
       adopt,
     },
     marker,
-    gate,
     lastGood,
     loadStartup,
     binaryStore: slots,
@@ -333,15 +318,6 @@ export function createServiceAdapters(
       preflight.applyConfig(createGeneration(next));
     },
   };
-}
-
-function createGateBackend(
-  { gateUrl: url, gateGroup: group, gateId, gateApproved }: ServiceConfig,
-  { node }: SupervisorIdentity,
-  bootstrapPath: () => string,
-): GateBackend | undefined {
-  if (url !== undefined) return new FleetLock({ url, group, id: gateId ?? node });
-  return gateApproved === undefined ? undefined : new ApprovalFile(gateApproved, bootstrapPath);
 }
 
 function createLaunchRecords(stateDir: string, bootId: string, sharedMemory: SharedMemory): LaunchRecords {

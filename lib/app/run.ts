@@ -138,7 +138,6 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     {
       instance: crypto.randomUUID(),
       pod: Deno.env.get("POD_NAME") ?? Deno.hostname(),
-      node: Deno.hostname(),
       bootId: await readBootId() ?? "unknown",
       version,
     },
@@ -178,7 +177,6 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     file,
     journal,
     onApplied: (change) => revisions.onSettingsChanged(change),
-    onFileState: (state) => supervisor.reportConfigFileState(state),
     log: (fact) => log.supervisor(fact),
     applyLogConfig: (next) => log.configure(toLogOptions(next)),
     applyApiConfig: (next): void => supersession.api?.updateClientCertificateRoles(next),

@@ -1,4 +1,4 @@
-import { watchApprovalMarks } from "../adapters/gate/approval_file.ts";
+import { watchApprovalFile } from "../adapters/gate/approval_file.ts";
 import { EnvoyMetrics } from "../adapters/stats/envoy_metrics.ts";
 import { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { resetsStreamsInDrain, STREAM_RESET_FIX } from "../adapters/envoy/stream_resets.ts";
@@ -8,7 +8,6 @@ import { createHiddenStatsLogger } from "../adapters/stats/hidden_stats_log.ts";
 import { prepareStateDir } from "../adapters/files/state_dir.ts";
 import { toCoreSettings } from "../config/core_settings.ts";
 import type { ServiceConfig } from "../settings/service_config.ts";
-import { defaultServiceName } from "../settings/service_schema.ts";
 import { type Epoch, type Plan, snapshotName } from "../core/model/epoch.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
@@ -98,19 +97,17 @@ export class Services implements RunningServices {
     const lastGood = await findLastGoodPlan(config, adapters, startup);
     const firstStart = { snapshot: first?.snapshot };
     service.submit({ kind: "last_good_found", rolledBack, lastGood, firstStart, fallbackSnapshot });
-    if (adapters.gate !== undefined) {
-      service.submit({ kind: "gate_found", record: await adapters.gate.loadAtStartup() });
-    }
     const watches = new Watches(config, service, adapters, (fact) => this.log.supervisor(fact));
     const envoyMetrics = new EnvoyMetrics(() => service.newest?.admin);
     const entry: ServiceEntry = { config, service, adapters, watches, envoyMetrics };
     this.#entries.set(name, entry);
     if (config.gateApproved !== undefined) {
-      const { close } = watchApprovalMarks(
+      const { first, close } = watchApprovalFile(
         config.gateApproved,
-        (digestPrefix, mark) => service.submit({ kind: "approved_again", digestPrefix, mark }),
+        (approvals) => service.submit({ kind: "approvals", approvals }),
       );
       watches.addCloseCallback(close);
+      await first;
     }
     if (config.slotFile !== undefined) {
       const { first, close } = watchSlotFile(
@@ -225,7 +222,7 @@ export class Services implements RunningServices {
   }
 
   /**
-   * Releases the file watches, fleet gates and binary stores at exit, and removes the readiness files. Does not stop
+   * Releases the file watches and binary stores at exit, and removes the readiness files. Does not stop
    * any Envoy.
    */
   async releaseWatchesAndReadyMarkers(): Promise<void> {
@@ -234,9 +231,7 @@ export class Services implements RunningServices {
     // A removal of a readiness file may still be in progress. Removals run in order, so awaiting another one waits for
     // it.
     await Promise.all([
-      ...all.flatMap((
-        { adapters: { marker, gate, lastGood } },
-      ) => [marker?.remove(), gate?.releaseLockAtShutdown(), lastGood.flush()]),
+      ...all.flatMap(({ adapters: { marker, lastGood } }) => [marker?.remove(), lastGood.flush()]),
       this.binaries.unregisterAllServices(),
     ]);
   }
@@ -329,10 +324,8 @@ export class Services implements RunningServices {
     if (entry === undefined) return;
     this.#entries.delete(name);
     entry.watches.close();
-    const { marker, gate } = entry.adapters;
-    void entry.service.ended.then(() =>
-      Promise.all([marker?.remove(), gate?.releaseLockAtShutdown(), this.binaries.unregisterService(name)])
-    );
+    const { marker } = entry.adapters;
+    void entry.service.ended.then(() => Promise.all([marker?.remove(), this.binaries.unregisterService(name)]));
     this.supervisor.remove(name);
   }
 
@@ -341,11 +334,10 @@ export class Services implements RunningServices {
   }
 
   #createAdapters(name: string, config: ServiceConfig): ServiceAdapters {
-    const self = name === defaultServiceName ? this.self : { ...this.self, node: `${this.self.node}/${name}` };
     return createServiceAdapters(
       config,
       this.#chooseConcurrency(config),
-      self,
+      this.self,
       (fact) => {
         if (fact.kind === "relay_failed") this.#relayFailures.set(name, this.countRelayFailures(name) + 1);
         this.log.supervisor(fact);

@@ -18,13 +18,13 @@ export type FileContent =
 const MAX_BYTES = 268_435_456;
 
 /** Reads and hashes a regular file. Never rejects: a missing, unreadable or empty file is returned as `unusable`. */
-export async function readAndHashFile(path: string): Promise<FileContent> {
+export async function readAndHashFile(path: string, maxBytes = MAX_BYTES): Promise<FileContent> {
   const unusable = (why: "missing" | "unreadable" | "empty", text: string): FileContent => {
     return { kind: "unusable", why, problem: `read ${path}: ${text}` };
   };
   try {
     const info = await Deno.stat(path);
-    const problem = explainWhyUnreadable(info);
+    const problem = explainWhyUnreadable(info, maxBytes);
     if (problem !== undefined) return unusable("unreadable", problem);
     const bytes = await Deno.readFile(path);
     if (bytes.length === 0) return unusable("empty", "is empty");

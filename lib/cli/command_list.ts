@@ -59,7 +59,6 @@ export async function addCommands(
       "drain and stop Envoy, then start it again, instead of hot restarting; first prints how many connections this closes",
     )
     .option("--dry-run", "run the preflight and print which connections would be cut, without restarting")
-    .option("--gated", "wait for approval from the fleet gate, as a file change does")
     .addOption(reasonOption())
     .option("--json", "print the result as JSON")
     .addOption(apiSocketOption())
@@ -72,7 +71,6 @@ export async function addCommands(
           force: options.force === true,
           drained: options.drained === true,
           dryRun: options.dryRun === true,
-          gated: options.gated === true,
           json: options.json === true,
           all: options.all === true,
           reason: options.reason,
@@ -131,8 +129,6 @@ export async function addCommands(
   if (isCommandNeeded("check-pods")) {
     (await import("./pods/check_pods_command.ts")).defineCheckPodsCommand(checkPods, terminal, setExitCode);
   }
-  const gate = program.command("gate").description("show or release this node's fleet lock");
-  if (isCommandNeeded("gate")) (await import("./fleet/gate_command.ts")).addGateCommands(gate, terminal, setExitCode);
 
   const key = program.command("key").description("create, list or revoke keys for the TCP API");
   if (isCommandNeeded("key")) (await import("./commands/key_command.ts")).addKeyCommands(key, terminal, setExitCode);
@@ -148,7 +144,6 @@ interface RestartFlags {
   readonly force?: true;
   readonly drained?: true;
   readonly dryRun?: true;
-  readonly gated?: true;
   readonly json?: true;
   readonly apiSocket?: string;
 }

@@ -46,13 +46,7 @@ import { beginEpochZero } from "./lifecycle/recovery.ts";
 import { onLinksWritten, settleBinarySymlinks } from "./probation/binary_symlinks.ts";
 import { onSettingsChanged, onWatchRemoved } from "./serving/settings_change.ts";
 import { clearQueuedTriggersWaitReason, startQueuedHandoffIfUnblocked } from "./handoff/scheduling.ts";
-import { onApprovedAgain, onGateBackoffElapsed, onGateRecordLoaded, onGateResponse } from "./gate/approval.ts";
-import {
-  forceReleaseFleetLock,
-  onChangeResult,
-  onFleetLockReleased,
-  releaseUnneededFleetLock,
-} from "./gate/fleet_lock.ts";
+import { onApprovalsRead, retryIfApprovedAgain } from "./gate/approval.ts";
 import {
   continueShutdownOnceDrained,
   enterStopping,
@@ -60,7 +54,6 @@ import {
   onStopRequested,
 } from "./lifecycle/shutdown.ts";
 import {
-  onConfigFileState,
   onContentRead,
   onDebounceElapsed,
   onReferencedFileChanged,
@@ -82,7 +75,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   endProbationIfNotServing,
   failProbationIfHung,
   endProbationIfDue,
-  (b) => b.results.forEach((result) => onChangeResult(b, result)),
+  retryIfApprovedAgain,
   // This starts writing the binary store's `current` and `previous` symlinks, which the next preflight must wait for.
   settleBinarySymlinks,
 
@@ -92,8 +85,6 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
 
   // A rollback that has just started comes first.
   killHungEpoch,
-  // If a queued handoff has just started, it keeps the fleet lock instead of releasing and reacquiring it.
-  releaseUnneededFleetLock,
   // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.
   forwardPendingLogReopenSignal,
   updateKeptSockets,
@@ -141,18 +132,8 @@ function routeEventToHandler(b: StepBuilder, event: Event): void {
     case "last_good_found":
       b.set({ rolledBack: event.rolledBack, firstStart: event.firstStart ?? b.state.firstStart });
       return b.set({ lastGood: b.state.lastGood ?? event.lastGood, fallbackSnapshot: event.fallbackSnapshot });
-    case "config_file":
-      return onConfigFileState(b, event.state);
-    case "gate_found":
-      return onGateRecordLoaded(b, event.record);
-    case "gate_response":
-      return onGateResponse(b, event.response);
-    case "approved_again":
-      return onApprovedAgain(b, event.digestPrefix, event.mark);
-    case "fleet_lock_released":
-      return onFleetLockReleased(b, event.problem);
-    case "force_release_fleet_lock":
-      return forceReleaseFleetLock(b);
+    case "approvals":
+      return onApprovalsRead(b, event.approvals);
     case "settings":
       return onSettingsChanged(b);
     case "stop":
@@ -205,8 +186,6 @@ function onTimer(b: StepBuilder, event: Event, name: TimerName): void {
       return onDebounceElapsed(b);
     case "jitter":
       return clearQueuedTriggersWaitReason(b);
-    case "gate":
-      return onGateBackoffElapsed(b);
     case "probation":
       return onProbationElapsed(b);
     case "marker":

@@ -89,10 +89,7 @@ export const statusSchema = z.object({
 });
 
 export type FleetStatus = z.infer<typeof statusSchema>;
-export interface Member extends z.infer<typeof member> {
-  /** The service name. Only set with `epochd fleet status --hosts`, where one epochd may run several services. */
-  readonly service?: string;
-}
+export type Member = z.infer<typeof member>;
 
 /** A fleet's name and status, for display. The status is empty until an operator has reconciled the fleet. */
 export interface NamedStatus {
@@ -102,7 +99,7 @@ export interface NamedStatus {
   readonly workload?: string;
   /** The Helm release that the EnvoyFleet belongs to. */
   readonly release?: string;
-  readonly status: Partial<Omit<FleetStatus, "members">> & { readonly members?: readonly Member[] };
+  readonly status: Partial<FleetStatus>;
 }
 
 /** Extracts what is displayed of an EnvoyFleet object. */

@@ -55,19 +55,8 @@ type Service = z.infer<typeof serviceSchema>;
  * unreachable epochd (`silent`).
  */
 export function parseFirstServiceStatus(status: unknown): SlotStatus {
-  const [service] = listServices(status);
-  return service === undefined ? { kind: "silent", problem: "its status lists no service" } : parseService(service[1]);
-}
-
-/**
- * Parses every service in a status response, keyed by name. An invalid service is treated as unreachable (`silent`).
- */
-export function parseServiceStatuses(status: unknown): ReadonlyMap<string, SlotStatus> {
-  return new Map(listServices(status).map(([name, service]) => [name, parseService(service)]));
-}
-
-function listServices(status: unknown): readonly (readonly [string, unknown])[] {
-  return Object.entries(statusSchema.safeParse(status).data?.services ?? {});
+  const [service] = Object.values(statusSchema.safeParse(status).data?.services ?? {});
+  return service === undefined ? { kind: "silent", problem: "its status lists no service" } : parseService(service);
 }
 
 function parseService(value: unknown): SlotStatus {

@@ -26,7 +26,7 @@ export interface Remedy {
 
 export interface FleetSummary {
   readonly name: string;
-  /** Undefined with `--hosts`, and until an operator has reconciled the fleet. */
+  /** Undefined until an operator has reconciled the fleet. */
   readonly phase?: Cell;
   readonly progress: string;
   /** How many nodes are in each state other than `current`. */
@@ -35,7 +35,7 @@ export interface FleetSummary {
   readonly notices: readonly Cell[];
   readonly remedies: readonly Remedy[];
   readonly titles: readonly string[];
-  /** One row for each node. Nodes that need attention come first, except with `--hosts`, which keeps the file's order. */
+  /** One row for each node. Nodes that need attention come first. */
   readonly rows: readonly (readonly Cell[])[];
 }
 
@@ -147,7 +147,7 @@ function quoteForShell(word: string): string {
 }
 
 function buildTable(
-  { phase, goal, members = [] }: Status,
+  { goal, members = [] }: Status,
   failures: readonly FailureEntry[],
 ): Pick<FleetSummary, "titles" | "rows"> {
   const findFailure = ({ pod }: Member) => failures.findLast((one) => one.pod === pod);
@@ -159,7 +159,7 @@ function buildTable(
       value === undefined ? { text: "-" } : { text: format(value), tone: value === usual ? undefined : "warn" };
   };
   const columns: Record<string, false | ((member: Member) => Cell)> = {
-    "node": ({ node, service }) => ({ text: service === undefined ? node : `${node} ${service}` }),
+    "node": ({ node }) => ({ text: node }),
     "state": ({ state }) => ({ text: state, tone: STATE_TONES[state] }),
     "Envoy": compared("envoy"),
     "image": members.some(({ image }) => image !== undefined) && compared("image", shortenImage),
@@ -177,7 +177,7 @@ function buildTable(
     "": (member) => ({ text: describeNode(member, findFailure(member)) }),
   };
   const shown = Object.entries(columns).flatMap(([title, toCell]) => toCell ? [{ title, toCell }] : []);
-  const rank = ({ state }: Member) => phase === undefined ? 0 : STATES.indexOf(state);
+  const rank = ({ state }: Member) => STATES.indexOf(state);
   return {
     titles: shown.map(({ title }) => title),
     rows: members.toSorted((one, other) => rank(one) - rank(other))

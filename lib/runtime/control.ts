@@ -54,8 +54,6 @@ export interface Control {
   ): { readonly request: string } | undefined;
   /** Terminates a draining epoch, which closes its connections. Returns a refusal if that is not possible. */
   terminateDrainingEpoch(service: string, epoch: number): Refusal | undefined;
-  /** Releases this node's fleet lock. Returns false if the service does not exist. */
-  releaseFleetLock(service: string): boolean;
   /**
    * Calls `observer` with every new fact. If `afterSeq` is given, first replays the buffered facts after it. Returns a
    * function that unsubscribes.

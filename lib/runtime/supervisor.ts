@@ -164,11 +164,6 @@ export class Supervisor implements Control {
     this.#submitToAll({ kind: "trigger", trigger: { source, requests: [], when: "always", force: false, jitter: 0 } });
   }
 
-  /** Tells every service whether epochd.yaml is rolled back, because the fleet lock must then be kept. */
-  reportConfigFileState(state: Extract<EventData, { kind: "config_file" }>["state"]): void {
-    this.#submitToAll({ kind: "config_file", state });
-  }
-
   reopenLogs(): void {
     this.#submitToAll({ kind: "reopen_logs" });
   }
@@ -190,12 +185,6 @@ export class Supervisor implements Control {
     return service === undefined
       ? refusal("not_terminated", `no service ${name}`)
       : service.terminateDrainingEpoch(epoch);
-  }
-
-  releaseFleetLock(name: string): boolean {
-    const service = this.#members.get(name)?.service;
-    service?.submit({ kind: "force_release_fleet_lock" });
-    return service !== undefined;
   }
 
   /** Whether other supervisors run every service that was LIVE here. A slot on standby does not count. */

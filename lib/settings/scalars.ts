@@ -93,19 +93,6 @@ export function stringMatching(pattern: RegExp, expected: string) {
   return z.string({ error: "expected a string" }).check(z.regex(pattern, { error: `expected ${expected}` }));
 }
 
-/**
- * Returns a schema for an HTTP or HTTPS URL. It rejects credentials, because every API client with the `read` role can
- * see the configuration.
- */
-export function httpUrl() {
-  const error = "expected an address such as http://HOST:PORT, without user, query or fragment";
-  return z.string({ error }).check(z.refine((text) => {
-    const url = URL.parse(text);
-    return url !== null && ["http:", "https:"].includes(url.protocol) && url.username + url.password === "" &&
-      !/[?#\s]/.test(text);
-  }, { error }));
-}
-
 /** Returns a schema that parses a TCP address. */
 export function listenAddress() {
   return parsedStringSchema<ListenAddress>(parseListenAddress, `expected ${listenAddressExamples}`);

@@ -8,17 +8,7 @@
 
 import * as z from "zod/mini";
 import { defineField, describeFields } from "./field.ts";
-import {
-  boolean,
-  crashBudget,
-  duration,
-  httpUrl,
-  integer,
-  oneOf,
-  path,
-  percentage,
-  stringMatching,
-} from "./scalars.ts";
+import { boolean, crashBudget, duration, integer, oneOf, path, percentage } from "./scalars.ts";
 
 /** The name of the service when epochd.yaml defines none, or there is no such file. */
 export const defaultServiceName = "envoy";
@@ -26,7 +16,6 @@ export const defaultStateDir = "/run/epochd/state";
 
 /** Envoy names its shared memory and sockets after `base id * 10 + epoch % 3`, which must fit in 32 bits. */
 const MAX_BASE_ID = 429_496_728;
-const GATE_STATIC_REASON = "it identifies the fleet lock that this node may be holding";
 const WHOLE_SECONDS_REASON = "Envoy takes this value in whole seconds";
 
 export const serviceFields = {
@@ -210,40 +199,6 @@ export const serviceFields = {
     placeholder: "DURATION",
     unit: "ms",
   }),
-  gate_url: defineField(z.optional(httpUrl()), {
-    description:
-      "URL of a FleetLock server, such as airlock, that limits how many nodes hot restart at the same time after a file, setting or binary changes",
-    group: "Fleet",
-    lifecycle: "static",
-    staticReason: GATE_STATIC_REASON,
-    placeholder: "URL",
-    defaultText: "none",
-  }),
-  gate_group: defineField(
-    z.prefault(
-      stringMatching(/^[a-zA-Z0-9.-]{1,253}$/, "letters, digits, `.` and `-`"),
-      "default",
-    ),
-    {
-      description: "FleetLock group to which this node belongs",
-      group: "Fleet",
-      lifecycle: "static",
-      staticReason: GATE_STATIC_REASON,
-      placeholder: "NAME",
-    },
-  ),
-  gate_id: defineField(
-    z.optional(stringMatching(/^[\x21-\x7e]{1,253}$/, "a name without spaces")),
-    {
-      description:
-        "ID under which this node acquires the fleet lock. Must be unique to the node and stable across restarts",
-      group: "Fleet",
-      lifecycle: "static",
-      staticReason: GATE_STATIC_REASON,
-      placeholder: "NAME",
-      defaultText: `the host name, followed by /NAME for a service not named ${defaultServiceName}`,
-    },
-  ),
   gate_approved: defineField(z.optional(path()), {
     description:
       "File that lists the digests of the bootstraps approved for this node, or `*` for all. Usually a pod annotation in a downward API volume",
@@ -255,26 +210,12 @@ export const serviceFields = {
   }),
   gate_bootstrap: defineField(z.optional(path()), {
     description:
-      "File that contains the bootstrap last rolled out to the whole fleet. A node without an approved bootstrap starts with it, then requests approval for --envoy-config",
+      "File that contains the bootstrap last rolled out to the whole fleet. A node without an approved bootstrap starts with it, then waits for the approval of --envoy-config",
     group: "Fleet",
     lifecycle: "static",
     staticReason: "it is used only for a node's first epoch",
     placeholder: "FILE",
     defaultText: "none",
-  }),
-  gate_wait: defineField(z.prefault(duration(), "5m"), {
-    description: "Time for which the fleet gate may be unreachable before --gate-when-unreachable applies",
-    group: "Fleet",
-    lifecycle: "dynamic",
-    placeholder: "DURATION",
-    unit: "ms",
-  }),
-  gate_when_unreachable: defineField(z.prefault(oneOf("wait", "go"), "wait"), {
-    description:
-      "Action when the fleet gate is still unreachable after --gate-wait: keep the hot restart queued (wait), or proceed without approval (go)",
-    group: "Fleet",
-    lifecycle: "dynamic",
-    placeholder: "POLICY",
   }),
   ready_marker: defineField(z.optional(path()), {
     description: "File that epochd updates periodically while the service is ready. epochd-probe checks it",
@@ -358,7 +299,7 @@ export const serviceFields = {
   }),
   probation: defineField(z.prefault(duration({ minMs: 1000, maxMs: 86_400_000 }), "60s"), {
     description:
-      "Time after a change is committed during which it can be rolled back automatically. Afterwards it becomes the last good plan, and the fleet lock is released",
+      "Time after a change is committed during which it can be rolled back automatically. Afterwards it becomes the last good plan",
     group: "Rollback",
     lifecycle: "dynamic",
     placeholder: "DURATION",

@@ -90,7 +90,7 @@ Deno.test("FIFOs in place of the state files hold up neither a start nor a hando
   const stateDir = fixture.directory.at("run/state");
   Deno.mkdirSync(stateDir, { recursive: true, mode: 0o700 });
   const names = [
-    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock", "gate.json"],
+    ...["owner.json", "epoch", "epoch.lock", "handoff.lock", "takeover.lock"],
     ...["journal.json", "journal.lock"],
   ];
   execFileSync("mkfifo", names, { cwd: stateDir });

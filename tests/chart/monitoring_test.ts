@@ -163,7 +163,6 @@ const [old, updated] = ['digest="aa",version="1.39.3"', 'digest="bb",version="1.
 const fires: readonly (readonly [alert: string, series: string, values: string])[] = [
   ["EpochdNotReady", `epochd_ready{${edge}}`, "1x17 0x10"],
   ["EpochdStandbyUnable", `epochd_standby_able{${edge}}`, "0x30"],
-  ["EpochdFleetStopped", `epochd_fleet_lock{${edge},state="kept"}`, "1x30"],
   ["EpochdHandoffsFailing", `epochd_handoffs_total{${edge},source="bootstrap",result="failed"}`, "0x10 1x20"],
   ["EpochdChangeRefused", `epochd_refused_contents{${edge}}`, "1x30"],
   ["EpochdEpochStalled", `epochd_epoch_stalled{${edge}}`, "0x15 1x20"],
@@ -174,7 +173,6 @@ const fires: readonly (readonly [alert: string, series: string, values: string])
   ["EpochdServiceGap", `epochd_service_gap_seconds_count{${edge}}`, "0x10 1x20"],
   ["EpochdEnvoyDied", `epochd_newest_deaths_total{${edge},answer="revival"}`, "0x10 1x20"],
   ["EpochdRestarted", `process_start_time_seconds{${own}}`, "100x10 700x20"],
-  ["EpochdEnvoyFleetStopped", `epochd_fleet_phase{${operator},fleet="edge",phase="Stopped"}`, "0x15 1x20"],
   ["EpochdEnvoyFleetProbationUnknown", nodes(`${old},phase="moving",probation="unknown"`), "1x30"],
   // The drift alert needs nodes that differ. Every test case also includes an up-to-date node, which this one differs
   // from.

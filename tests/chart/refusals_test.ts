@@ -200,6 +200,11 @@ const cases: readonly Case[] = [
     set: ["settings.cross_pod=true"],
     message: "additional properties 'cross_pod' not allowed",
   },
+  {
+    name: "the operator without a watch of the bootstrap",
+    set: ["operator.enabled=true", "settings.watch_config=false"],
+    message: "operator.enabled requires settings.watch_config: without it, no pod would apply an approved bootstrap",
+  },
   ...["podMonitor", "prometheusRule", "dashboard"].map((gate) => ({
     name: `${gate} without metrics`,
     set: [`metrics.${gate}.enabled=true`],

@@ -106,18 +106,12 @@ Deno.test({
       await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("three"));
     });
 
-    await t.step("epochd fleet pauses and resumes a rollout, and queries hosts directly with --hosts", async () => {
+    await t.step("epochd fleet pauses and resumes a rollout", async () => {
       assert.equal((await fixture.runFleetCommand("pause", "edge")).code, 0);
       await fixture.editBootstrap("four");
       await fixture.waitForPhase("Paused");
       assert.equal((await fixture.runFleetCommand("resume", "edge")).code, 0);
       await fixture.waitForPhase("Current", ({ proven }) => proven.bootstrap === digestOf("four"));
-      const { directory } = api;
-      const port = nodes.port + (nodes.world.nodes[0]!.serving === "b" ? 1 : 0);
-      const hosts = directory.write("hosts", `${nodes.address}:${port} # the first\n127.0.0.1:1\n`);
-      const files = ["--hosts", hosts, "--key", directory.at("read.key"), "--ca", directory.at("ca.crt")];
-      const shown = JSON.parse((await fixture.runFleetCommand("status", ...files, "--json")).stdout);
-      assert.deepEqual(shown[0].status.members.map(({ state }: { state: string }) => state), ["current", "silent"]);
     });
 
     await t.step(

@@ -143,17 +143,6 @@ traceProperty("a rolled-back file is not applied again until it changes or the u
   }
 });
 
-traceProperty("the fleet lock is released only after a passed probation or a reverted file", (trace) => {
-  for (const { after, effects, event } of trace) {
-    const { phase, probation } = after;
-    if (phase.kind !== "serving" || !effects.some(({ kind }) => kind === "release_fleet_lock")) continue;
-    assert.ok(!isUnfinished(after), `released during a probation at ${event.atMs} ms`);
-    if (probation?.handoff === undefined || probation.step.kind !== "ended") continue;
-    if (probation.step.outcome === "passed" || after.gate!.lock!.sinceMs > probation.step.endedAtMs) continue;
-    assert.notEqual(phase.epoch.plan.key, probation.plan.key, `released after ${probation.step.why}`);
-  }
-});
-
 property("a total outage is rolled back within seconds of the commit", probationScenario, { runs: 40 }, (scenario) => {
   const settings = { ...scenario.settings, rollbackOn: "errors", probationMs: 60_000 } as const;
   const world = new SupervisorSimulation(settings, scenario.seed);

@@ -69,13 +69,11 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:drained]]      in owner.json; to b0
  *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
- *     gate [held|kept|by_digest]          the saved gate record, read before the start
- *     config_file rolled_back|changed|reapplied      the state of epochd.yaml
+ *     approve [DIGEST[@MARK]]... | approvals_unusable PROBLEM...      the content of the approval file
  *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
  *     rolled_back DIGEST [SNAPSHOT]       a saved rollback of the bootstrap, and what to start instead
- *     open [DIGEST [MARK [again]]] | closed WHY... | away PROBLEM... | left [PROBLEM...] | release
  *     rollback NAME PLAN FILES [SLOT]     `epochd rollback` to PLAN, while the files have the content of the plan FILES
- *     hup | request NAME [force] [drained] [takeover] [gated] [settings] | push NAME [drained] | config NAME
+ *     hup | request NAME [force] [drained] [takeover] [settings] | push NAME [drained] | config NAME
  *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:aborted=PID][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
@@ -103,22 +101,13 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
     }
     case "last_good":
       return { kind: "last_good_found", rolledBack: {}, firstStart: { snapshot: args[0] } };
-    case "gate": {
-      const lock = args[0] === "kept" ? { keptFor: "for a reason" } : args[0] === "held" ? {} : undefined;
-      return { kind: "gate_found", record: { lock, isByDigest: args[0] === "by_digest" || undefined } };
+    case "approve": {
+      const entries = args.map((word) => word.replace("*", "").split("@"))
+        .map(([digestPrefix = "", mark]) => ({ digestPrefix, mark }));
+      return { kind: "approvals", approvals: { entries } };
     }
-    case "open": {
-      const [digest, mark, again] = args;
-      return { kind: "gate_response", response: { kind: "open", digest, mark, ...(again && { isAgain: true }) } };
-    }
-    case "closed":
-      return { kind: "gate_response", response: { kind: "closed", why: rest(0) } };
-    case "away":
-      return { kind: "gate_response", response: { kind: "away", problem: rest(0) } };
-    case "left":
-      return { kind: "fleet_lock_released", problem: args[0] === undefined ? undefined : rest(0) };
-    case "release":
-      return { kind: "force_release_fleet_lock" };
+    case "approvals_unusable":
+      return { kind: "approvals", approvals: { entries: [], problem: rest(0) } };
     case "named":
       return { kind: "slot_named", slot: args[0] === "none" ? undefined : args[0] as PodSlot };
     case "config":
@@ -135,8 +124,6 @@ export function parseEvent(line: string, nowMs: number, state: State): EventData
       return { kind: "links_written" };
     case "stop":
       return { kind: "stop", source: rest(0) };
-    case "config_file":
-      return { kind: "config_file", state: args[0] as "rolled_back" | "changed" | "reapplied" };
     case "reopen":
       return { kind: "reopen_logs" };
     case "terminate":
@@ -264,7 +251,6 @@ function parseTriggerFlags(args: readonly string[]): Partial<Trigger> {
     force: args.includes("force"),
     ...(args.includes("drained") && { drained: true }),
     ...(args.includes("takeover") && { takeover: true }),
-    ...(args.includes("gated") && { isGated: true }),
     ...(args.includes("settings") && { isSettingsChange: true }),
   };
 }

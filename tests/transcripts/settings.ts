@@ -20,7 +20,7 @@ export const DEFAULTS: Settings = { ...toCoreSettings(defaultConfig, true), cras
 export function withSettingAssignments(words: readonly string[], base: Settings): Settings {
   const changed = words.map((word) => {
     const [name = "", value = ""] = word.split("=");
-    if (name === "slot") return [name, value];
+    if (name === "slot" || name === "gateApproved") return [name, value];
     if (!(name in DEFAULTS)) throw new Error(`no such setting: ${name}`);
     return [name, /^\d+$/.test(value) ? Number(value) : value === "true" ? true : value];
   });

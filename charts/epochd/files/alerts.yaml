@@ -26,14 +26,6 @@ groups:
           summary: '{{ $labels.pod }}: the standby slot cannot take over {{ $labels.service }}'
           description: The standby slot's Envoy in {{ $labels.namespace }}/{{ $labels.pod }} cannot run, or cannot take over from the serving Envoy. If the serving Envoy dies, there may be no replacement.
           runbook_url: '%RUNBOOK%#epochdstandbyunable'
-      - alert: EpochdFleetStopped
-        expr: epochd_fleet_lock{%SELECTOR%,state="kept"} == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: '{{ $labels.pod }}: still holds the fleet lock after a failed hot restart of {{ $labels.service }}'
-          description: A handoff failed in {{ $labels.namespace }}/{{ $labels.pod }}, which keeps serving. Other nodes do not apply the change until the bootstrap is fixed or the lock is released.
-          runbook_url: '%RUNBOOK%#epochdfleetstopped'
       - alert: EpochdHandoffsFailing
         expr: sum by (namespace, pod, service) (increase(epochd_handoffs_total{%SELECTOR%,result="failed"}[15m])) > 0
         labels: {severity: warning}

@@ -46,6 +46,9 @@
 {{- if eq .Values.rollout.onConfigChange "roll" -}}
 {{- fail "operator.enabled requires rollout.onConfigChange=hotRestart: with roll, Kubernetes itself replaces the pods" -}}
 {{- end -}}
+{{- if eq (toString .Values.settings.watch_config) "false" -}}
+{{- fail "operator.enabled requires settings.watch_config: without it, no pod would apply an approved bootstrap" -}}
+{{- end -}}
 {{- if not .Values.operator.api.serverName -}}
 {{- fail "operator.api.serverName is required with metrics.tls.secretName: the operator verifies this name in that certificate" -}}
 {{- end -}}

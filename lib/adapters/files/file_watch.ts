@@ -6,7 +6,7 @@
 
 import type { Content, WatchMode } from "../../core/model/event.ts";
 import type { WatchedContent } from "../../runtime/service/ports.ts";
-import { buildStatKey, readAndHashFile } from "../../base/content.ts";
+import { buildStatKey, type FileContent, readAndHashFile } from "../../base/content.ts";
 import type { BinaryDigests } from "./binary_digests.ts";
 import { type FileChange, flushInotifyEvents, watchDirectories } from "../system/inotify.ts";
 import { isMountPoint } from "../system/mounts.ts";
@@ -28,11 +28,12 @@ interface ReadStrategy {
 const smallFileStrategy: ReadStrategy = {
   readAtEvents: true,
   waitsForStableStat: false,
-  async read(path) {
-    const read = await readAndHashFile(path);
-    return read.kind === "read" ? { kind: "usable", digest: read.digest } : { kind: "unusable", problem: read.problem };
-  },
+  read: (path) => readAndHashFile(path).then(toContent),
 };
+
+function toContent(file: FileContent): Content {
+  return file.kind === "read" ? { kind: "usable", digest: file.digest } : { kind: "unusable", problem: file.problem };
+}
 
 function createExecutableReadStrategy(binaries: BinaryDigests): ReadStrategy {
   return {
@@ -81,11 +82,7 @@ export class ContentWatch implements WatchedContent {
     this.#strategy = options.binaries === undefined
       ? smallFileStrategy
       : createExecutableReadStrategy(options.binaries);
-    this.#settings = {
-      pollMs: options.pollMs ?? FILE_POLL_MS,
-      settleMs: options.settleMs ?? 200,
-      watchDirectories: options.watchDirectories ?? watchDirectories,
-    };
+    this.#settings = withDefaults(options);
   }
 
   watch(
@@ -98,6 +95,45 @@ export class ContentWatch implements WatchedContent {
     const watch = new PathWatch(paths, this.#strategy, this.#settings, onContentChange, mode);
     return { close: () => watch.close() };
   }
+}
+
+function withDefaults(options: ContentWatchOptions): WatchSettings {
+  return {
+    pollMs: options.pollMs ?? FILE_POLL_MS,
+    settleMs: options.settleMs ?? 200,
+    watchDirectories: options.watchDirectories ?? watchDirectories,
+  };
+}
+
+/** The text of a watched file, which may be empty. */
+export type WatchedText = { readonly kind: "read"; readonly text: string } | Extract<Content, { kind: "unusable" }>;
+
+export interface TextWatch {
+  /** Resolves after the first report. */
+  readonly first: Promise<void>;
+  close(): void;
+}
+
+const MAX_TEXT_BYTES = 65_536;
+
+/**
+ * Reports the text of a file of at most 64 KiB now and after each change. It is the text that the watch has compared:
+ * a second read could find the file half rewritten with the same content, which no later report would correct.
+ */
+export function watchText(path: string, report: (text: WatchedText) => void): TextWatch {
+  const first = Promise.withResolvers<void>();
+  let file: FileContent;
+  const read = async () => {
+    file = await readAndHashFile(path, MAX_TEXT_BYTES);
+    return toContent(file);
+  };
+  const onChange = () => {
+    if (file.kind === "read") report({ kind: "read", text: new TextDecoder().decode(file.bytes) });
+    else report(file.why === "empty" ? { kind: "read", text: "" } : { kind: "unusable", problem: file.problem });
+    first.resolve();
+  };
+  const watch = new PathWatch([path], { ...smallFileStrategy, read }, withDefaults({}), onChange, () => {});
+  return { first: first.promise, close: () => watch.close() };
 }
 
 class PathWatch {
@@ -217,7 +253,9 @@ class PathWatch {
 
   async #reportIfContentChanged(reason: "event" | "poll"): Promise<void> {
     const stat = await this.#readStatKey();
-    if (stat === this.#lastStat && !(reason === "event" && this.strategy.readAtEvents)) {
+    // A read can fail for a reason outside the file, such as a lack of descriptors.
+    const mayHaveChanged = reason === "event" || this.#reported?.kind === "unusable";
+    if (stat === this.#lastStat && !(mayHaveChanged && this.strategy.readAtEvents)) {
       if (reason === "poll") await this.strategy.onIdle?.();
       return;
     }

@@ -6,9 +6,7 @@
  */
 
 import type { PodSlot } from "../../core/model/pod_slot.ts";
-import { readAndHashFile } from "../../base/content.ts";
-import { ContentWatch } from "../files/file_watch.ts";
-import { TaskQueue } from "../../base/task_queue.ts";
+import { type TextWatch, watchText } from "../files/file_watch.ts";
 
 export type SlotSelection =
   | { readonly kind: "named"; readonly slot: PodSlot }
@@ -16,30 +14,13 @@ export type SlotSelection =
   | { readonly kind: "none" }
   | { readonly kind: "unusable"; readonly problem: string };
 
-async function readServingContainerSelection(path: string): Promise<SlotSelection> {
-  const read = await readAndHashFile(path);
-  if (read.kind === "unusable") {
-    return read.why === "empty" ? { kind: "none" } : { kind: "unusable", problem: read.problem };
-  }
-  const text = new TextDecoder().decode(read.bytes).trim();
+function parseSlotSelection(path: string, text: string): SlotSelection {
   if (text === "a" || text === "b") return { kind: "named", slot: text };
   if (text === "") return { kind: "none" };
   return { kind: "unusable", problem: `${path} names slot ${JSON.stringify(text.slice(0, 40))}, expected a or b` };
 }
 
-/**
- * Watches the file that names the container that should serve. Calls `report` with its current content and again after
- * each change. `first` resolves after the initial report.
- */
-export function watchSlotFile(
-  path: string,
-  report: (selection: SlotSelection) => void,
-): { readonly first: Promise<void>; close(): void } {
-  let seen: () => void;
-  const first = new Promise<void>((resolve) => seen = resolve);
-  const queue = new TaskQueue();
-  const { close } = new ContentWatch().watch(path, () => {
-    void queue.run(() => readServingContainerSelection(path).then(report).then(seen));
-  }, () => {});
-  return { first, close };
+/** Reports which container should serve, now and after each change of the file. */
+export function watchSlotFile(path: string, report: (selection: SlotSelection) => void): TextWatch {
+  return watchText(path, (read) => report(read.kind === "read" ? parseSlotSelection(path, read.text.trim()) : read));
 }

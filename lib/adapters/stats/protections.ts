@@ -73,7 +73,7 @@ export const PROTECTIONS: readonly Protection[] = [
     name: CHECK_ERRORS,
     usedWith: "error_check",
     needs: [...TRAFFIC_STATS.flatMap(({ owner, name }) => ofEach(owner, name)), global(OWN_REQUESTS)],
-    fallback: "The probation ends `unknown`, never `passed`, so a fleet's lock is kept. The kinds of error whose " +
+    fallback: "The probation ends `unknown`, never `passed`, so a fleet's rollout stops. The kinds of error whose " +
       "statistics are all visible can still make it fail.",
   },
   {

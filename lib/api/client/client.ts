@@ -47,7 +47,6 @@ export interface RestartParams {
   readonly force: boolean;
   readonly drained?: boolean;
   readonly takeover?: boolean;
-  readonly gated?: boolean;
 }
 
 /** The response to a restart request. */
@@ -133,8 +132,6 @@ export interface UpgradeResponse {
 export interface Client {
   status(options?: { readonly connections: boolean }): Promise<ApiResult<SupervisorStatus>>;
   restart(service: string, params: RestartParams): Promise<ApiResult<RestartResponse>>;
-  /** Releases this node's fleet lock for the service. The lock limits how many nodes restart at the same time. */
-  releaseFleetLock(service: string): Promise<ApiResult<{ readonly service: string }>>;
   /** Runs the preflight and reports which connections a restart would cut, without restarting. */
   previewRestart(
     service: string,
@@ -183,15 +180,11 @@ export function createApiClient(
       const target = `/v1/status${connections ? "?connections=true" : ""}`;
       return callApi(socket, { method: "GET", target, timeoutMs });
     },
-    restart: (service, { wait, force, drained = false, takeover = false, gated = false }) => {
-      const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}${gated ? "&gated=true" : ""}`;
+    restart: (service, { wait, force, drained = false, takeover = false }) => {
+      const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}`;
       const query = `wait=${wait}&force=${force}${how}`;
       const target = `/v1/services/${encodeURIComponent(service)}/restart?${query}`;
       return callApi(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? timeoutMs : undefined });
-    },
-    releaseFleetLock: (service) => {
-      const target = `/v1/services/${encodeURIComponent(service)}/gate/release`;
-      return callApi(socket, { method: "POST", target, timeoutMs: 2 * timeoutMs });
     },
     previewRestart: (service, { force, drained }) => {
       const target = `/v1/services/${

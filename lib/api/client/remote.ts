@@ -1,5 +1,5 @@
 /**
- * Reads from the API of a supervisor on another machine, over TLS, with an API key or a client certificate.
+ * Reads from the API of a supervisor on another machine, over TLS, with an API key.
  *
  * @module
  */
@@ -18,8 +18,6 @@ export interface RemoteAddress {
   readonly authority?: string;
   /** The API key, which is sent as a bearer token. */
   readonly key?: string;
-  /** The client certificate and its private key, as PEM. Supported only if `serverName` equals `host`. */
-  readonly certificate?: { readonly cert: string; readonly key: string };
 }
 
 /** The parsed JSON response of a remote supervisor, or a message that explains why the request failed. */
@@ -76,10 +74,8 @@ function toFailure(why: string): RemoteResult {
   return { kind: "absent", why };
 }
 
-async function connectTls({ host, port, serverName, authority, certificate }: RemoteAddress): Promise<Deno.TlsConn> {
+async function connectTls({ host, port, serverName, authority }: RemoteAddress): Promise<Deno.TlsConn> {
   const caCerts = authority === undefined ? undefined : [authority];
-  // `Deno.startTls` does not accept a client certificate (Deno 2.9.8).
-  if (certificate !== undefined) return await Deno.connectTls({ hostname: host, port, caCerts, ...certificate });
   const tcp = await Deno.connect({ hostname: host, port });
   try {
     // `close` does not abort a pending TLS handshake (Deno 2.9.8), so TCP keepalive has to detect a dead node.

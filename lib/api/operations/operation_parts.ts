@@ -28,7 +28,6 @@ export type SchemaName =
   | "History"
   | "MergePatch"
   | "Problem"
-  | "Released"
   | "Restarted"
   | "RolledBack"
   | "Service"

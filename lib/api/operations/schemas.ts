@@ -61,7 +61,7 @@ const waiting = z.looseObject(
     forMs: ms,
     reason: z.enum(["handoff", "predecessor_drains", "admin_silent", "jitter", "gate"]).optional()
       .describe("what the restart is waiting for; absent if no epoch is serving yet"),
-    why: z.string().optional().describe("the fleet gate's message, or why it is unreachable"),
+    why: z.string().optional().describe("why the bootstrap is not approved"),
     startsInMs: ms.optional().describe("maximum time until the handoff starts"),
     handoff: count.optional().describe("the handoff in progress that must finish first"),
     epoch: count.optional().describe("the draining epoch that must exit first"),
@@ -113,11 +113,6 @@ const service = z.looseObject(
           .describe("the automatic rollback of a failed change, and the epoch that it has started"),
       } satisfies Shape<ProbationStatus>,
     ).optional().describe("the probation of the newest change"),
-    gate: z.looseObject({
-      lock: z.enum(["none", "held", "kept"]),
-      forMs: ms.optional(),
-      why: z.string().optional().describe("the failure for which the lock is kept"),
-    }).optional().describe("this node's fleet lock; absent without a fleet gate"),
     loaded: z.looseObject({
       listeners: count,
       clusters: count.optional().describe("absent if a stats_matcher hides the number"),
@@ -313,7 +308,6 @@ export const schemas: Readonly<Record<SchemaName, z.core.$ZodType>> = {
       remedy: z.string(),
     })).optional(),
   }).describe("application/problem+json (RFC 9457)"),
-  Released: z.looseObject({ service: z.string(), outcome: z.literal("released") }),
   Restarted: z.looseObject({
     service: z.string(),
     request: z.string().optional().describe("request id; absent for a dry run"),

@@ -11,7 +11,6 @@ import { telemetryHandlers } from "./telemetry_routes.ts";
 import { allowedMethods, type Operation, operations, toHonoRoute } from "../operations/operations.ts";
 import { parseAndValidateQuery, parseJsonObjectBody } from "../operations/parameters.ts";
 import { getProblemName, type HttpProblem, problemResponse } from "../../http/problem_json.ts";
-import { gateHandlers } from "./gate_route.ts";
 import { serviceHandlers } from "./service_routes.ts";
 import { upgradeHandlers } from "./upgrade_routes.ts";
 
@@ -36,7 +35,6 @@ export function createRouter(context: ApiContext, onBug: (error: Error) => void)
   });
   const handlers: Readonly<Record<string, RouteHandler>> = {
     ...serviceHandlers(context),
-    ...gateHandlers(context),
     ...configHandlers(context),
     ...binaryHandlers(context),
     ...documentHandlers(),

@@ -93,13 +93,12 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const force = query.force === "true";
   const drained = query.drained === "true";
   const takeover = query.takeover === "true";
-  const gated = query.gated === "true";
   if (query.dry_run === "true") return await dryRunRestartResponse(context, service, { force, drained });
   const given = headers.get("idempotency-key");
   const keyProblem = IdempotencyKeys.validateKeyLength(given);
   if (keyProblem !== undefined) return badRequest(keyProblem);
   const key = given === null ? null : `${identity.who}\n${given}`;
-  const parameters = JSON.stringify([service, force, drained, takeover, gated]);
+  const parameters = JSON.stringify([service, force, drained, takeover]);
   const before = keys.find(key);
   if (before !== undefined && before.parameters !== parameters) {
     const detail = "Idempotency-Key was already used for a different request: use a new key";
@@ -118,7 +117,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const waiting = createOutcomeWaiter(control, clientDisconnected, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
-      control.trigger(service, "api", { force, drained, ...(takeover && { takeover }), ...(gated && { gated }) })
+      control.trigger(service, "api", { force, drained, ...(takeover && { takeover }) })
         ?.request;
     if (request === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
     context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);

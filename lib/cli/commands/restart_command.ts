@@ -21,8 +21,6 @@ export interface RestartOptions {
   readonly force: boolean;
   /** Drain and restart instead of hot restarting, which closes all connections. */
   readonly drained: boolean;
-  /** Wait for approval from the fleet gate. */
-  readonly gated?: boolean;
   /** Only run the preflight, and print which connections the restart would cut. */
   readonly dryRun: boolean;
   readonly json: boolean;
@@ -110,8 +108,8 @@ async function requestRestarts(
   return code;
 }
 
-function toRestartRequest({ force, drained, gated = false }: RestartOptions) {
-  return { wait: "accepted", force, drained, gated } as const;
+function toRestartRequest({ force, drained }: RestartOptions) {
+  return { wait: "accepted", force, drained } as const;
 }
 
 function formatAccepted({ service, request, waiting }: RestartResponse): string {

@@ -1,11 +1,11 @@
 /**
  * `epochd fleet status|pause|resume|abort`. Reads and patches the EnvoyFleet through kubectl, so that every kubeconfig
- * and login method works. With --hosts, `status` queries the supervisors directly.
+ * and login method works.
  *
  * @module
  */
 
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, InvalidArgumentError } from "commander";
 import { durationExamples, parseDurationMs } from "../../base/duration.ts";
 import { findExecutable } from "../../config/rules/paths.ts";
 import { getErrorMessage } from "../../base/errors.ts";
@@ -15,7 +15,6 @@ import { formatDuration, sanitiseLine } from "../../observe/format.ts";
 import { exitCode } from "../exit_code.ts";
 import { formatFleets } from "../output/fleet_text.ts";
 import { createPainter, type Terminal } from "../output/terminal.ts";
-import { type HostsFlags, queryHosts } from "./hosts.ts";
 import { type FleetReadResult, watchFleet } from "./watch.ts";
 
 interface KubeFlags {
@@ -23,7 +22,7 @@ interface KubeFlags {
   readonly namespace?: string;
 }
 
-interface StatusFlags extends KubeFlags, Partial<HostsFlags> {
+interface StatusFlags extends KubeFlags {
   readonly json?: true;
   readonly watch?: true;
   /** In milliseconds. */
@@ -51,18 +50,8 @@ export function addFleetCommands(parent: Command, terminal: Terminal, setExitCod
       )
       .addHelpText("after", examples);
   add("status", "show each node's current and target version, what failed, and how to resolve it").argument("[FLEET]")
-    .addOption(
-      new Option(
-        "--hosts <FILE>",
-        "query the supervisors listed in FILE, one HOST:PORT per line, instead of Kubernetes",
-      ).conflicts("context"),
-    )
-    .option("--ca <FILE>", "with --hosts: CA bundle for verifying the supervisors (default: the system's CAs)")
-    .option("--key <FILE>", "with --hosts: file that contains an API key with the read role")
-    .option("--cert <FILE>", "with --hosts: client certificate with the read role, instead of --key")
-    .option("--cert-key <FILE>", "private key for --cert")
     .option("--json", "print the result as JSON")
-    .addOption(new Option("--watch", "wait until FLEET is Ready (exit code 0) or Stalled (1)").conflicts("hosts"))
+    .option("--watch", "wait until FLEET is Ready (exit code 0) or Stalled (1)")
     .option("--timeout <DURATION>", "with --watch: exit with 1 after this time (default: 30m)", parseTimeout)
     .action(async (fleet: string | undefined, flags: StatusFlags) =>
       setExitCode(await printFleetStatus(fleet, flags, terminal))
@@ -79,41 +68,19 @@ export function addFleetCommands(parent: Command, terminal: Terminal, setExitCod
 }
 
 async function printFleetStatus(name: string | undefined, flags: StatusFlags, terminal: Terminal): Promise<number> {
-  let fleets: readonly NamedStatus[];
-  const { hosts } = flags;
   if (flags.timeout !== undefined && !flags.watch) {
     return reportUsageError("--timeout: expected --watch with it", terminal);
   }
-  const hostsOnlyFlag = (["ca", "key", "cert", "certKey"] as const).find((flag) => flags[flag] !== undefined);
-  if (hosts !== undefined) {
-    const result = await queryHosts({ ...flags, hosts });
-    if ("problem" in result) return reportUsageError(result.problem, terminal);
-    fleets = [{ name: hosts, status: { members: [...result.members] } }];
-  } else if (hostsOnlyFlag !== undefined) {
-    return reportUsageError(
-      `--${hostsOnlyFlag === "certKey" ? "cert-key" : hostsOnlyFlag}: expected --hosts with it`,
-      terminal,
-    );
-  } else if (flags.watch) {
-    return await watchFleetStatus(name, flags, terminal);
-  } else {
-    const got = await runKubectl([
-      ...toKubectlFlags(flags),
-      "get",
-      "envoyfleets",
-      ...(name === undefined ? [] : [name]),
-      "-o",
-      "json",
-    ]);
-    if ("problem" in got) return reportError(got.problem, terminal);
-    const object = JSON.parse(got.text);
-    fleets = (object.items ?? [object]).map(toNamedStatus);
-    if (fleets.length > 0) await warnIfNoOperatorRuns(flags, terminal);
-  }
+  if (flags.watch) return await watchFleetStatus(name, flags, terminal);
+  const query = ["get", "envoyfleets", ...(name === undefined ? [] : [name]), "-o", "json"];
+  const got = await runKubectl([...toKubectlFlags(flags), ...query]);
+  if ("problem" in got) return reportError(got.problem, terminal);
+  const object = JSON.parse(got.text);
+  const fleets: readonly NamedStatus[] = (object.items ?? [object]).map(toNamedStatus);
+  if (fleets.length > 0) await warnIfNoOperatorRuns(flags, terminal);
   if (flags.json) terminal.out(`${JSON.stringify(fleets)}\n`);
-  else {terminal.out(
-      fleets.length === 0 ? "no EnvoyFleet found\n" : formatFleets(fleets, Date.now(), createPainter(terminal.colour)),
-    );}
+  else if (fleets.length === 0) terminal.out("no EnvoyFleet found\n");
+  else terminal.out(formatFleets(fleets, Date.now(), createPainter(terminal.colour)));
   const isHealthy = ({ status }: NamedStatus) =>
     status.phase !== "Stopped" && !(status.members ?? []).some(({ state }: Member) => state === "failed");
   return fleets.every(isHealthy) ? exitCode.ok : exitCode.refused;
@@ -205,7 +172,5 @@ Examples:
   epochd fleet pause edge
   epochd fleet resume edge           after a failure, this retries the same change
   epochd fleet abort edge
-  epochd fleet status --hosts hosts.txt --ca ca.crt --key read.key
-  epochd fleet status --hosts hosts.txt --ca ca.crt --cert me.crt --cert-key me.key
 
 Exit codes: 0 success, 1 refused, a fleet has stopped, a node has failed or --watch has timed out, 2 usage error.`;

@@ -73,9 +73,6 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   if (service.nextHandoffCuts) lines.push(`  ${paint("yellow", "the next change cuts")} ${service.nextHandoffCuts}`);
   if (service.hasUdpListeners) lines.push("  UDP listeners: only one epoch can drain, and it runs until its deadline");
   if (service.probation !== undefined) lines.push(`  ${formatProbation(service.probation, paint)}`);
-  if (service.gate?.lock === "held" || service.gate?.lock === "kept") {
-    lines.push(`  ${formatFleetLock(service.gate, paint)}`);
-  }
   const overrides = connectionCount?.runtimeOverrides?.join(", ");
   if (overrides !== undefined) {
     lines.push(`  ${paint("yellow", "set with /runtime_modify")}: ${sanitiseLine(overrides)}`);
@@ -124,23 +121,6 @@ function formatProbation(status: ProbationStatus, paint: Paint): string {
     : (rollback.kind === "done" ? `; rolled back in epoch ${rollback.epoch}` : "; rolling back");
   const result = `${paint(colour, outcome)}, ${formatDuration(agoMs)} ago`;
   return `probation of epoch ${epoch}: ${result}: ${sanitiseLine(why)}${consequence}`;
-}
-
-/** Describes whether this node holds a fleet lock, for how long and why. */
-export function formatFleetLock(
-  { lock, forMs = 0, why = "" }: NonNullable<ServiceStatus["gate"]>,
-  paint: Paint,
-): string {
-  switch (lock) {
-    case "none":
-      return "holds no fleet lock";
-    case "held":
-      return `has held a fleet lock for ${formatDuration(forMs)}`;
-    case "kept": {
-      const what = paint("red", "keeps its fleet lock to block other nodes");
-      return `${what}, for ${formatDuration(forMs)}: ${sanitiseLine(why)}; run epochd gate release to release it`;
-    }
-  }
 }
 
 function formatLoadedResources(loaded: NonNullable<ServiceStatus["loaded"]>, paint: Paint): readonly string[] {

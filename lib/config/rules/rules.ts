@@ -35,15 +35,15 @@ export function checkCrossSettingRules(config: ConfigFields, nameOf: SourceNamer
 }
 
 function checkFleetApprovalSettings(
-  { gate_url, gate_approved, gate_bootstrap }: ServiceFields,
+  { gate_approved, gate_bootstrap, watch_config }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
-  if (gate_url !== undefined && gate_approved !== undefined) {
-    const expected = `only one gate can be configured, expected either this or ${nameOf("gate_url")}`;
+  if (gate_approved !== undefined && !watch_config) {
+    const expected = `approves changes of the watched bootstrap, expected ${nameOf("watch_config")} to be on`;
     return [{ where: nameOf("gate_approved"), value: gate_approved, expected }];
   }
-  if (gate_bootstrap === undefined || gate_url !== undefined || gate_approved !== undefined) return [];
-  const expected = `requires a gate, expected ${nameOf("gate_approved")} or ${nameOf("gate_url")}`;
+  if (gate_bootstrap === undefined || gate_approved !== undefined) return [];
+  const expected = `requires a gate, expected ${nameOf("gate_approved")}`;
   return [{ where: nameOf("gate_bootstrap"), value: gate_bootstrap, expected }];
 }
 

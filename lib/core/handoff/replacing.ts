@@ -28,7 +28,7 @@ import { isAdminSilent, pollHealth, recordAdminResponse, recordStall } from "../
 import { reportHandoffFailedAndRevertBinary } from "../lifecycle/handoff_outcome.ts";
 import { isStoredBinaryOnProbation, probationMsAfter } from "../probation/probation.ts";
 import { baselineTraffic } from "../probation/sampling.ts";
-import { bootstrapChangedSinceApproval } from "../gate/approval.ts";
+import { explainMissingApproval } from "../gate/approval.ts";
 import { findEarlierRefusal, hasNewerReferencedFiles } from "../triggers/triggers.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 import { rejectionRefusal } from "../envoys/rejections.ts";
@@ -111,10 +111,10 @@ function handlePreflightResult(
       return failBeforeSpawn(b, phase, refusal("refused_before", detail), plan);
     }
   }
-  if (bootstrapChangedSinceApproval(b.state, phase.handoff, plan)) {
-    const reason = "the bootstrap changed after the fleet's gate approved it; requesting approval again";
-    return failBeforeSpawn(b, phase, refusal("gate_closed", reason), undefined);
-  }
+  // The preflight may have read a newer bootstrap than the watch has. One that replaces a rolled-back file has served.
+  const isSubstitute = b.state.rolledBack.bootstrap && bootstrapDigest === b.state.lastGood?.bootstrapDigest;
+  const whyUnapproved = phase.handoff.isGated && !isSubstitute ? explainMissingApproval(b, bootstrapDigest) : undefined;
+  if (whyUnapproved !== undefined) return failBeforeSpawn(b, phase, refusal("gate_closed", whyUnapproved), undefined);
   continueWithPlan(b, phase, step.attempt, plan);
 }
 

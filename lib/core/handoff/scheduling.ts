@@ -10,9 +10,10 @@ import { rollbackPlan, takeDueRollback } from "../probation/rollback.ts";
 import { isAdminSilent } from "../envoys/health.ts";
 import { beginHandoff } from "./begin.ts";
 import { describeCutsOfNextHandoff, drainTimeEndMs, listDisplacedEpochs } from "../drain/draining.ts";
-import { mayStartChange, needsFleetLock } from "../gate/approval.ts";
+import { explainMissingApproval } from "../gate/approval.ts";
 import {
   dequeueTriggers,
+  digestsForNextHandoff,
   doWatchedFilesMatchCurrentPlan,
   dropQueuedChangeIfKnownInvalid,
   dropRequests,
@@ -47,7 +48,9 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   if (isAdminSilent(b.state, phase.epoch) && !pending.drained) return deferTriggers(b, pending, "admin_silent");
   const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
-  if (!mayStartChange(b, pending)) return deferTriggers(b, pending, "gate");
+  const [bootstrapDigest] = digestsForNextHandoff(b.state, phase.epoch.plan);
+  const whyUnapproved = pending.isGated ? explainMissingApproval(b, bootstrapDigest) : undefined;
+  if (whyUnapproved !== undefined) return waitForApproval(b, pending, whyUnapproved);
   const { sources, requests, when, force, drained, isGated, rollbackTo, isReplacement } = dequeueTriggers(b, pending);
   const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
@@ -81,10 +84,16 @@ function timeUntilRoomToDrainMs(b: StepBuilder): number {
   return Math.max(0, ...listDisplacedEpochs(b).map((entry) => drainTimeEndMs(b, entry) - b.nowMs));
 }
 
+function waitForApproval(b: StepBuilder, pending: QueuedTriggers, why: string): void {
+  deferTriggers(b, pending, "gate");
+  const deferred = b.state.pending;
+  if (deferred === undefined || deferred.whyUnapproved === why) return;
+  b.set({ pending: { ...deferred, whyUnapproved: why } });
+  b.report({ kind: "gate_closed", why, isFileUsable: b.state.gate?.problem === undefined });
+}
+
 function deferTriggers(b: StepBuilder, pending: QueuedTriggers, reason: WaitReason, waitMs?: number): void {
-  // A gated change must fail while it holds the fleet lock, because that is what stops the rollout.
-  const isDropped = !needsFleetLock(b.state, pending) && dropQueuedChangeIfKnownInvalid(b, pending);
-  if (isDropped || pending.waitReason === reason) return;
+  if (dropQueuedChangeIfKnownInvalid(b, pending) || pending.waitReason === reason) return;
   b.set({ pending: { ...pending, waitReason: reason, untilMs: waitMs === undefined ? undefined : b.nowMs + waitMs } });
   const cuts = reason === "predecessor_drains" ? describeCutsOfNextHandoff(b) : undefined;
   b.report({ kind: "trigger_deferred", reason, waitMs, cuts });

@@ -49,7 +49,6 @@ export function enterServingAtLive(b: StepBuilder, entry: ServingEntry): void {
   liftRollbackOfAppliedFiles(b, entry);
   if (change !== undefined && !isRecoveryHandoff(change.handoff)) {
     b.set({ requestedLiveAtMs: b.nowMs });
-    b.reportResult({ kind: "applied" });
     markBinarySwitchCommitted(b, change.handoff);
   }
   updateProbationAtCommit(b, epoch, change);

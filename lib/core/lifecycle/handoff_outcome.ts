@@ -18,6 +18,5 @@ export function reportHandoffFailedAndRevertBinary(b: StepBuilder, phase: Replac
     refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,
   });
-  b.reportResult({ kind: "failed", refusal: reason });
   revertBinarySymlinksOfFailedRequest(b, handoff.requests, reason, from.plan);
 }

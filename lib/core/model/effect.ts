@@ -7,7 +7,7 @@
 import type { AdminAddress, Plan } from "./epoch.ts";
 import type { TimerName } from "./event.ts";
 import type { PeerQuery, Published } from "./peer_observation.ts";
-import type { RolledBackFile, RolledBackFiles, Substitutes } from "./probation.ts";
+import type { RolledBackFiles, Substitutes } from "./probation.ts";
 
 /** Signals sent to Envoy. SIGUSR1 reopens its access logs. SIGTERM makes it exit within a second, without draining. */
 export type ChildSignal = "SIGTERM" | "SIGKILL" | "SIGUSR1" | "SIGCONT";
@@ -155,13 +155,5 @@ export type Effect =
     readonly kind: "save_last_good";
     readonly rolledBack: RolledBackFiles;
   }
-  /**
-   * Request the gate's approval. `serving` is the running bootstrap's digest, which needs none. A `rolledBack` bootstrap
-   * needs a new one.
-   */
-  | { readonly kind: "request_approval"; readonly serving?: string; readonly rolledBack?: RolledBackFile }
-  | { readonly kind: "release_fleet_lock" }
-  /** Save that the fleet lock is kept after a failure, so that the next supervisor keeps it too. */
-  | { readonly kind: "save_fleet_lock"; readonly why: string }
   | { readonly kind: "set_timer"; readonly name: TimerName; readonly afterMs: number }
   | { readonly kind: "clear_timer"; readonly name: TimerName };

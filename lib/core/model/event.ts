@@ -5,7 +5,7 @@
  */
 
 import type { AdminAddress, Exit, Identity, Plan } from "./epoch.ts";
-import type { GateRecord, GateResponse } from "./gate.ts";
+import type { Approvals } from "./gate.ts";
 import type { Vitals } from "./health.ts";
 import type { Refusal } from "./refusal.ts";
 import type { PeerObservation } from "./peer_observation.ts";
@@ -151,7 +151,6 @@ export const TIMER_NAMES = [
   "debounce_max",
   "drain",
   "drain_poll",
-  "gate",
   "heartbeat",
   "inventory",
   "jitter",
@@ -199,16 +198,8 @@ export type EventData =
     readonly firstStart?: Substitutes;
     readonly fallbackSnapshot?: string;
   }
-  /** epochd.yaml was rolled back, or no longer is: because it has changed, or because the user has asked for it. */
-  | { readonly kind: "config_file"; readonly state: "rolled_back" | "changed" | "reapplied" }
-  /** The fleet lock as the previous supervisor saved it. Sent before `start` if the fleet has a gate. */
-  | { readonly kind: "gate_found"; readonly record: GateRecord }
-  | { readonly kind: "gate_response"; readonly response: GateResponse }
-  /** The approval file has a new mark for the bootstrap whose digest starts with `digestPrefix`. */
-  | { readonly kind: "approved_again"; readonly digestPrefix: string; readonly mark: string }
-  | { readonly kind: "fleet_lock_released"; readonly problem: string | undefined }
-  /** An operator asked to release this node's fleet lock. */
-  | { readonly kind: "force_release_fleet_lock" }
+  /** The content of the approval file. Sent before `start` if there is a gate, and after each change. */
+  | { readonly kind: "approvals"; readonly approvals: Approvals }
   /** The settings have changed. The new ones are passed with this event. */
   | { readonly kind: "settings" }
   | { readonly kind: "stop"; readonly source: string }

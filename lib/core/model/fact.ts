@@ -37,19 +37,8 @@ export type Fact =
     readonly reason: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
     readonly waitMs?: number;
   }
-  /** The gate did not approve: another node holds the lock, or the rollout has not reached this node. */
-  | { readonly kind: "gate_closed"; readonly why: string }
-  /** The gate has been unreachable for `unreachableMs`. */
-  | {
-    readonly kind: "gate_unreachable";
-    readonly problem: string;
-    readonly unreachableMs: number;
-    readonly policy: "wait" | "go";
-  }
-  | { readonly kind: "gate_passed"; readonly waitedMs: number; readonly isUnreachable: boolean }
-  /** A change failed on this node, which keeps the fleet lock. */
-  | { readonly kind: "fleet_lock_kept"; readonly why: string }
-  | { readonly kind: "fleet_lock_released"; readonly heldMs: number }
+  /** A change waits, because the approval file does not list its bootstrap or is unusable. */
+  | { readonly kind: "gate_closed"; readonly why: string; readonly isFileUsable: boolean }
   | {
     readonly kind: "trigger_dropped";
     readonly source: TriggerSource;

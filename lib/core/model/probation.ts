@@ -55,7 +55,7 @@ export interface RolledBackFile {
   readonly path: string;
   readonly digest: string;
   readonly refusal: Refusal;
-  /** The id of the gate's approval for that content, if the approval had one. */
+  /** The newest mark of that content's approval at the time of the rollback. */
   readonly mark?: string;
   /** For a binary: the one to run instead while this supervisor has no last good plan. */
   readonly lastGood?: BinaryReference;

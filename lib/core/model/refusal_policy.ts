@@ -18,8 +18,6 @@ export interface RefusalPolicy {
   readonly retry: "never" | "backoff" | "forever" | "forever_slowly" | "on_xds_update";
   /** Whether the bootstrap and binary are recorded as refused, so that a file watch does not start them again. */
   readonly blamesContent: boolean;
-  /** Whether the node keeps the fleet lock, which stops the rollout. */
-  readonly stopsRollout: boolean;
   /**
    * Which check can conclusively detect this kind of failure.
    *
@@ -30,10 +28,10 @@ export interface RefusalPolicy {
   readonly decidedBy: "content" | "preflight" | "start";
 }
 
-const FAILED: RefusalPolicy = { retry: "never", blamesContent: true, stopsRollout: true, decidedBy: "preflight" };
+const FAILED: RefusalPolicy = { retry: "never", blamesContent: true, decidedBy: "preflight" };
 const INVALID_CONTENT: RefusalPolicy = { ...FAILED, decidedBy: "content" };
 const TRANSIENT: RefusalPolicy = { ...FAILED, retry: "backoff" };
-const NOT_ATTEMPTED: RefusalPolicy = { ...FAILED, blamesContent: false, stopsRollout: false };
+const NOT_ATTEMPTED: RefusalPolicy = { ...FAILED, blamesContent: false };
 
 const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   // The bootstrap or the binary is wrong wherever it runs.
@@ -69,7 +67,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
   validation_crashed: TRANSIENT,
 
   // Either the control plane or the new bootstrap may be at fault, for example by a wrong node id or route name. So the
-  // content may be tried again, but no other node follows. An aborted successor is not retried automatically,
+  // content may be tried again. An aborted successor is not retried automatically,
   // because it may fail some requests each time.
   successor_incomplete: { ...FAILED, blamesContent: false },
   control_plane_silent: { ...FAILED, blamesContent: false },
@@ -79,7 +77,7 @@ const POLICIES: Readonly<Record<RefusalName, RefusalPolicy>> = {
 
   // The change was not attempted, so nothing is known about it.
   control_plane_unreachable: { ...NOT_ATTEMPTED, retry: "forever" },
-  gate_closed: { ...NOT_ATTEMPTED, retry: "backoff" },
+  gate_closed: { ...NOT_ATTEMPTED, retry: "forever" },
   handoff_elsewhere: { ...NOT_ATTEMPTED, retry: "backoff" },
   stopping: NOT_ATTEMPTED,
   superseded: NOT_ATTEMPTED,

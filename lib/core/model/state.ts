@@ -37,6 +37,8 @@ export interface QueuedTriggers {
   readonly rollbackTo?: RollbackTarget;
   /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;
+  /** The last reported reason for waiting at the gate. */
+  readonly whyUnapproved?: string;
   /** See `Trigger.inputs`. Absent unless every merged trigger has the same. */
   readonly inputs?: string;
   /** Set once a slow successor has been killed in favour of these triggers. */
@@ -231,7 +233,7 @@ export interface State extends TriggerState, ProbationState, DrainState, Recover
   /** The number of handoffs that were refused before a successor was spawned. */
   readonly refusals: number;
   readonly queryCosts: QueryCosts;
-  /** The state of rollout approvals and the fleet lock. Undefined if no rollout gate is configured. */
+  /** Undefined unless `gate_approved` is set. */
   readonly gate?: GateState;
 }
 
@@ -265,8 +267,6 @@ export interface ProbationState {
   readonly lastGood?: Plan;
   readonly probation?: Probation;
   readonly rolledBack: RolledBackFiles;
-  /** Set while epochd.yaml has content that was rolled back. */
-  readonly isConfigFileRolledBack?: boolean;
   readonly handBack?: PendingHandBack;
   readonly switched?: BinarySwitch;
   /** The serving epoch's recent traffic, with which its successor's is compared. */

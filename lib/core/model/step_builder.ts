@@ -7,7 +7,6 @@ import type { Handoff, HandoffRequest, StartGoal } from "./envoys.ts";
 import type { Phase, State, Stopping } from "./state.ts";
 import type { Epoch, Exit } from "./epoch.ts";
 import type { PendingStop, StandbyEntry } from "./peer_phases.ts";
-import type { ChangeResult } from "./gate.ts";
 
 /** The result of handling one event: the next state, the effects to perform and the facts to report. */
 export interface Step {
@@ -20,7 +19,6 @@ export interface Step {
 export class StepBuilder {
   readonly effects: Effect[] = [];
   readonly facts: Fact[] = [];
-  readonly results: ChangeResult[] = [];
   readonly #changes: PhaseChange[] = [];
 
   constructor(public state: State, readonly nowMs: number, readonly settings: Settings) {}
@@ -57,11 +55,6 @@ export class StepBuilder {
 
   report(...facts: Fact[]): void {
     this.facts.push(...facts);
-  }
-
-  /** Reports what became of a change to the fleet's gate, which acts on it before the next handoff can start. */
-  reportResult(result: ChangeResult): void {
-    this.results.push(result);
   }
 
   setTimer(name: TimerName, afterMs: number): void {

@@ -19,13 +19,12 @@ export function allowedTimers(state: State): readonly TimerName[] {
   ];
 }
 
-function timersAllowedForTriggers({ debouncing, gate, pending, retry, probation }: State): readonly TimerName[] {
+function timersAllowedForTriggers({ debouncing, pending, retry, probation }: State): readonly TimerName[] {
   return [
     ...timersIf(debouncing !== undefined, "debounce", "debounce_max"),
     ...timersIf(pending !== undefined, "jitter"),
     ...timersIf(retry !== undefined, "retry"),
     ...timersIf(probation !== undefined && probation.step.kind !== "ended", "probation"),
-    ...timersIf(gate?.activity === "backoff", "gate"),
   ];
 }
 

@@ -57,11 +57,6 @@ export const ROLLBACK_TRIES = 5;
 /** How long a pod's other container has to begin a hand-back. This covers the backoffs between `ROLLBACK_TRIES`. */
 export const HAND_BACK_WAIT_MS = 10_000;
 
-/** Initial backoff between requests to the fleet's gate. It doubles after each attempt. */
-export const GATE_BACKOFF_FIRST_MS = 500;
-/** Upper limit of the gate backoff. At this interval a thousand waiting nodes send about 70 requests a second. */
-export const GATE_BACKOFF_MAX_MS = 15_000;
-
 /** Interval between attempts of a change that could not be written to the state directory. */
 export const DISK_RETRY_MS = 10_000;
 

@@ -52,8 +52,6 @@ export function updateProbationAtCommit(b: StepBuilder, epoch: Epoch, change: Ch
   const { plan } = epoch;
   if (change?.handoff.source === "rollback" && change.handoff.rollbackTo !== undefined) {
     if (probation?.step.kind === "running") endProbation(b, probation, FAILED_ON_REQUEST);
-    // A node that still has the fleet lock was trying this change for the fleet.
-    b.reportResult({ kind: "failed", refusal: ROLLED_BACK_ON_REQUEST });
     b.set({ probation: undefined, rolledBack: {} });
     return restoreLastGood(b, plan, change.handoff.rollbackTo);
   }
@@ -169,7 +167,6 @@ export function isStoredBinaryOnProbation({ probation, lastGood }: State): boole
 
 function failProbation(b: StepBuilder, probation: Probation, why: string, isRolledBack: boolean): void {
   endProbation(b, probation, { outcome: "failed", why }, isRolledBack);
-  b.reportResult({ kind: "failed", refusal: refusal("probation_failed", why) });
   if (isRolledBack) beginRollback(b, probation, why);
 }
 
@@ -212,11 +209,8 @@ function completeProbation(b: StepBuilder, probation: Probation, errors: ErrorCh
   const result: ProbationResult = doubt === undefined
     ? concludeProbation(b, errors)
     : { outcome: "unknown", why: doubt };
-  const isFirstStart = probation.handoff === undefined && probation.plan.key === b.state.lastGood?.key;
   endProbation(b, probation, result);
   if (doubt === undefined && !result.areClientsWaiting) setLastGood(b, probation.plan);
-  const why = `the result of the probation is unknown: ${result.why}`;
-  b.reportResult(result.outcome === "passed" ? { kind: "passed" } : { kind: "unknown", why, isFirstStart });
 }
 
 function concludeProbation(b: StepBuilder, errors: ErrorCheck | undefined): ProbationResult {
@@ -230,10 +224,6 @@ function concludeProbation(b: StepBuilder, errors: ErrorCheck | undefined): Prob
 /** Ends the probation once this supervisor no longer serves. */
 export function endProbationIfNotServing(b: StepBuilder): void {
   const { phase, probation, handBack } = b.state;
-  const isErrorCheckCutShort = phase.kind === "stopping" && phase.after === undefined &&
-    b.settings.rollbackOn === "errors" &&
-    probation?.step.kind === "running" && probation.step.errors !== undefined && probation.handoff !== undefined;
-  if (isErrorCheckCutShort) b.reportResult({ kind: "unknown", why: "epochd stopped during the probation" });
   const isReplaced = phase.kind === "standing_by" || (phase.kind === "superseded" && phase.verified);
   if (!isReplaced && phase.kind !== "ended") return;
   // When this container serves again, other changes may have happened in between.

@@ -14,6 +14,7 @@ import { backoffMs, ROLLBACK_TRIES } from "../model/timing.ts";
 import { revertBinarySymlinksAfterRollback } from "./binary_symlinks.ts";
 import { configuredPath, setLastGood } from "./last_good.ts";
 import type { Settings } from "../model/settings.ts";
+import { findLatestMark } from "../model/gate.ts";
 import type { HandoffRequest } from "../model/envoys.ts";
 import { rememberRefusal } from "../envoys/refused_content.ts";
 
@@ -68,7 +69,7 @@ export function findFileToBlock(
 ): RolledBackFile | undefined {
   if (digest === undefined || digest === restored) return undefined;
   const reason = why === undefined ? ROLLED_BACK_ON_REQUEST : refusal("probation_failed", why);
-  const mark = gate?.digest === digest ? gate.mark : undefined;
+  const mark = subject === "bootstrap" ? findLatestMark(gate, digest) : undefined;
   return { path: configuredPath(settings, subject), digest, refusal: reason, mark };
 }
 

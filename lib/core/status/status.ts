@@ -52,7 +52,7 @@ export interface WaitingStatus {
   readonly forMs: number;
   /** Why the triggers wait. Absent if no epoch is serving yet. */
   readonly reason?: "handoff" | "predecessor_drains" | "admin_silent" | "jitter" | "gate";
-  /** The gate's reason for not approving the change, or the error from contacting the gate. */
+  /** Why the bootstrap is not approved, if the reason is `gate`. */
   readonly why?: string;
   /** The longest remaining wait, if it is known. */
   readonly startsInMs?: number;
@@ -114,14 +114,6 @@ export interface ServiceStatus {
   readonly hasUdpListeners?: true;
   /** Absent before the first change, and after `epochd rollback`. */
   readonly probation?: ProbationStatus;
-  /** This node's fleet lock. Absent without a gate. */
-  readonly gate?: {
-    /** `kept`: a change failed on this node, which keeps the lock so that no other node follows. */
-    readonly lock: "none" | "held" | "kept";
-    readonly forMs?: number;
-    /** The failure for which the lock is kept. */
-    readonly why?: string;
-  };
   /** The resources that the serving epoch has loaded. Absent before the first query. */
   readonly loaded?: {
     readonly listeners: number;

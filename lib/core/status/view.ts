@@ -31,7 +31,6 @@ export function deriveStatus(state: State, nowMs: number): ServiceStatus {
     hasAdminLayer: currentServingEpoch(state)?.plan.adminLayer !== undefined || undefined,
     hasUdpListeners: state.hasUdpListeners || undefined,
     probation: state.probation && probationStatus(state.probation, nowMs),
-    ...gateStatus(state, nowMs),
     ...loadedResourcesStatus(state, nowMs),
     handoffs: state.handoffs - state.refusals,
     refusals: state.refusals,
@@ -122,15 +121,7 @@ function queuedTriggersStatus(
     startsInMs: untilMs === undefined ? undefined : Math.max(0, untilMs - nowMs),
     refusal: state.earlyRefusal?.refusal,
   };
-  const request = state.gate?.request;
-  if (reason === "gate" && request !== undefined) {
-    const { why, proceedsAtMs } = request;
-    return {
-      ...common,
-      why,
-      startsInMs: proceedsAtMs === undefined ? undefined : Math.max(0, proceedsAtMs - nowMs),
-    };
-  }
+  if (reason === "gate") return { ...common, why: pending.whyUnapproved };
   if (reason === "handoff" && phase.kind === "replacing") return { ...common, handoff: phase.handoff.id };
   return reason === "predecessor_drains" ? { ...common, epoch: listPredecessors(state).at(-1)?.number } : common;
 }
@@ -165,15 +156,6 @@ function probationStatus({ epoch, handoff, step }: Probation, nowMs: number): Pr
       return { epoch, handoff, outcome, why, agoMs: nowMs - endedAtMs, rollback };
     }
   }
-}
-
-function gateStatus({ gate }: State, nowMs: number): Pick<ServiceStatus, "gate"> {
-  if (gate === undefined) return {};
-  const { lock } = gate;
-  if (!lock?.isCertain) return { gate: { lock: "none" } };
-  const forMs = nowMs - lock.sinceMs;
-  const { keptFor: why } = lock;
-  return { gate: why === undefined ? { lock: "held", forMs } : { lock: "kept", forMs, why } };
 }
 
 function loadedResourcesStatus(state: State, nowMs: number): Pick<ServiceStatus, "loaded"> {

@@ -6,7 +6,7 @@
  */
 
 import { digestInPlan, type Plan } from "../model/epoch.ts";
-import type { Content, Event, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
+import type { Content, Trigger, TriggerSource, WatchedFile } from "../model/event.ts";
 import { currentServingEpoch, runningEnvoys } from "../envoys/running.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { QueuedTriggers, RefusedContent, State } from "../model/state.ts";
@@ -69,9 +69,7 @@ function differsFromPlan(state: State, subject: WatchedFile): boolean {
 
 /** Whether a watched file has content that the next handoff would apply. Rolled-back content is not applied. */
 function hasChangeToApply(state: State, subject: WatchedFile): boolean {
-  // A gate that approves by digest can approve a rolled-back bootstrap again, so that change stays queued.
-  const awaitsApproval = subject === "bootstrap" && state.gate?.isByDigest === true;
-  return differsFromPlan(state, subject) && (state.rolledBack[subject] === undefined || awaitsApproval);
+  return differsFromPlan(state, subject) && state.rolledBack[subject] === undefined;
 }
 
 /**
@@ -123,7 +121,6 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
   const before = b.state.seen[subject];
   b.set({ seen: { ...b.state.seen, [subject]: content }, seenChangedAtMs: b.nowMs, earlyRefusal: undefined });
   if (content.kind === "usable") liftRollback(b, (one, { digest }) => one === subject && digest !== content.digest);
-  if (before !== undefined && doWatchedFilesMatchCurrentPlan(b.state)) b.reportResult({ kind: "reverted" });
   if (content.kind === "unusable") {
     if (before?.kind !== "unusable" || before.problem !== content.problem) {
       b.report({ kind: "content_unusable", subject, problem: content.problem });
@@ -140,12 +137,6 @@ export function onContentRead(b: StepBuilder, subject: WatchedFile, content: Con
   // Compare both files: the other one may have been refused only in combination with this one's previous content.
   if (b.state.debouncing === undefined && !SUBJECTS.some((one) => hasChangeToApply(b.state, one))) return;
   debounce(b, subject, jitter);
-}
-
-/** Records whether epochd.yaml is rolled back. Editing it allows the fleet lock to be released, as for a bootstrap. */
-export function onConfigFileState(b: StepBuilder, state: Extract<Event, { kind: "config_file" }>["state"]): void {
-  b.set({ isConfigFileRolledBack: state === "rolled_back" });
-  if (state === "changed") b.reportResult({ kind: "reverted" });
 }
 
 /**
@@ -184,7 +175,7 @@ export function recheckWatchedFiles(b: StepBuilder): void {
 /**
  * Returns the bootstrap and binary digests that the next handoff would use. An unwatched file keeps the plan's digest.
  */
-function digestsForNextHandoff(state: State, plan: Plan): readonly [string, string] {
+export function digestsForNextHandoff(state: State, plan: Plan): readonly [string, string] {
   const digest = (one: WatchedFile) => {
     const content = state.seen[one];
     return content?.kind === "usable" && hasChangeToApply(state, one) ? content.digest : digestInPlan(plan, one);

@@ -430,44 +430,9 @@ export const catalogue: LogDefinitions<Fact> = {
       }: ${fact.detail}`,
   },
   gate_closed: {
-    level: "info",
-    fields: { why: "text" },
+    level: (fact) => fact.isFileUsable ? "info" : "warn",
+    fields: { why: "text", isFileUsable: "boolean" },
     message: (fact) => `hot restart is waiting for approval from the fleet gate: ${fact.why}`,
-  },
-  gate_unreachable: {
-    // The first failure is only a warning, because the fleet gate (the server that approves restarts) may just be
-    // restarting.
-    level: (fact) => fact.unreachableMs === 0 ? "warn" : "error",
-    fields: { problem: "text", unreachableMs: "ms", policy: "text" },
-    message: ({ problem, unreachableMs, policy }) => {
-      const what = unreachableMs === 0
-        ? "the fleet gate is unreachable"
-        : `the fleet gate has been unreachable for ${formatDuration(unreachableMs)}`;
-      return `${what}; the hot restart ${
-        policy === "wait" ? "waits for it" : "proceeds without it after gate_wait"
-      }: ${problem}`;
-    },
-  },
-  gate_passed: {
-    level: (fact) => fact.isUnreachable ? "warn" : "info",
-    fields: { waitedMs: "ms", isUnreachable: "boolean" },
-    message: ({ waitedMs, isUnreachable }) =>
-      isUnreachable
-        ? `proceeding with the hot restart without approval, because the fleet gate is unreachable after ${
-          formatDuration(waitedMs)
-        }`
-        : `the fleet gate approved the hot restart after ${formatDuration(waitedMs)}`,
-  },
-  fleet_lock_kept: {
-    level: "error",
-    fields: { why: "text" },
-    message: (fact) =>
-      `the change failed on this node, which keeps its fleet lock to stop the rollout to other nodes: ${fact.why}`,
-  },
-  fleet_lock_released: {
-    level: "info",
-    fields: { heldMs: "ms" },
-    message: (fact) => `released the fleet lock after ${formatDuration(fact.heldMs)}`,
   },
   predecessor_empty: {
     level: "info",

@@ -118,17 +118,6 @@ export function addStatusGauges(registry: client.Registry, { status }: StatusSou
       });
     },
   );
-  gauge(
-    "epochd_fleet_lock",
-    "1 for the state of this node's fleet lock: held (during a change) or kept (after a failure)",
-    ["state"],
-    (metric) => {
-      forEachService((service, { gate }) => {
-        if (gate === undefined) return;
-        for (const state of ["held", "kept"]) metric.set({ service, state }, gate.lock === state ? 1 : 0);
-      });
-    },
-  );
   gauge("epochd_trigger_waiting_seconds", "How long the queued hot restart has been waiting, by reason", [
     "reason",
   ], (metric) => {

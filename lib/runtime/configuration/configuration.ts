@@ -54,8 +54,6 @@ export interface ConfigurationOptions {
   readonly file: KnownFile | undefined;
   readonly journal: JournalStore;
   readonly onApplied: (change: AppliedChange) => void;
-  /** Called when epochd.yaml becomes rolled back, and when it no longer is. */
-  readonly onFileState?: (state: "rolled_back" | "changed" | "reapplied") => void;
   readonly log: (fact: SupervisorFact) => void;
   /** Applies a new log level and format to epochd's own log immediately. */
   readonly applyLogConfig: (log: LogConfig) => void;
@@ -94,7 +92,6 @@ export class Configuration {
     this.#origin = origin;
     this.#running = { config, document: sections, written };
     this.#file = options.file;
-    if (options.file?.replacement !== undefined) options.onFileState?.("rolled_back");
   }
 
   get running(): RunningConfig {
@@ -309,10 +306,6 @@ export class Configuration {
   }
 
   async #setFile(file: KnownFile): Promise<void> {
-    if (file.replacement !== undefined) this.options.onFileState?.("rolled_back");
-    else if (this.#file?.replacement !== undefined) {
-      this.options.onFileState?.(file.digest === this.#file.digest ? "reapplied" : "changed");
-    }
     this.#file = file;
     const { written: _, ...record } = file;
     const configFile: FileRecord | undefined = record.isWrittenByEpochd || record.replacement ? record : undefined;

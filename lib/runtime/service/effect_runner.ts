@@ -7,7 +7,6 @@ import type {
   ChildProcess,
   Clock,
   DrainingEpochs,
-  FleetGate,
   Handoffs,
   LastGoodStore,
   PodState,
@@ -20,7 +19,6 @@ import type {
   SuccessorCheck,
   VitalsReader,
 } from "./ports.ts";
-import { performPersistentStateEffect } from "./persistent_effects.ts";
 import type { Timers } from "./timers.ts";
 import { describeError } from "../../base/errors.ts";
 import { formatAddress } from "../../base/address.ts";
@@ -40,8 +38,6 @@ export interface ServicePorts {
   readonly marker: ReadyMarker | undefined;
   /** Commits or reverts the binary store's symlinks. Absent if `binary_dir` is not configured. */
   readonly links?: BinarySymlinks;
-  /** Client for the fleet gate, which approves this node's hot restarts. Absent if no gate is configured. */
-  readonly gate?: FleetGate;
   readonly lastGood?: LastGoodStore;
   /** Coordinates with supervisors in other pods. Absent if the base id is not shared with other supervisors. */
   readonly pods: PodState | undefined;
@@ -200,11 +196,9 @@ export class EffectRunner {
       case "keep_links":
       case "undo_links":
         return this.#commitOrRevertBinarySymlinks(effect);
-      case "request_approval":
-      case "release_fleet_lock":
-      case "save_fleet_lock":
       case "save_last_good":
-        return performPersistentStateEffect(effect, this.ports, this.submit, this.onBug);
+        this.ports.lastGood?.save(effect).catch((error) => this.onBug(effect.kind, error));
+        return;
       case "set_timer":
         return this.timers.set(effect.name, effect.afterMs);
       case "clear_timer":

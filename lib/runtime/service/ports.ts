@@ -18,8 +18,7 @@ import type {
   WatchMode,
 } from "../../core/model/event.ts";
 import type { Vitals } from "../../core/model/health.ts";
-import type { GateResponse } from "../../core/model/gate.ts";
-import type { RolledBackFile, RolledBackFiles, Substitutes } from "../../core/model/probation.ts";
+import type { RolledBackFiles, Substitutes } from "../../core/model/probation.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 import type { PeerObservation, PeerQuery, Published } from "../../core/model/peer_observation.ts";
 import type { ChildSignal } from "../../core/model/effect.ts";
@@ -159,18 +158,6 @@ export interface SharedMemorySegment {
 /** Reads what the kernel shows about the serving Envoy. See `Plan.canStopAccepting`. */
 export interface VitalsReader {
   read(pid: number, admin: AdminAddress, canStopAccepting?: boolean): Promise<Vitals>;
-}
-
-/**
- * Client for the fleet gate, which decides when this node may hot restart. Also persists the gate state for the node's
- * next supervisor.
- */
-export interface FleetGate {
-  /** Requests approval for a hot restart. `serving` is the digest of the running bootstrap. */
-  requestApproval(serving: string | undefined, rolledBack?: RolledBackFile): Promise<GateResponse>;
-  /** Releases the fleet lock. Resolves to an error message on failure. */
-  releaseLock(): Promise<string | undefined>;
-  recordFailure(reason: string): Promise<void>;
 }
 
 /** The last good bootstrap and binary, and the files whose content they replace. */

@@ -219,25 +219,14 @@ export const eventGenerators: Record<EventData["kind"], fc.Arbitrary<EventData>>
     rolledBack: fc.record({ bootstrap: rolledBackFile, binary: rolledBackFile }, { requiredKeys: [] }),
     firstStart: fc.constantFrom({ snapshot: "b0" }, undefined),
   }),
-  gate_found: fc.record({
-    kind: kind("gate_found"),
-    record: fc.record({
-      lock: fc.constantFrom({}, { keptFor: "why" }, undefined),
-      isByDigest: fc.constantFrom(true as const, undefined),
+  approvals: fc.record({
+    kind: kind("approvals"),
+    approvals: fc.record({
+      entries: fc.array(
+        fc.record({ digestPrefix: fc.constantFrom("", "b1"), mark: fc.option(text, { nil: undefined }) }),
+      ),
     }),
   }),
-  gate_response: fc.record({
-    kind: kind("gate_response"),
-    response: fc.oneof(
-      fc.record({ kind: kind("open"), digest: fc.option(digest, { nil: undefined }) }),
-      fc.record({ kind: kind("closed"), why: text }),
-      fc.record({ kind: kind("away"), problem: text }),
-    ),
-  }),
-  fleet_lock_released: fc.record({ kind: kind("fleet_lock_released"), problem: fc.option(text, { nil: undefined }) }),
-  approved_again: fc.record({ kind: kind("approved_again"), digestPrefix: fc.constantFrom("", "b1"), mark: text }),
-  force_release_fleet_lock: fc.record({ kind: kind("force_release_fleet_lock") }),
-  config_file: fc.record({ kind: kind("config_file"), state: fc.constantFrom("rolled_back", "changed", "reapplied") }),
   settings: fc.record({ kind: kind("settings") }),
   links_written: fc.record({ kind: kind("links_written") }),
   handoff_lock: fc.record({ kind: kind("handoff_lock"), attempt, taken: fc.boolean() }),

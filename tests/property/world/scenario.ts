@@ -9,8 +9,7 @@ import type { Settings } from "../../../lib/core/model/settings.ts";
 import type { WatchedFile } from "../../../lib/core/model/event.ts";
 import { DEFAULTS } from "../../transcripts/settings.ts";
 import type { Behaviour } from "./envoys.ts";
-import { Scheduler } from "./scheduler.ts";
-import { isBeingChecked, type SimulatedGate, SupervisorSimulation } from "./world.ts";
+import { isBeingChecked, SupervisorSimulation } from "./world.ts";
 
 export type Action =
   | { readonly kind: "hangup" }
@@ -46,7 +45,7 @@ export interface Scenario {
   readonly settings: Settings;
   /** The traffic until an action changes it. */
   readonly traffic: { readonly connections: number; readonly hasUdpListeners: boolean };
-  /** Whether the node needs a fleet lock, which it always gets. */
+  /** Whether the node has a gate, which approves every bootstrap. */
   readonly hasGate?: boolean;
   readonly actions: readonly { readonly afterMs: number; readonly action: Action }[];
 }
@@ -130,8 +129,6 @@ export const anySettings: fc.Arbitrary<Settings> = fc.record({
   onCrash: fc.constantFrom("exit" as const, "restart" as const),
   crashBudget: fc.constantFrom(0, 1, 3),
   onHang: fc.constantFrom("report" as const, "kill" as const),
-  gateWaitMs: fc.constantFrom(0, 20_000),
-  gateWhenUnreachable: fc.constantFrom("wait" as const, "go" as const),
   preDrainDelayMs: fc.constantFrom(0, 0, 2_000),
   onQuit: fc.constantFrom("crash" as const, "stop" as const),
   onStop: fc.constantFrom("drain" as const, "drain" as const, "end" as const),
@@ -239,8 +236,8 @@ export const onlySuccessorsFail: fc.Arbitrary<Scenario> = fc.record({
 
 /** Runs a scenario's actions, then lets the simulation continue for `settleMs`. */
 export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = true): SupervisorSimulation {
-  const gate = scenario.hasGate ? createOpenGate() : undefined;
-  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace, gate);
+  const approvals = scenario.hasGate ? { entries: [{ digestPrefix: "" }] } : undefined;
+  const world = new SupervisorSimulation(scenario.settings, scenario.seed, keepsTrace, approvals);
   Object.assign(world.envoys, scenario.traffic);
   const history: Record<WatchedFile, [string, Behaviour][]> = { bootstrap: [["b0", "good"]], binary: [["x0", "good"]] };
   let count = 0;
@@ -251,18 +248,6 @@ export function runScenario(scenario: Scenario, settleMs: number, keepsTrace = t
   }
   world.runFor(settleMs);
   return world;
-}
-
-function createOpenGate(): SimulatedGate {
-  const scheduler = new Scheduler();
-  return {
-    scheduler,
-    record: {},
-    acquire: (_serving, respond) => scheduler.schedule(20, () => respond({ kind: "open" })),
-    release: (respond) => scheduler.schedule(20, () => respond(undefined)),
-    persistLock: () => {},
-    persistLastGood: () => {},
-  };
 }
 
 function applyScenarioAction(

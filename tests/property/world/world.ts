@@ -6,7 +6,7 @@
  */
 
 import type { Effect } from "../../../lib/core/model/effect.ts";
-import type { GateRecord, GateResponse } from "../../../lib/core/model/gate.ts";
+import type { Approvals } from "../../../lib/core/model/gate.ts";
 import type {
   Event,
   EventData,
@@ -63,21 +63,8 @@ export function isBeingChecked({ phase }: State): boolean {
   return "step" in phase && phase.step.kind === "initialising" && phase.step.lastResponse?.state === "LIVE";
 }
 
-/** The simulated gate (fleet lock) that several simulations share, together with their common clock. */
-export interface SimulatedGate {
-  readonly scheduler: Scheduler;
-  readonly record: GateRecord;
-  /** The bootstrap that the previous supervisor saved as the last good one. */
-  readonly lastGood?: string;
-  /** Requests the fleet lock, and delivers the response after a delay. */
-  acquire(serving: string | undefined, respond: (response: GateResponse) => void): void;
-  release(respond: (problem: string | undefined) => void): void;
-  persistLock(why: string): void;
-  persistLastGood(snapshot: string): void;
-}
-
 export class SupervisorSimulation {
-  readonly scheduler: Scheduler;
+  readonly scheduler = new Scheduler();
   readonly envoys: Envoys;
   readonly responder: Responder;
   readonly keptSockets: SimulatedKeptSockets;
@@ -94,15 +81,13 @@ export class SupervisorSimulation {
   readonly #cancelled = new Set<number>();
   readonly #eventQueue: EventData[] = [];
   #isStepping = false;
-  #isOver = false;
 
   constructor(
     readonly settings: Settings,
     seed: number,
     readonly keepsTrace = true,
-    readonly fleet: SimulatedGate | undefined = undefined,
+    approvals: Approvals | undefined = undefined,
   ) {
-    this.scheduler = fleet?.scheduler ?? new Scheduler();
     this.#random = new Random(seed);
     this.#timers = new VirtualTimers(this.scheduler, (name) => this.submitEvent({ kind: "timer", name }));
     // Sometimes simulate an unreadable /proc, where epochd cannot tell which process is listening.
@@ -125,10 +110,7 @@ export class SupervisorSimulation {
     );
     this.#notifyCoreOfFileContent("bootstrap");
     this.#notifyCoreOfFileContent("binary");
-    if (fleet !== undefined) {
-      this.submitEvent({ kind: "gate_found", record: fleet.record });
-      this.submitEvent({ kind: "last_good_found", rolledBack: {}, firstStart: { snapshot: fleet.lastGood } });
-    }
+    if (approvals !== undefined) this.submitEvent({ kind: "approvals", approvals });
     this.submitEvent({ kind: "start" });
   }
 
@@ -145,13 +127,7 @@ export class SupervisorSimulation {
     while (this.scheduler.runNextTaskDueBy(untilMs)) { /* run all tasks that are due */ }
   }
 
-  /** Simulates killing the supervisor: the simulation ignores all further events. */
-  kill(): void {
-    this.#isOver = true;
-  }
-
   submitEvent(event: EventData): void {
-    if (this.#isOver) return;
     this.#eventQueue.push(event);
     if (this.#isStepping) return;
     this.#isStepping = true;
@@ -304,17 +280,8 @@ export class SupervisorSimulation {
           this.submitEvent({ kind: "links_written" });
         });
       }
-      case "request_approval":
-        return this.fleet?.acquire(
-          effect.serving,
-          (response) => this.submitEvent({ kind: "gate_response", response }),
-        );
-      case "release_fleet_lock":
-        return this.fleet?.release((problem) => this.submitEvent({ kind: "fleet_lock_released", problem }));
-      case "save_fleet_lock":
-        return this.fleet?.persistLock(effect.why);
       case "save_last_good":
-        return this.fleet?.persistLastGood(effect.snapshot);
+        return;
       case "set_timer":
         return this.#timers.set(effect.name, effect.afterMs);
       case "clear_timer":

@@ -5,9 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import { gzipSync } from "node:zlib";
 import { KubeConfig } from "@kubernetes/client-node";
-import { FleetLock } from "../../../lib/adapters/gate/fleet_lock.ts";
 import { createApiClient } from "../../../lib/api/client/client.ts";
 import { getFromRemoteSupervisor } from "../../../lib/api/client/remote.ts";
 import { isApiServerError, Kubernetes } from "../../../lib/operator/kubernetes.ts";
@@ -20,19 +18,6 @@ const CHUNK = new Uint8Array(65_536).fill(32);
 function makeEndlessResponse(): Response {
   return new Response(new ReadableStream({ pull: (controller) => controller.enqueue(CHUNK) }));
 }
-
-Deno.test("the FleetLock client uses only the status code if the decompressed response is too large", async () => {
-  let status = 200;
-  const bomb = new Uint8Array(gzipSync(new Uint8Array(20_000_000)));
-  const headers = { "content-encoding": "gzip" };
-  await using server = Deno.serve(LOCAL, () => new Response(bomb, { status, headers }));
-  const url = `http://127.0.0.1:${server.addr.port}`;
-  const lock = new FleetLock({ url, group: "edge", id: "a", timeoutMs: 60_000 });
-  assert.deepEqual(await lock.requestApproval(), { kind: "open" });
-  status = 500;
-  const reason = `${url}/v1/pre-reboot returned status 500: the response is larger than 65536 bytes`;
-  assert.deepEqual(await lock.requestApproval(), { kind: "closed", why: reason });
-});
 
 Deno.test("the API client stops reading an endless response or event", async () => {
   await using dir = tempDir();

@@ -61,7 +61,7 @@ Deno.test("epochd run --help-all lists each flag under its subject", async () =>
 });
 
 Deno.test("epochd run suggests a misspelled flag that --help does not show", async () => {
-  assert.match((await runCli("run", "--gate-ulr", "x")).stderr, /Did you mean --gate-url\?/);
+  assert.match((await runCli("run", "--gate-aproved", "x")).stderr, /Did you mean --gate-approved\?/);
 });
 
 Deno.test("epochd run --help-all shows every flag of the schema with its default", async () => {

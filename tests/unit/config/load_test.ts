@@ -222,25 +222,16 @@ Deno.test("--envoy-arg rejects flags that epochd manages and the --flag=value fo
   assert.deepEqual(config.services.envoy?.envoyArgs, ["--component-log-level", "upstream:debug"]);
 });
 
-Deno.test("invalid gate URLs, invalid gate groups and conflicting gate flags are rejected", async () => {
+Deno.test("a gate setting that could have no effect is rejected", async () => {
   await using dir = tempDir();
-  const expected = "expected an address such as http://HOST:PORT, without user, query or fragment";
-  for (const url of ["airlock:3333", "ftp://airlock", "http://me:secret@airlock", "http://airlock/?group=edge", ""]) {
-    const [line] = await loadConfigErrors(withEnvoyFlags(dir, { "gate-url": url }));
-    assert.equal(line, `--gate-url ${url === "" ? '""' : url}: ${expected}`);
-  }
-  const group = await loadConfigErrors(
-    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-group": "edge nodes" }),
+  const unwatched = await loadConfigErrors(
+    withEnvoyFlags(dir, { "gate-approved": "/run/approved", "watch-config": false }),
   );
-  assert.deepEqual(group, ['--gate-group "edge nodes": expected letters, digits, `.` and `-`']);
-  const two = await loadConfigErrors(
-    withEnvoyFlags(dir, { "gate-url": "http://airlock", "gate-approved": "/run/approved" }),
-  );
-  assert.deepEqual(two, [
-    "--gate-approved /run/approved: only one gate can be configured, expected either this or --gate-url",
+  assert.deepEqual(unwatched, [
+    "--gate-approved /run/approved: approves changes of the watched bootstrap, expected --watch-config to be on",
   ]);
   const alone = await loadConfigErrors(withEnvoyFlags(dir, { "gate-bootstrap": "/run/fleets.yaml" }));
   assert.deepEqual(alone, [
-    "--gate-bootstrap /run/fleets.yaml: requires a gate, expected --gate-approved or --gate-url",
+    "--gate-bootstrap /run/fleets.yaml: requires a gate, expected --gate-approved",
   ]);
 });

@@ -1,52 +1,39 @@
-/**
- * Tests the gate that reads approved bootstrap digests from a file. The running bootstrap is always approved.
- *
- * @module
- */
-
 import assert from "node:assert/strict";
-import { ApprovalFile } from "../../../../lib/adapters/gate/approval_file.ts";
-import { sha256 } from "../../../../lib/base/content.ts";
-import { refusal } from "../../../../lib/core/model/refusal.ts";
+import { watchApprovalFile } from "../../../../lib/adapters/gate/approval_file.ts";
+import type { Approvals } from "../../../../lib/core/model/gate.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 
-const OTHER = "0123456789abcdef".repeat(4);
+const DIGEST = "0123456789abcdef".repeat(4);
 
-Deno.test("a new bootstrap is approved only if the approval file lists its digest or *", async () => {
+async function readApprovals(path: string): Promise<Approvals> {
+  const { promise, resolve } = Promise.withResolvers<Approvals>();
+  return await promise.finally(watchApprovalFile(path, resolve).close);
+}
+
+Deno.test("an approval file lists digests, their first 12 digits or *, each with an optional mark", async () => {
   await using directory = tempDir();
-  const [bootstrapPath, path] = [directory.at("envoy.yaml"), directory.at("approved")];
-  Deno.writeTextFileSync(bootstrapPath, "admin: {}\n");
-  const digest = sha256("admin: {}\n");
-  const file = new ApprovalFile(path, () => bootstrapPath);
-  const checkApproval = async (text: string) => {
-    Deno.writeTextFileSync(path, text);
-    return await file.requestApproval(OTHER);
-  };
-  assert.equal((await file.requestApproval(OTHER)).kind, "away");
-  const open = { kind: "open", digest };
-  assert.deepEqual(await file.requestApproval(digest), open);
-  for (const text of [digest, digest.slice(0, 12), `${OTHER},${digest}`, `${OTHER}\n${digest}\n`, "*"]) {
-    assert.deepEqual(await checkApproval(text), open, text);
+  assert.deepEqual(await readApprovals(directory.write("empty", "")), { entries: [] });
+  assert.deepEqual(await readApprovals(directory.write("full", `${DIGEST},0123456789ab@2\n*@again\n`)), {
+    entries: [
+      { digestPrefix: DIGEST, mark: undefined },
+      { digestPrefix: "0123456789ab", mark: "2" },
+      { digestPrefix: "", mark: "again" },
+    ],
+  });
+});
+
+Deno.test("an approval file that is unreadable, too large or invalid approves nothing", async () => {
+  await using directory = tempDir();
+  const cases = [
+    [directory.at("missing"), /no such file/i],
+    ["/dev/zero", /not a regular file/],
+    [directory.write("large", "* ".repeat(40_000)), /65536/],
+    [directory.write("word", "* latest"), /contains "latest", expected bootstrap digests or \*$/],
+    [directory.write("short", "0123456789a"), /contains "0123456789a"/],
+  ] as const;
+  for (const [path, expected] of cases) {
+    const { entries, problem } = await readApprovals(path);
+    assert.deepEqual(entries, []);
+    assert.match(String(problem), expected);
   }
-  const checkApprovalAfterRefusal = async (text: string, mark?: string) => {
-    Deno.writeTextFileSync(path, text);
-    const rolledBack = { path: "/envoy.yaml", digest, refusal: refusal("probation_failed", "x"), mark };
-    const result = await file.requestApproval(OTHER, rolledBack);
-    return result.kind === "open" ? result.mark : result.kind;
-  };
-  assert.deepEqual([
-    await checkApprovalAfterRefusal(digest),
-    await checkApprovalAfterRefusal("*"),
-    await checkApprovalAfterRefusal(`${digest}@1`),
-  ], ["closed", "closed", "1"]);
-  assert.deepEqual([
-    await checkApprovalAfterRefusal(`${digest}@1`, "1"),
-    await checkApprovalAfterRefusal(`${digest},${digest}@2`, "1"),
-  ], ["closed", "2"]);
-  const notApprovedMessage = (names: string) =>
-    `bootstrap ${digest.slice(0, 12)} is not approved yet; ${path} lists ${names}`;
-  assert.deepEqual(await checkApproval(""), { kind: "closed", why: notApprovedMessage("none") });
-  assert.deepEqual(await checkApproval(OTHER), { kind: "closed", why: notApprovedMessage("0123456789ab") });
-  const problem = `${path} contains "latest", expected bootstrap digests or *`;
-  assert.deepEqual(await checkApproval(`${digest} latest`), { kind: "away", problem });
 });

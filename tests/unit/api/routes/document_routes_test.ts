@@ -3,7 +3,6 @@ import { binaryHandlers } from "../../../../lib/api/routes/binary_routes.ts";
 import { configHandlers } from "../../../../lib/api/routes/config_routes.ts";
 import type { ApiContext } from "../../../../lib/api/routes/context.ts";
 import { documentHandlers } from "../../../../lib/api/routes/document_routes.ts";
-import { gateHandlers } from "../../../../lib/api/routes/gate_route.ts";
 import { telemetryHandlers } from "../../../../lib/api/routes/telemetry_routes.ts";
 import { buildOpenApi } from "../../../../lib/api/operations/openapi.ts";
 import { operations } from "../../../../lib/api/operations/operations.ts";
@@ -19,7 +18,6 @@ Deno.test("API operations and handlers correspond one to one", () => {
   const context = {} as ApiContext;
   const handlers = {
     ...serviceHandlers(context),
-    ...gateHandlers(context),
     ...configHandlers(context),
     ...binaryHandlers(context),
     ...documentHandlers(),

@@ -103,7 +103,7 @@ Deno.test("POST restart rejects unknown services and invalid parameters without 
     [
       "/v1/services/edge/restart?wiat=live",
       400,
-      "unknown parameter wiat: expected wait, force, drained, gated, takeover, dry_run, reason",
+      "unknown parameter wiat: expected wait, force, drained, takeover, dry_run, reason",
     ],
   ] as const;
   for (const [target, status, detail] of cases) {

@@ -68,14 +68,6 @@ export class FakeControl implements Control {
     return this.drainingEpochs.delete(epoch) ? undefined : refusal("not_terminated", `epoch ${epoch} is not draining`);
   }
 
-  /** Called synchronously when the API asks to release a service's fleet lock. */
-  onRelease: (service: string) => void = () => {};
-
-  releaseFleetLock(service: string): boolean {
-    this.onRelease(service);
-    return service in this.services;
-  }
-
   subscribe(observer: Observer, afterSeq?: number): () => void {
     if (afterSeq !== undefined) this.#ring.after(afterSeq).forEach(observer);
     this.#observers.add(observer);
