@@ -60,8 +60,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/faults/hang_test.ts": ["on_hang kill: a paused serving epoch"],
   "integration/health_test.ts": ["a paused main thread", "a change that blocks all workers"],
   "integration/faults/external_drain_test.ts": ["/healthcheck/fail"],
-  "integration/orphans/predecessor_test.ts": ["draining epochs survive kill -9 of epochd"],
-  "integration/orphans/steps_test.ts": ["with --on-supervisor-death end"],
+  "integration/epochd_killed_test.ts": ["a hung Envoy does not stay"],
 
   // Probation and rollback
   "integration/probation/bad_changes_test.ts": ["a total outage is rolled back"],

@@ -1,5 +1,5 @@
 /**
- * Builds the executables (epochd, epochd-probe, epochd-launch, epochd-relay, epochd-operator), libgcc_s.so.1 and
+ * Builds the executables (epochd, epochd-probe, epochd-relay, epochd-operator), libgcc_s.so.1 and
  * SHA256SUMS into dist/. Does nothing if the inputs are unchanged. `--arch arm64` cross-compiles into dist/arm64/.
  * epochd-probe-portable is the TypeScript version of the native probe, for systems where that one cannot run.
  *
@@ -12,7 +12,6 @@ import { type Build, buildFile } from "../lib/base/build.ts";
 import { sha256File as sha256Of } from "../lib/install/file_copy.ts";
 import { formatManifest, type Manifest, manifestName, programFiles } from "../lib/install/manifest.ts";
 import { findToolchain, LIBRARY, type Toolchain } from "./compile_toolchain.ts";
-import { buildLauncher } from "./native/launcher.ts";
 import { buildNativeProbe, zig } from "./native/probe.ts";
 import { buildRelayExecutable } from "./native/relay.ts";
 import { OWN_PROCESSOR, parseCpuArchitecture, type Processor, PROCESSORS } from "./processor.ts";
@@ -32,12 +31,10 @@ const PROGRAMS = [
   { entry: "operator.ts", executable: "epochd-operator" },
 ] as const;
 const NATIVE_PROBE = "epochd-probe";
-const NATIVE_LAUNCHER = "epochd-launch";
 const RELAY = "epochd-relay";
 const TOOLS = [
   "compile",
   "compile_toolchain",
-  "native/launcher",
   "native/probe",
   "native/relay",
   "processor",
@@ -71,7 +68,6 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   const names = [
     ...PROGRAMS.map((program) => program.executable),
     NATIVE_PROBE,
-    NATIVE_LAUNCHER,
     RELAY,
     LIBRARY,
     manifestName,
@@ -87,7 +83,6 @@ export async function compile(processor: Processor = OWN_PROCESSOR): Promise<boo
   // Build sequentially: two first-time `deno bundle` runs conflict in Deno's esbuild cache.
   for (const { entry, executable } of PROGRAMS) await buildExecutable(entry, join(work, executable), toolchain, record);
   await buildNativeProbe(join(work, NATIVE_PROBE), `${processor}-linux-musl`);
-  await buildLauncher(join(work, NATIVE_LAUNCHER), `${processor}-linux-musl`);
   await Deno.copyFile(toolchain.library, join(work, LIBRARY));
   const digests = await Promise.all(programFiles.map(async (name) => [name, await sha256Of(join(work, name))]));
   await Deno.writeTextFile(join(work, manifestName), formatManifest(Object.fromEntries(digests) as Manifest));

@@ -18,8 +18,7 @@ import { BinaryFinder } from "../adapters/rollback/binary_finder.ts";
 import type { EpochFlags } from "../adapters/bootstrap/argv.ts";
 import type { EnvoyChecks } from "../adapters/preflight/checks.ts";
 import { EnvoyStats } from "../adapters/stats/envoy_stats.ts";
-import { LaunchRecords, readPidScope } from "../adapters/processes/launch_records.ts";
-import { Launcher, withDirectSpawnFallback } from "../adapters/processes/launched_process.ts";
+import { readPidScope } from "../adapters/processes/process_identity.ts";
 import { EnvoyPreflight } from "../adapters/preflight/preflight.ts";
 import { EnvoyProcesses } from "../adapters/processes/child_process.ts";
 import { FileBinaryStore, MAX_BINARY_BYTES } from "../adapters/binary_store/binary_store.ts";
@@ -31,8 +30,7 @@ import { OrphanCleanup } from "../adapters/processes/orphan_cleanup.ts";
 import { SharedMemory } from "../adapters/envoy/shared_memory.ts";
 import { Snapshots } from "../adapters/bootstrap/snapshots.ts";
 import { ContentWatch } from "../adapters/files/file_watch.ts";
-import { launcherPath } from "../native/launch/launcher.ts";
-import { relayExecutablePath } from "../native/relay/location.ts";
+import { relayExecutablePath } from "../install/relay_location.ts";
 import { EpochDirectories } from "../adapters/relay/epoch_directories.ts";
 import { Relays } from "../adapters/relay/relays.ts";
 import type { DrainingStatus } from "../core/status/status.ts";
@@ -127,6 +125,10 @@ export function createServiceAdapters(
     onFailure: (epoch, problem) => emit({ kind: "relay_failed", baseId: config.baseId, epoch, problem }),
   });
   const orphans = new OrphanCleanup({ baseId: config.baseId, pidScope: readPidScope(self.bootId) ?? self.bootId });
+  const terminateOrphans = async () => {
+    const pids = await orphans.terminateOrphans();
+    if (pids.length > 0) emit({ kind: "orphans_terminated", pids: pids.map(String), baseId: config.baseId });
+  };
   // No part of a bootstrap that came through a pipe may reach the state directory, which may be on a disk.
   const bootstrapDir = getPipedBootstrapDir(config.envoyConfig) ?? config.stateDir;
   const snapshots = new Snapshots(bootstrapDir, { isShared: config.crossPod, listRetained: listRevisionBootstraps });
@@ -178,8 +180,7 @@ export function createServiceAdapters(
       checks,
       checkFirstStart: async (layout) => {
         // Without the shared memory segment, no orphaned Envoy can be running on this base ID.
-        const ended = (await segment.inspect()).kind === "absent" ? [] : await orphans.terminateOrphans();
-        if (ended.length > 0) emit({ kind: "orphans_terminated", pids: ended.map(String), baseId: config.baseId });
+        if ((await segment.inspect()).kind !== "absent") await terminateOrphans();
         await directories.waitForLeftoverRelays();
         const obstacle = await segment.checkBaseIdFreeForEpochZero(layout);
         // If the running Envoy belongs to another user, a new pod cannot see its socket files and tries to start epoch
@@ -204,21 +205,13 @@ export function createServiceAdapters(
   const marker = config.readyMarker === undefined
     ? undefined
     : new FileReadyMarker(config.readyMarker, { isPodLocal: config.crossPod });
-  const launches = config.onSupervisorDeath === "serve"
-    ? createLaunchRecords(config.stateDir, self.bootId, segment)
-    : undefined;
-  const starter = launches && withDirectSpawnFallback(
-    new Launcher(launcherPath(), launches),
-    (epoch, problem) => emit({ kind: "launch_record_failed", baseId: config.baseId, epoch, problem }),
-  );
   const processes = new EnvoyProcesses({
     getFlags: (plan) => preflight.getValidatedEnvoyFlags(plan),
     hasDigest: (path, digest) => binaries.hasDigest(path, digest),
     copyPath,
     restoreBootstrap: (path) => snapshots.rewriteIfMissingOrModified(path),
     relays,
-    starter,
-    environment: launches === undefined ? orphans.getSupervisorTagEnv() : {},
+    environment: orphans.getSupervisorTagEnv(),
     onAdminAddressNotWritten: (problem) => emit({ kind: "admin_address_not_written", baseId: config.baseId, problem }),
   });
   const admin = new EnvoyAdmin({
@@ -239,6 +232,8 @@ export function createServiceAdapters(
     config.slot,
   );
   const loadStartup = async () => {
+    // Otherwise a join would mistake an orphan for the Envoy of a peer.
+    if (config.crossPod) await terminateOrphans();
     // If the base ID is in use, this start will be refused, and the state directory may belong to the running supervisor.
     const isCounted = config.crossPod || await segment.listSockets().then(({ length }) => length === 0, () => true);
     const gate = config.gateApproved === undefined
@@ -253,7 +248,6 @@ export function createServiceAdapters(
       baseId: config.baseId,
       admin,
       listEpochs: (reportedEpoch) => relays.listEpochs(reportedEpoch),
-      launches,
       self: () => ({
         ...self,
         concurrency: concurrency(),
@@ -318,14 +312,6 @@ export function createServiceAdapters(
       preflight.applyConfig(createGeneration(next));
     },
   };
-}
-
-function createLaunchRecords(stateDir: string, bootId: string, sharedMemory: SharedMemory): LaunchRecords {
-  const initializing = async () => {
-    const inspection = await sharedMemory.inspect();
-    return inspection.kind === "present" && inspection.initializing === true;
-  };
-  return new LaunchRecords({ stateDir, pidScope: readPidScope(bootId) ?? bootId, isInitializing: initializing });
 }
 
 function explainInheritedConcurrency(requested: number): string {

@@ -247,12 +247,8 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
         : watchAndReloadConfigFile(configPath, configuration, (fact) => log.supervisor(fact), bug),
   });
   const listServiceConfigs = () => Object.values(configuration.running.config.services);
-  const released = Promise.withResolvers<0>();
   const onFact = ({ kind }: { readonly kind: string }) => {
     if (SUPERSESSION_FACTS.has(kind)) supersession.update().catch((error) => bug(`handling ${kind}`, error));
-    // Epochs that outlive their supervisor need not keep it running: the new supervisor adopts them.
-    const canLeave = () => listServiceConfigs().every(({ onSupervisorDeath }) => onSupervisorDeath === "serve");
-    if (kind === "upgrade_handed_over" && canLeave()) released.resolve(0);
   };
   supervisor.subscribe(({ fact }) => onFact(fact));
   log.listeners.add(onFact);
@@ -264,7 +260,7 @@ async function superviseServices(startup: StartupConfig, log: ObservableLog, reo
     await supersession.start();
   });
   try {
-    const code = await Promise.race([ended, released.promise]);
+    const code = await ended;
     await upgrade.handOverOrTerminateSuccessor(supervisor.isFullyTakenOver);
     // Envoy was asked to quit. After a failure, by contrast, an old supervisor serves again.
     if (code === 0 && !arePredecessorsStopping && !supervisor.isSuperseded) stopPredecessors();

@@ -11,7 +11,6 @@ import type { ServiceConfig } from "../settings/service_config.ts";
 import { type Epoch, type Plan, snapshotName } from "../core/model/epoch.ts";
 import type { TriggerSource } from "../core/model/event.ts";
 import type { Refusal } from "../core/model/refusal.ts";
-import { explainWhyEnvoyCannotOutliveEpochd, readLaunchEnvironment } from "../native/launch/launcher.ts";
 import type { Log } from "../observe/log/log.ts";
 import type { ConnectionCount, EnvoyScrape, ScrapeRequest } from "../observe/telemetry_source.ts";
 import type { PreflightOptions, RunningServices } from "../runtime/configuration/running_services.ts";
@@ -68,10 +67,6 @@ export class Services implements RunningServices {
    * marker is unusable.
    */
   async createServiceWithoutStarting(name: string, config: ServiceConfig): Promise<string | undefined> {
-    if (config.onSupervisorDeath === "serve") {
-      const problem = explainWhyEnvoyCannotOutliveEpochd(readLaunchEnvironment());
-      if (problem !== undefined) return problem;
-    }
     const adapters = this.#createAdapters(name, config);
     const { marker } = adapters;
     // Keep an existing readiness file during an epochd upgrade and in a pod with two epochd containers: it belongs to

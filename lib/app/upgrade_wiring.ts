@@ -1,4 +1,3 @@
-import { dirname, join } from "node:path";
 import { existsSync } from "node:fs";
 import { SystemClock } from "../adapters/system/clock.ts";
 import { checkExecutableAndReadVersion, checkRelayOf } from "../adapters/peers/epochd_check.ts";
@@ -15,7 +14,7 @@ import type { Supervisor } from "../runtime/supervisor.ts";
 import { Upgrade } from "../runtime/upgrade/upgrade.ts";
 import type { UpgradeRefusal } from "../runtime/upgrade/upgrade_status.ts";
 import type { Services } from "./services.ts";
-import { relayExecutablePath } from "../native/relay/location.ts";
+import { relayExecutablePath, relayPathOf } from "../install/relay_location.ts";
 
 /** Timeout of a status request to the new supervisor, so that a hung one does not delay the next poll for long. */
 const STATUS_TIMEOUT_MS = 2_000;
@@ -51,14 +50,13 @@ export function createSelfUpgradeController(
       refuseDuringProbation(runningServices, configuration) ??
         await refuseIfBinarySwitchPending(binaries, Object.keys(running().services)) ??
         await precheckSuccessorConfig(runningServices, configuration),
-    checkExecutable: async (executable) => {
+    checkExecutable: async (executable, dryRun) => {
       const checked = await verifyEpochdSignature(executable, running().upgradePublicKeys) ??
         await checkExecutableAndReadVersion(executable);
       if (checked.kind === "refused") return checked;
-      // A dry run names a file that has no relay yet. It gets the installed one when it is staged.
-      const own = dirname(executable);
-      const directory = existsSync(join(own, "epochd-relay")) ? own : dirname(relayExecutablePath());
-      return await checkRelayOf(executable, directory) ?? checked;
+      // A dry run may name a file that has no relay yet. It gets the installed one when it is staged.
+      const own = relayPathOf(executable);
+      return await checkRelayOf(executable, dryRun && !existsSync(own) ? relayExecutablePath() : own) ?? checked;
     },
     runningExecutable,
     start: (executable) => startSuccessorSupervisor(executable),

@@ -87,7 +87,7 @@ export async function loadConfigWithBaseId(
 }
 
 /** Flags that set the base ID, or with which it must match that of another supervisor. */
-const BASE_ID_FLAGS = ["base-id", "config", "cross-pod", "slot", "on-supervisor-death"];
+const BASE_ID_FLAGS = ["base-id", "config", "cross-pod", "slot"];
 
 /** Selects a base ID for `--base-id auto`, or if none is set and this user cannot use 0. */
 export async function chooseBaseId(given: FlagValues, variables: Variables): Promise<ChosenBaseId | undefined> {
@@ -101,8 +101,7 @@ export async function chooseBaseId(given: FlagValues, variables: Variables): Pro
 
 function checkAutoBaseIdAllowed({ config }: Extract<LoadedConfig, { kind: "loaded" }>): readonly Problem[] {
   if (Object.values(config.services).every(({ crossPod }) => !crossPod)) return [];
-  const expected =
-    "expected a number: with --cross-pod or --on-supervisor-death serve, all supervisors must use the same base ID";
+  const expected = "expected a number: with --cross-pod, all supervisors must use the same base ID";
   return [{ where: "--base-id", value: "auto", expected }];
 }
 

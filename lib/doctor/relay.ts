@@ -1,5 +1,5 @@
 import { accessSync, constants } from "node:fs";
-import { relayExecutablePath } from "../native/relay/location.ts";
+import { relayExecutablePath } from "../install/relay_location.ts";
 import { type CheckResult, fail, ok } from "./check.ts";
 
 /** Checks that epochd-relay, through which every hot restart goes, is installed next to this executable. */

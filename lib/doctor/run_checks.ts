@@ -16,11 +16,7 @@ import { checkReferencedFilesAreReloaded } from "./referenced_files.ts";
 import { checkPreflight } from "./preflight.ts";
 import { checkSharedMemorySegment, checkShmDir } from "./shared_memory.ts";
 import { checkRelayInstalled } from "./relay.ts";
-import {
-  checkDrainAndShutdownTimeouts,
-  checkEnvoyOutlivesSupervisorIfConfigured,
-  checkRolledBackFiles,
-} from "./lifecycle.ts";
+import { checkDrainAndShutdownTimeouts, checkRolledBackFiles } from "./lifecycle.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "./workers.ts";
 import { describeError } from "../base/errors.ts";
 
@@ -36,7 +32,6 @@ const checks: Readonly<Record<string, Check>> = {
   admin: checkAdmin,
   updates: checkRejectedXdsUpdates,
   statistics: checkHiddenStats,
-  supervisor_death: checkEnvoyOutlivesSupervisorIfConfigured,
   relay: () => checkRelayInstalled(),
   timing: checkDrainAndShutdownTimeouts,
   websockets: checkStreamsSurviveDrain,

@@ -14,11 +14,8 @@ import { syncDirectory } from "../base/sync_directory.ts";
 
 /** Matches a staging directory. Its name ends with the pid of the process that created it. */
 const STAGING_DIRECTORY = /\.next-(\d{1,10})$/;
-/**
- * Files that epochd expects next to its executable, and that are therefore linked into the staging directory. The
- * library may be absent if the system provides it.
- */
-const COMPANION_FILES = ["libgcc_s.so.1", "epochd-relay"];
+/** The library that epochd loads from its own directory. It may be absent if the system provides it. */
+const LIBRARY = "libgcc_s.so.1";
 
 /**
  * Returns the installed path for a running executable, even if the file has been deleted or is still in the staging
@@ -69,9 +66,7 @@ export async function stageExecutable(file: string, installed: string): Promise<
   try {
     await removeAbandonedStaging(installed);
     makeWorldReadableDirectory(directory);
-    for (const name of COMPANION_FILES) {
-      if (await exists(join(dirname(installed), name))) await Deno.symlink(`../${name}`, join(directory, name));
-    }
+    if (await exists(join(dirname(installed), LIBRARY))) await Deno.symlink(`../${LIBRARY}`, join(directory, LIBRARY));
     await copyToNewFile(file, path, 0o755);
     if (await exists(signaturePath(file))) await copyToNewFile(signaturePath(file), signaturePath(path), 0o644);
     await syncDirectory(directory);

@@ -8,7 +8,7 @@
  * The files of an installation, in the order they are installed. `epochd` is last, so that it never runs with an older
  * library.
  */
-export const programFiles = ["libgcc_s.so.1", "epochd-probe", "epochd-launch", "epochd-relay", "epochd"] as const;
+export const programFiles = ["libgcc_s.so.1", "epochd-probe", "epochd-relay", "epochd"] as const;
 export type ProgramFile = typeof programFiles[number];
 export const manifestName = "SHA256SUMS" as const;
 export type InstalledName = ProgramFile | typeof manifestName;

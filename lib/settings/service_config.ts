@@ -57,9 +57,8 @@ const propertyNames: ReadonlyMap<string, string> = new Map(
 
 /** Converts the parsed settings of the service `name` into a `ServiceConfig`, filling in the implied values. */
 export function toServiceConfig(name: string, given: ServiceFields): ServiceConfig {
-  // Taking over from a killed supervisor or from the pod's other Envoy container uses the same mechanism as a cross-pod
-  // handoff.
-  const cross_pod = given.cross_pod || given.on_supervisor_death === "serve" || given.slot !== undefined;
+  // Taking over from the pod's other Envoy container uses the same mechanism as a cross-pod handoff.
+  const cross_pod = given.cross_pod || given.slot !== undefined;
   const fields: ServiceFields = { ...given, cross_pod, state_dir: resolveStateDir(name, given) };
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   const config = Object.fromEntries(entries.map(([key, value]) => [propertyNames.get(key)!, value]));

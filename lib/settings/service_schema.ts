@@ -183,14 +183,6 @@ export const serviceFields = {
     placeholder: "POLICY",
     defaultText: "wait in a Kubernetes pod, where exiting would restart the container, otherwise exit",
   }),
-  on_supervisor_death: defineField(z.prefault(oneOf("end", "serve"), "end"), {
-    description:
-      "What happens to Envoy if epochd dies: it is terminated (end), or keeps serving until the next epochd takes over (serve, not for pods)",
-    group: "Failure handling",
-    lifecycle: "static",
-    staticReason: "it determined how the serving epoch was started",
-    placeholder: "POLICY",
-  }),
   jitter: defineField(z.prefault(duration(), "0s"), {
     description:
       "Maximum random delay before a hot restart that is triggered by a change to the bootstrap, the binary or epochd.yaml",

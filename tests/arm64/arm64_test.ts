@@ -7,11 +7,11 @@ import assert from "node:assert/strict";
 import { version } from "../../lib/base/version.ts";
 import { manifestName, programFiles } from "../../lib/install/manifest.ts";
 import { readBinaryStoreSymlink, startWithBinaryStore } from "../integration/push/helpers.ts";
-import { assertNoFailures, createFixture, findEvents, installByRename } from "../integration/fixture.ts";
+import { createFixture, findEvents, installByRename } from "../integration/fixture.ts";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { type Epochd, runEpochd } from "../support/epochd.ts";
 import { tempDir } from "../support/tempdir.ts";
-import { until, within } from "../support/until.ts";
+import { within } from "../support/until.ts";
 import { arm64SkipReason, type Machine, startArm64Machine } from "./machine.ts";
 
 const skipReason = await arm64SkipReason();
@@ -96,25 +96,6 @@ test("no request fails across SIGHUP, an edit, a push and a killed predecessor",
   assert.deepEqual([report.generations, report.streamsBroken], [["first", "second"], 0]);
   epochd.signal("SIGTERM");
   assert.equal((await within("epochd to exit", epochd.exit, SLOW.timeoutMs)).code, 0);
-});
-
-test("with epochd-launch, Envoy survives a killed epochd and the next epochd takes over", async (machine) => {
-  await using here = createSlowFixture();
-  const options = {
-    program: machine.program("epochd"),
-    envoyPath: machine.envoy,
-    extraArguments: ["--on-supervisor-death", "serve", ...EMULATION_FLAGS],
-  };
-  const first = await here.start(options);
-  const traffic = here.startTraffic({ requestsPerSecond: 20 });
-  first.signal("SIGKILL");
-  await within("the first epochd to exit", first.exit);
-  const second = await here.start({ ...options, baseId: first.baseId });
-  await until("the next epoch serves", async () => (await serverInfo(here.admin)).epoch === 1, SLOW);
-  assertNoFailures(await traffic.stop());
-  // Stop epochd explicitly. The fixture would kill a slow epochd, and its Envoy would keep running.
-  second.signal("SIGTERM");
-  assert.equal((await within("the second epochd to exit", second.exit, SLOW.timeoutMs)).code, 0);
 });
 
 async function waitForHandoffDone(epochd: Epochd, number: number): Promise<void> {

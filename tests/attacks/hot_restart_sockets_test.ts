@@ -7,7 +7,6 @@ import assert from "node:assert/strict";
 import { spawnPythonAsOtherUser } from "../support/system/other_user.ts";
 import { hotRestartSocketNumber } from "../support/envoy/base_ids.ts";
 import { listRelays } from "../support/envoy/relays.ts";
-import { ensureLauncherBuilt } from "../../tools/native/launcher.ts";
 import { until } from "../support/until.ts";
 import { assertNoFailures, createFixture, findEvents, waitForHandoff } from "../integration/fixture.ts";
 
@@ -59,7 +58,6 @@ const MODES = {
   "by default": [],
   "with --cross-pod": ["--cross-pod"],
   "with --slot": ["--cross-pod", "--slot", "a"],
-  "with --on-supervisor-death serve": ["--on-supervisor-death", "serve"],
 };
 
 for (const [mode, extraArguments] of Object.entries(MODES)) {
@@ -68,10 +66,7 @@ for (const [mode, extraArguments] of Object.entries(MODES)) {
     ignore: Deno.uid() !== 0,
   }, async () => {
     await using fixture = createFixture();
-    const epochd = await fixture.start({
-      extraArguments,
-      environment: { EPOCHD_LAUNCHER: await ensureLauncherBuilt() },
-    });
+    const epochd = await fixture.start({ extraArguments });
     // The sockets must be private even if the directories above them are not.
     for (const path of [fixture.directory.path, fixture.directory.at("run"), epochd.stateDir]) {
       Deno.chmodSync(path, 0o755);

@@ -32,7 +32,7 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   const epochd = await fixture.start({
     program: "dist",
     extraArguments: [
-      ...["--state-dir", `${disk.path}/state`, "--on-supervisor-death", "serve"],
+      ...["--state-dir", `${disk.path}/state`, "--cross-pod"],
       ...["--on-crash", "restart", "--retry-limit", "0"],
     ],
   });
@@ -42,8 +42,6 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   Deno.kill(epochd.pid, "SIGCONT");
   await epochd.waitForEvent("publish_failed");
   Deno.kill(Number((await epochd.waitForEvent("epoch_live")).pid), "SIGKILL");
-  const { problem } = await epochd.waitForEvent("launch_record_failed");
-  assert.match(String(problem), /\/state\/launched-[01] cannot be written: no space left on device$/);
   await until("the restarted Envoy is LIVE", () => findEvents(epochd, "epoch_live").length === 2);
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "first");
 
@@ -51,8 +49,6 @@ Deno.test("on a full disk a crashed Envoy is restarted, and a bootstrap edit is 
   assert.match(JSON.stringify(await epochd.waitForEvent("handoff_failed")), /state\/bootstrap\/.*no space left/);
   disk.empty();
   await waitUntilBootstrapGenerationIsServed(fixture.listener, "second");
-  const { to } = await epochd.waitForEvent("handoff_live");
-  assert.match(Deno.readTextFileSync(`${disk.path}/state/launched-${to}`), /^\d+ /);
 });
 
 Deno.test("an edit of epochd.yaml that failed on a full disk is applied once there is space", { ignore }, async () => {

@@ -69,7 +69,7 @@ export async function fetchStatus(epochd: Epochd): Promise<Status> {
 }
 
 /** Files in the install directory before an upgrade. */
-export const INSTALLED: readonly string[] = ["epochd", "epochd-launch", "epochd-relay", LIBRARY];
+export const INSTALLED: readonly string[] = ["epochd", "epochd-relay", LIBRARY];
 
 export async function createUpgradeFixture(changes: Partial<BootstrapOptions> = {}): Promise<UpgradeFixture> {
   await compile();

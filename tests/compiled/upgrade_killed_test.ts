@@ -102,30 +102,6 @@ Deno.test("if the new supervisor is killed right after its commit, no connection
   await fixture.stop();
 });
 
-Deno.test("with --on-supervisor-death serve, killing the new supervisor while its Envoy starts drops no request", async () => {
-  await using fixture = await createUpgradeFixture();
-  const epochd = await fixture.start({ extraArguments: ["--on-supervisor-death", "serve"] });
-  const traffic = fixture.startTraffic();
-  const old = await fetchStatus(epochd);
-  const since = epochd.log.events.length;
-  const command = fixture.upgrade(fixture.other);
-  const began = await epochd.waitForEvent("upgrade_began");
-  const isSpawned = () => epochd.log.events.slice(since).some(({ event }) => event === "epoch_spawned");
-  await until("the new supervisor has spawned Envoy", isSpawned, { everyMs: 1 });
-  Deno.kill(began.pid as number, "SIGKILL");
-  const { code, stderr } = await within("the upgrade command to exit", command);
-  assert.equal(code, 1);
-  assert.match(stderr, /refused \(upgrade_failed\): the new supervisor exited on SIGKILL\n$/);
-  await until("the old supervisor is serving", async () => {
-    const { pid, services } = await fetchStatus(epochd);
-    return pid === old.pid && services.envoy!.phase === "serving" && services.envoy!.ready;
-  });
-  // The old supervisor may still be handling the orphaned Envoy, and refuses upgrades as busy until then.
-  await until("a second upgrade succeeds", async () => (await fixture.upgrade(fixture.other)).code === 0);
-  assertNoFailures(await traffic.stop());
-  await fixture.stop();
-});
-
 Deno.test("if the new supervisor is killed after the upgrade, an old one that still drains refuses no connection", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });

@@ -10,9 +10,9 @@ import { assertNoFailures } from "../integration/fixture.ts";
 import { freeBaseId, removeSharedMemory } from "../support/envoy/base_ids.ts";
 import { type BootstrapOptions, writeBootstrap } from "../support/envoy/bootstrap.ts";
 import { envoyPath } from "../support/envoy/envoys.ts";
-import { listRelays } from "../support/envoy/relays.ts";
+import { findRelayPid, listRelays } from "../support/envoy/relays.ts";
 import { freePort, freePorts } from "../support/ports.ts";
-import { isAlive } from "../support/system/procfs.ts";
+import { argvOf, isAlive } from "../support/system/procfs.ts";
 import { startTraffic } from "../support/traffic/traffic.ts";
 import { unbindableListenerOptions } from "../support/envoy/unbindable.ts";
 import { until, within } from "../support/until.ts";
@@ -69,10 +69,30 @@ Deno.test("four upgrades and downgrades in a row update the installed binary, an
   await fixture.stop();
 });
 
+Deno.test("a handoff after two upgrades uses the relay next to the installed executable", async () => {
+  await using fixture = await createUpgradeFixture();
+  const epochd = await fixture.start();
+  const traffic = fixture.startTraffic();
+  for (const to of [fixture.other, fixture.previous]) {
+    const { code, stderr } = await fixture.upgrade(to);
+    assert.equal(code, 0, stderr);
+  }
+  await fixture.waitForOneSupervisor();
+  const { code, stderr } = await epochd.command("restart", "--wait");
+  assert.equal(code, 0, stderr);
+  assert.equal(argvOf(findRelayPid(epochd.baseId, 3)!)[0], fixture.directory.at("bin/epochd-relay"));
+  assertNoFailures(await traffic.stop());
+});
+
 Deno.test("upgrade --no-install runs the new binary in place, and upgrading to it again copies nothing", async () => {
   await using fixture = await createUpgradeFixture();
   const epochd = await fixture.start();
   const traffic = fixture.startTraffic();
+  for (const flags of [["--dry-run"], []]) {
+    const { stderr } = await fixture.upgrade(fixture.other, "--no-install", ...flags);
+    assert.match(stderr, /refused \(executable_wrong\): \S+new\/epochd-relay is needed by /);
+  }
+  Deno.copyFileSync(fixture.directory.at("bin/epochd-relay"), fixture.directory.at("new/epochd-relay"));
   const first = await fixture.upgrade(fixture.other, "--no-install");
   assert.equal(first.code, 0, first.stderr);
   const [, to, from] =
@@ -81,7 +101,8 @@ Deno.test("upgrade --no-install runs the new binary in place, and upgrading to i
     ) ?? [];
   assert.deepEqual([to, from], [OTHER_VERSION, version]);
   assert.equal((await fetchStatus(epochd)).executable, fixture.other);
-  const second = await fixture.upgrade(fixture.other);
+  Deno.symlinkSync(fixture.other, fixture.directory.at("link"));
+  const second = await fixture.upgrade(fixture.directory.at("link"));
   assert.equal(second.code, 0, second.stderr);
   assert.doesNotMatch(second.stdout, /installed|copied/);
   assertNoFailures(await traffic.stop());

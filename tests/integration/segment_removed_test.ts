@@ -7,9 +7,6 @@ import assert from "node:assert/strict";
 import { serverInfo } from "../support/envoy/admin.ts";
 import { sharedMemoryPath } from "../support/envoy/base_ids.ts";
 import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
-import { isAlive } from "../support/system/procfs.ts";
-import { until, within } from "../support/until.ts";
-import { createHostFixture } from "./orphans/host_fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
@@ -29,22 +26,4 @@ Deno.test("after the shared memory segment is deleted, handoffs are refused unti
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 3);
   assert.equal((await serverInfo(fixture.admin)).epoch, 1);
-});
-
-Deno.test("if the segment is deleted and epochd is killed, the next epochd exits with 3 and names the orphaned Envoy", async () => {
-  await using fixture = await createHostFixture();
-  const first = await fixture.startServing();
-  const traffic = fixture.node.startTraffic();
-  await first.kill();
-  const [[epoch, pid] = []] = fixture.findEnvoys();
-  assert.equal(epoch, 0);
-  Deno.removeSync(sharedMemoryPath(fixture.node.baseId));
-  const next = await fixture.start();
-  assert.equal((await within("the second epochd's exit", next.exit)).code, 3);
-  assert.match(next.log.tail(), new RegExp(`segment_missing.*Envoy ${pid} without it`));
-  assert.deepEqual((await traffic.stop()).failures, []);
-  Deno.kill(pid!, "SIGTERM");
-  await until("the orphaned Envoy has exited", () => !isAlive(pid!));
-  await fixture.startServing();
-  assert.deepEqual([...fixture.findEnvoys().keys()], [0]);
 });

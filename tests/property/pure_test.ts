@@ -76,7 +76,6 @@ property(
       base: anySettings,
       crossPod: fc.boolean(),
       whenSuperseded: fc.constantFrom("wait", "exit"),
-      onSupervisorDeath: fc.constantFrom("end", "serve"),
     }).map(({ base, ...others }) => ({ ...base, ...others }) as Settings),
     events: fc.array(
       fc.record({ eventData: anyEvent, aim: fc.integer({ min: -1, max: 3 }), afterMs: fc.nat({ max: 4_000 }) }),

@@ -36,8 +36,6 @@ export function systemdSkipReason(): string | undefined {
 }
 
 export interface HostOptions {
-  /** Lets Envoy outlive epochd, by setting `on_supervisor_death: serve` and installing outlive.conf. */
-  readonly outlives?: boolean;
   readonly bootstrap: BootstrapOptions;
 }
 
@@ -57,13 +55,13 @@ export interface SystemdInstance extends AsyncDisposable {
   pids(name: string): number[];
 }
 
-export async function startSystemdHost({ outlives = false, bootstrap }: HostOptions): Promise<Host> {
+export async function startSystemdHost({ bootstrap }: HostOptions): Promise<Host> {
   await compile();
   const directory = tempDir();
   // The unit's user must be able to reach the executables in this directory.
   await Deno.chmod(directory.path, 0o755);
   const baseId = freeBaseId();
-  await writeHostFiles(directory, baseId, outlives, bootstrap);
+  await writeHostFiles(directory, baseId, bootstrap);
   const booted = await bootSystemd(join(projectDir, "tests/systemd/host.sh"), directory, baseId);
   return { ...booted, bootstrapPath: directory.at("etc-copy/envoy/envoy.yaml") };
 }
@@ -147,7 +145,6 @@ export function writeOverlayUnits(directory: TempDir): void {
 async function writeHostFiles(
   dir: TempDir,
   baseId: number,
-  envoyOutlivesEpochd: boolean,
   bootstrap: BootstrapOptions,
 ): Promise<void> {
   for (const path of ["units/epochd.service.d", "bin", "new", "etc/epochd", "etc/envoy", "etc/sysusers.d"]) {
@@ -163,11 +160,7 @@ async function writeHostFiles(
   const output = ["Output", "Error"].map((stream) => `Standard${stream}=append:${dir.at("epochd.log")}`);
   dir.write("units/epochd.service.d/10-host.conf", `${[...here, ...output].join("\n")}\n`);
   const example = await Deno.readTextFile(join(unitDir, "epochd.yaml"));
-  if (envoyOutlivesEpochd) {
-    await copyFile(join(unitDir, "epochd.service.d/outlive.conf"), dir.at("units/epochd.service.d/outlive.conf"));
-  }
   const settings = ["drain_time: 2s", "concurrency: 1", "watch_config: false"];
-  if (envoyOutlivesEpochd) settings.push("on_supervisor_death: serve");
   dir.write(
     "etc/epochd/epochd.yaml",
     example.replace("base_id: 1", `base_id: ${baseId}`).replace("watch_binary: true", settings.join("\n    ")),

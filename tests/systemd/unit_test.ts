@@ -19,13 +19,11 @@ const suffix = skipReason === undefined ? "" : ` (skipped: ${skipReason})`;
 const test = (name: string, fn: () => Promise<void>) =>
   Deno.test({ name: `${name}${suffix}`, ignore: skipReason !== undefined, fn });
 
-async function startHostWithUpstream(
-  envoyOutlivesEpochd = false,
-): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
+async function startHostWithUpstream(): Promise<{ here: Host; port: number; ports: BootstrapOptions }> {
   const [listenPort, adminPort, upstreamPort] = freePorts(3) as [number, number, number];
   const upstream = startUpstream(upstreamPort);
   const ports = { listenPort, adminPort, upstreamPort };
-  const here = await startSystemdHost({ outlives: envoyOutlivesEpochd, bootstrap: ports });
+  const here = await startSystemdHost({ bootstrap: ports });
   return {
     ports,
     here: {
@@ -41,7 +39,7 @@ async function startHostWithUpstream(
 
 const EPOCHD = "/usr/local/bin/epochd";
 
-const listUnitPids = (host: Host) => ["epochd", "envoy", "epochd-relay", "epochd-launch"].flatMap(host.pids);
+const listUnitPids = (host: Host) => ["epochd", "envoy", "epochd-relay"].flatMap(host.pids);
 
 /**
  * Freezes epochd with SIGSTOP and only then shortens the watchdog to 1 s, which a healthy epochd could miss on a busy
@@ -177,46 +175,6 @@ test("killing the new epochd before it takes over leaves the unit unchanged and 
   );
   assert.deepEqual([await here.show("MainPID"), await here.show("NRestarts")], [main, "0"]);
   assertNoFailures(await traffic.stop());
-});
-
-test("with outlive.conf, no request fails when epochd is killed, hangs or is upgraded", async () => {
-  const { here, port } = await startHostWithUpstream(true);
-  await using _ = here;
-  const started = await here.run("systemctl", "start", "epochd");
-  assert.equal(started.code, 0, started.stderr);
-  const traffic = startTraffic({ port });
-  const isServing = async (epoch: number) =>
-    (await here.show("StatusText")).startsWith(`epoch ${epoch} (Envoy 1.40.2) serving`);
-  const main = () => here.pids("epochd").at(-1)!;
-  for (const [signal, restarts, epoch] of [["SIGKILL", "1", 1], ["SIGSTOP", "2", 2]] as const) {
-    if (signal === "SIGSTOP") await freezeEpochdAndShortenWatchdog(here, main());
-    else Deno.kill(main(), signal);
-    await until(`restarted after ${signal}`, async () => await here.show("NRestarts") === restarts, {
-      timeoutMs: 60_000,
-    });
-    await until("the restarted epochd has taken over", () => isServing(epoch));
-  }
-  const other = await copyEpochdWithPatchedVersion(here.directory.at("new/epochd"));
-  await using held = startTraffic({ port, newConnectionClients: 0, keepAliveClients: 0 });
-  const [finished, endless] = [held.hold({ chunks: Infinity }), held.hold({ chunks: Infinity })];
-  await Promise.all([finished.opened, endless.opened]);
-  const { code, stderr } = await here.run(EPOCHD, "upgrade", "--to", other);
-  assert.equal(code, 0, stderr);
-  await until("the old epochd has left its draining epoch to the new one", () => here.pids("epochd").length === 1);
-  await until("the upgrade has finished", () => isServing(3));
-  // The reload must find epochd-launch, although the upgraded epochd was started from a copy in another directory.
-  const reloaded = await here.run("systemctl", "reload", "epochd");
-  assert.equal(reloaded.code, 0, reloaded.stderr);
-  await until("the reload has finished", () => isServing(4));
-  Deno.kill(main(), "SIGKILL");
-  await until("restarted", async () => await here.show("NRestarts") === "3");
-  await until("the restarted epochd has taken over", () => isServing(5));
-  assertNoFailures(await traffic.stop());
-  assert.equal((await finished.finish()).kind, "complete");
-  assert.equal((await here.run("systemctl", "stop", "epochd")).code, 0);
-  assert.equal(await here.show("ActiveState"), "inactive");
-  // The relay of an adopted epoch exits by itself, just after its Envoy.
-  await until("no process is left", () => listUnitPids(here).length === 0);
 });
 
 function isUpgradedEpochd(pid: number): boolean {

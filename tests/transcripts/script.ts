@@ -67,7 +67,6 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH [beat_age=MS]] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
  *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:drained]]      in owner.json; to b0
- *             [unfinished=EPOCH:AGE_MS[:owned]] [orphans=EPOCH,EPOCH]
  *     named a|b|none
  *     approve [DIGEST[@MARK]]... | approvals_unusable PROBLEM...      the content of the approval file
  *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
@@ -266,7 +265,6 @@ function parseRollbackTarget([, planName = "", filesName = "", slot]: readonly s
 }
 
 function parseExit(word: string): Exit {
-  if (word === "unknown") return { code: "unknown" };
   return /^\d+$/.test(word) ? { code: Number(word) } : { code: word === "SIGKILL" ? 137 : 134, signal: word };
 }
 
@@ -383,36 +381,6 @@ function parsePeerObservation(args: readonly string[], nowMs: number, state: Sta
     handoffUnderWay: args.includes("lock"),
     ...(value("announced") === undefined ? {} : { announcementAgeMs: Number(value("announced")) }),
     ...(args.includes("to_end") ? { isStopRequested: true } : {}),
-    ...parseStartingAndOrphanedEnvoys(value("unfinished"), value("orphans")),
-  };
-}
-
-/**
- * Parses the transcript arguments `unfinished=` (an Envoy that is still starting) and `orphans=` (Envoys whose
- * supervisor has died). The Envoy of epoch N gets pid 2000 + N.
- */
-function parseStartingAndOrphanedEnvoys(
-  unfinished: string | undefined,
-  orphans: string | undefined,
-): Pick<PeerObservation, "launches"> {
-  if (unfinished === undefined && orphans === undefined) return {};
-  const [epoch, ageMs, owned] = unfinished?.split(":") ?? [];
-  const pidOf = (number: number) => 2_000 + number;
-  return {
-    launches: {
-      ...(unfinished === undefined ? {} : {
-        unfinished: {
-          epoch: Number(epoch),
-          pid: pidOf(Number(epoch)),
-          ageMs: Number(ageMs),
-          isOrphan: owned === undefined,
-        },
-      }),
-      orphans: orphans?.split(",").filter((one) => one !== "").map((one) => ({
-        epoch: Number(one),
-        pid: pidOf(Number(one)),
-      })) ?? [],
-    },
   };
 }
 

@@ -13,7 +13,6 @@ const chartFlags: readonly string[] = [
   "cross-pod",
   "grace-period",
   "when-superseded",
-  "on-supervisor-death",
   "state-dir",
   "ready-marker",
   "slot",

@@ -7,7 +7,7 @@
  */
 import { basename, dirname, join } from "node:path";
 import { existsSync } from "node:fs";
-import { relayBuildCachePath } from "../../lib/native/relay/location.ts";
+import { relayBuildCachePath } from "../../lib/install/relay_location.ts";
 import { buildStaticExecutable, compileC, type NativeTarget, nativeTargets } from "./probe.ts";
 import { projectDir } from "../toolchain.ts";
 

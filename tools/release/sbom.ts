@@ -44,7 +44,7 @@ export async function generateSbom(runtime: Runtime, timeSeconds: number): Promi
     {
       name: "musl",
       licence: "MIT",
-      description: "the C library inside epochd-probe, epochd-launch and epochd-relay, from zig",
+      description: "the C library inside epochd-probe and epochd-relay, from zig",
     },
     {
       name: "libgcc",

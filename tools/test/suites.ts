@@ -81,8 +81,8 @@ export const SUITES: readonly Suite[] = [
       environment: { EPOCHD_TEST_STATS: "off" },
       globs: [
         "compiled/upgrade_killed_test.ts",
+        "integration/epochd_killed_test.ts",
         "integration/faults/!(kept_sockets|successor_check|xds_rejections)_test.ts",
-        "integration/orphans/{kill,steps}_test.ts",
         "integration/pods/{draining,hang,kill,start,stop}_test.ts",
         "integration/push/faults_test.ts",
         "integration/triggers/{draining,stopping,supervisor_killed}_test.ts",

@@ -1,4 +1,3 @@
-import { join } from "node:path";
 import { refuseUpgrade, type UpgradeRefusal } from "../../runtime/upgrade/upgrade_status.ts";
 import { runProgramWithTimeout } from "../system/run_with_timeout.ts";
 import { ELF_HEADER_BYTES, findElfHeaderProblem, minimumElfSize } from "../files/elf.ts";
@@ -40,13 +39,12 @@ export async function checkExecutableAndReadVersion(path: string): Promise<Epoch
 /**
  * Refuses an epochd that would run with the epochd-relay of another version.
  *
- * @param directory Where that epochd would find its relay.
+ * @param relay The path of the relay that it would use.
  */
-export async function checkRelayOf(path: string, directory: string): Promise<EpochdCheckResult | undefined> {
+export async function checkRelayOf(path: string, relay: string): Promise<EpochdCheckResult | undefined> {
   const { signal } = new AbortController();
   const result = await runProgramWithTimeout(path, ["version"], { timeoutMs: VERSION_TIMEOUT_MS, signal });
   const expected = result.kind === "ended" ? /^relay: (\S+)$/m.exec(result.stdout)?.[1] : undefined;
-  const relay = join(directory, "epochd-relay");
   const found = await readAndHashFile(relay);
   if (found.kind === "read" && found.digest === expected) return undefined;
   return refuseUpgrade(

@@ -72,7 +72,7 @@ const rejectionRecord = z.lazy(() =>
         z.object({ names: z.array(z.string()), count: z.int(), versions: z.record(z.string(), z.string()) }),
       ),
     })),
-    rejectedUpdates: z.optional(z.number()),
+    rejectedUpdates: z.number(),
   })
 );
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isAlive, type ProcessIdentity } from "../processes/launch_records.ts";
+import { isAlive, type ProcessIdentity, signalProcess } from "../processes/process_identity.ts";
 import { readProcStatSync } from "../system/proc_stat.ts";
 
 /**
@@ -40,13 +40,7 @@ export function findRunningPredecessor(): number | undefined {
 
 /** Sends a signal to every old supervisor that is still running. */
 export function signalPredecessors(signal: "SIGTERM" | "SIGUSR1"): void {
-  for (const { pid } of listRunningPredecessors()) {
-    try {
-      Deno.kill(pid, signal);
-    } catch {
-      // It has just exited.
-    }
-  }
+  for (const predecessor of readPredecessors()) signalProcess(predecessor, signal);
 }
 
 /** Resolves when all old supervisors have exited, or after the timeout. */

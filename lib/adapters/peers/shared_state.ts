@@ -5,7 +5,6 @@ import type { Admin, PodState } from "../../runtime/service/ports.ts";
 import { FileLock } from "../files/flock.ts";
 import { readAnnouncementTimeMs, withdrawAnnouncement } from "./announcement.ts";
 import { HeartbeatFile } from "./heartbeat.ts";
-import type { LaunchRecords } from "../processes/launch_records.ts";
 import { OwnerFile } from "./owner_file.ts";
 import type { ObservedEpoch } from "../../core/model/draining.ts";
 import { EpochDirectories } from "../relay/epoch_directories.ts";
@@ -56,11 +55,6 @@ export interface SharedPodStateOptions {
     Owner,
     "epoch" | "ready" | "isStopping" | "admin" | "envoyVersion" | "proof" | "xds" | "slot" | "succeeds"
   >;
-  /**
-   * The files in which the epochd-launch helper records the Envoys that it starts. Set only if Envoy processes outlive
-   * their supervisor.
-   */
-  readonly launches?: LaunchRecords;
   readonly wallMs?: () => number;
 }
 
@@ -122,9 +116,6 @@ export class SharedPodState implements PodState {
     const addresses = newest?.admin === undefined ? [sameBoot ? owner?.admin : undefined, admin] : [newest.admin];
     const identity = newest && await this.#queryServerInfo(addresses.filter((address) => address !== undefined));
     const epochs = listEpochs(identity?.epoch ?? (isOtherBase ? undefined : heartbeat?.epoch));
-    // Read the launch records after the sockets. A record is written before its Envoy starts, so the record of every
-    // socket seen above already exists.
-    const launches = await this.options.launches?.findOrphanedAndStartingEnvoys(epochs);
     return {
       heartbeat: heartbeat === undefined || isOtherBase
         ? { kind: "none" }
@@ -139,7 +130,6 @@ export class SharedPodState implements PodState {
       ...(announcedAtMs !== undefined && { announcementAgeMs: this.#wallMs() - announcedAtMs }),
       ...(isToEnd && { isStopRequested: isToEnd }),
       identity,
-      launches,
       otherBase: isOtherBaseRunning ? { baseId: recordedOwner.baseId, pod: recordedOwner.pod } : undefined,
     };
   }
@@ -199,10 +189,6 @@ export class SharedPodState implements PodState {
     // for that Envoy's exit times out.
     const isHeld = await this.#takeover.acquire(TAKEOVER_LOCK_TIMEOUT_MS).catch(() => false);
     if (isHeld) await Deno.writeTextFile(this.#takeover.path, "asked\n").catch(() => {});
-  }
-
-  async killStartingOrphan(pid: number): Promise<void> {
-    await this.options.launches?.killStartingOrphan(pid);
   }
 
   /**

@@ -4,10 +4,6 @@
  * @module
  */
 
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { installedPath } from "../../install/executable_upgrade.ts";
-import { launcherName, launcherPath } from "../../native/launch/launcher.ts";
 import type { ProcessEnvironment } from "../../runtime/upgrade/upgrade_blocker.ts";
 import type { Successor } from "../../runtime/upgrade/upgrade.ts";
 import { readCommandLineArguments } from "../system/command_line.ts";
@@ -32,10 +28,6 @@ export async function startSuccessorSupervisor(executable: string): Promise<Succ
   const env: Record<string, string> = { ...Deno.env.toObject(), [PREDECESSORS_VARIABLE]: predecessors };
   // WATCHDOG_PID names the old process. The new supervisor would conclude from it that systemd's watchdog is disabled.
   delete env.WATCHDOG_PID;
-  // Use the installed launcher. The new supervisor starts from a staging directory that is removed after the upgrade.
-  const launcher = join(dirname(installedPath(executable)), launcherName);
-  // A binary that was copied on its own uses the launcher of this supervisor, and the relay next to that.
-  env.EPOCHD_LAUNCHER = existsSync(launcher) ? launcher : launcherPath();
   let wrapper: Deno.ChildProcess;
   try {
     wrapper = new Deno.Command("/bin/sh", {

@@ -34,8 +34,6 @@ export interface EnvoyProcessesOptions {
   /** Called if the file that the user has named with `--admin-address-path` cannot be written. */
   readonly onAdminAddressNotWritten?: (problem: string) => void;
   readonly relays: Pick<Relays, "startEnvoy">;
-  /** Starts the process. By default, Envoy is a direct child of epochd. */
-  readonly starter?: ProcessStarter;
 }
 
 /** Spawns the Envoy processes of one service and keeps their binaries open for rollback. */
@@ -61,7 +59,7 @@ export class EnvoyProcesses implements Processes {
     const bootstrapPath = plan.derivedBootstrapPath ?? plan.bootstrapPath;
     this.options.restoreBootstrap?.(plan.bootstrapPath);
     if (bootstrapPath !== plan.bootstrapPath) this.options.restoreBootstrap?.(bootstrapPath);
-    const { relays, starter = directChildStarter } = this.options;
+    const { relays } = this.options;
     const flags = this.options.getFlags(plan);
     const onCommit = (port: number | undefined) =>
       void writeAdminAddressFile(flags.userArgs, plan, port).then((problem) => {
@@ -78,7 +76,7 @@ export class EnvoyProcesses implements Processes {
           bootstrapPath,
           directory.socketPath,
         );
-        return starter.start(path, args, env, epoch);
+        return spawnChild(path, args, env);
       });
       if ("name" in started) return { kind: "failed", refusal: started };
       const { process, directory, adminPort } = started;
@@ -132,21 +130,14 @@ export class EnvoyProcesses implements Processes {
   }
 }
 
-/** Starts a program as a process. `start` throws the same errors as Deno.Command. */
-export interface ProcessStarter {
-  start(path: string, args: readonly string[], env: Readonly<Record<string, string>>, epoch: number): ChildProcess;
-}
-
 /**
- * Starts Envoy as a direct child of epochd. The child gets its own session, because Ctrl-C in the terminal would make
- * Envoy (1.38 to 1.40) exit immediately.
+ * Starts a child in its own session, because Ctrl-C in the terminal would make Envoy (1.38 to 1.40) exit immediately.
+ *
+ * @throws The errors of Deno.Command.
  */
-export const directChildStarter: ProcessStarter = {
-  start: (path, args, env) =>
-    new EnvoyProcess(
-      new Deno.Command(path, { args: [...args], env: { ...env }, ...getDetachedSpawnOptions() }).spawn(),
-    ),
-};
+export function spawnChild(path: string, args: readonly string[], env: Readonly<Record<string, string>>): ChildProcess {
+  return new EnvoyProcess(new Deno.Command(path, { args: [...args], env, ...getDetachedSpawnOptions() }).spawn());
+}
 
 /**
  * Recovers the exit status of a child that was killed by a signal for which Deno has no name, such as a real-time

@@ -1,12 +1,11 @@
 /**
- * Finds and terminates Envoys whose supervisor was killed before they had set their parent-death signal, which takes
- * about 20 ms after the spawn. They are recognized by an environment variable. Envoys that are meant to outlive their
- * supervisor are not affected.
+ * Finds and terminates the Envoys that a killed supervisor has left: those that hang, and those that had not yet set
+ * their parent-death signal, which takes about 20 ms after the spawn. They are recognized by an environment variable.
  *
  * @module
  */
 
-import { isAlive, type ProcessIdentity, signalProcess } from "./launch_records.ts";
+import { isAlive, type ProcessIdentity, signalProcess } from "./process_identity.ts";
 import { readProcStatSync } from "../system/proc_stat.ts";
 
 const SUPERVISOR_VARIABLE = "EPOCHD_SUPERVISOR";

@@ -112,7 +112,7 @@ export class RelayProcess {
         new Deno.Command(program(), {
           args: [...fixedArgs, ...fds].map(String),
           cwd: prepareChildDirectory(path),
-          // The relay must outlive this process if Envoy does, and Envoy needs it while it exits.
+          // If this process dies, Envoy needs the relay while it exits.
           detached: true,
           stdin: "null",
           stdout: "null",

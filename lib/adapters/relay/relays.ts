@@ -166,11 +166,6 @@ export class Relays implements DrainingEpochs, Handoffs {
     this.keptSockets.restoreAfterFailedStart(directory);
   }
 
-  drainOrphan(epoch: number): void {
-    const directory = this.#findRunning(epoch)?.directory;
-    if (directory !== undefined && !isDraining(directory)) this.#drain(directory, "draining");
-  }
-
   keepSockets(isWanted: boolean, report: (epoch: number | undefined) => void): void {
     this.keptSockets.setWanted(isWanted, report);
   }

@@ -79,9 +79,6 @@ const service = z.looseObject(
     isAdminSilent: z.boolean().optional().describe("whether the serving Envoy's admin does not respond"),
     isStalled: z.boolean().optional().describe("whether the serving Envoy has left connections waiting for `watchdog`"),
     epochs: z.array(epoch),
-    outlivesSupervisor: z.boolean().optional().describe(
-      "whether the service's Envoys keep running if this supervisor dies",
-    ),
     draining: z.array(z.looseObject(
       {
         epoch: count,

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { dirname, resolve } from "node:path";
+import { resolve } from "node:path";
 import type { Command } from "commander";
 import { checkExecutableAndReadVersion, checkRelayOf } from "../../adapters/peers/epochd_check.ts";
 import {
@@ -17,6 +17,7 @@ import {
   runningExecutable,
   stageExecutable,
 } from "../../install/executable_upgrade.ts";
+import { relayPathOf } from "../../install/relay_location.ts";
 import { sanitiseLine } from "../../observe/format.ts";
 import { apiSocketOption, createClientWithAuditReason, getApiSocketPath, reasonOption } from "../options.ts";
 import { exitCode } from "../exit_code.ts";
@@ -84,7 +85,7 @@ export async function upgradeEpochdCommand(flags: Flags, terminal: Terminal): Pr
         `reports ${reported}: run the installed epochd, or add --no-install`,
     );
   }
-  const mismatch = skipsInstall ? undefined : await checkRelayOf(file, dirname(installed));
+  const mismatch = await checkRelayOf(file, relayPathOf(skipsInstall ? file : installed));
   if (mismatch?.kind === "refused") return refuse(mismatch.refusal.name, mismatch.refusal.detail);
   if (flags.dryRun === true) {
     const response = await client.upgrade(file, { dryRun: true });

@@ -66,7 +66,6 @@ function formatService(name: string, service: ServiceStatus, paint: Paint, conne
   const phase = service.step === undefined ? service.phase : `${service.phase} (${service.step})`;
   const lines = [`${paint("bold", name)}: ${phase}, ${ready}, ${formatHandoffCounts(service)}`];
   if (service.note !== undefined) lines.push(`  ${paint("yellow", sanitiseLine(service.note))}`);
-  if (service.outlivesSupervisor) lines.push("  Envoy keeps serving if epochd dies (--on-supervisor-death serve)");
   if (service.exitCode !== undefined) lines.push(`  stopped with exit code ${service.exitCode}`);
   if (service.epochs.length > 0) lines.push(...formatEpochTable(service, connectionCount).map((row) => `  ${row}`));
   if (service.draining.length > 0) lines.push(...formatDrainingTable(service.draining).map((row) => `  ${row}`));

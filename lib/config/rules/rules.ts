@@ -49,10 +49,10 @@ function checkFleetApprovalSettings(
 
 /**
  * Rejects settings that conflict with `slot`, the mode in which two epochd containers of a pod take turns. A replaced
- * container must stay on standby, and its Envoy cannot outlive the container.
+ * container must stay on standby.
  */
 function checkTwoContainerPodSettings(
-  { slot, slot_file, when_superseded, on_supervisor_death }: ServiceFields,
+  { slot, slot_file, when_superseded }: ServiceFields,
   nameOf: (key: string) => string,
 ): readonly Problem[] {
   const problem = (key: string, value: string, expected: string) => [{ where: nameOf(key), value, expected }];
@@ -61,14 +61,8 @@ function checkTwoContainerPodSettings(
       ? []
       : problem("slot_file", slot_file, `requires a slot, expected ${nameOf("slot")} as well`);
   }
-  return [
-    ...(when_superseded === "exit"
-      ? problem("when_superseded", "exit", "a superseded slot must stay on standby, expected wait or no value")
-      : []),
-    ...(on_supervisor_death === "serve"
-      ? problem("on_supervisor_death", "serve", "Envoy cannot outlive epochd in a slot's container, expected end")
-      : []),
-  ];
+  if (when_superseded !== "exit") return [];
+  return problem("when_superseded", "exit", "a superseded slot must stay on standby, expected wait or no value");
 }
 
 function checkUniqueAcrossServices(

@@ -1,9 +1,10 @@
 /**
- * Keeps the list of draining epochs, and terminates each when it is empty or has reached a limit. A predecessor, an
- * aborted successor and an orphan differ only in their deadline and in the reason that is reported for it.
+ * Keeps the list of draining epochs, and terminates each when it is empty or has reached a limit. A predecessor and
+ * an aborted successor differ only in their deadline and in the reason that is reported for it.
  *
  * Any supervisor can query and signal any epoch of its base id through that epoch's relay. An empty epoch is terminated
- * by the supervisor that started it. The serving supervisor also enforces the limits, and adopts orphans.
+ * by the supervisor that started it. The serving supervisor enforces the limits, and terminates an empty Envoy that
+ * epochd did not start.
  *
  * @module
  */
@@ -11,7 +12,7 @@
 import type { CutReason, ObservedEpoch } from "../model/draining.ts";
 import type { DrainingEpoch } from "../model/envoys.ts";
 import type { ChildSignal } from "../model/effect.ts";
-import { type Epoch, type Exit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Event } from "../model/event.ts";
 import { type Refusal, refusal } from "../model/refusal.ts";
 import { isReplaceablePod } from "../model/settings.ts";
@@ -81,6 +82,7 @@ export function onDrainingEpochsObserved(
     } else updateFromPoll(b, entry, seen);
   }
   for (const entry of b.state.draining) if (sentAtMs >= entry.sinceMs) terminateIfDue(b, entry);
+  // This poll says nothing about an epoch that began to drain after it was sent.
   if (b.state.draining.some(({ sinceMs }) => sentAtMs < sinceMs)) return b.setTimer("drain_poll", 0);
   const dueTimes = b.state.draining.flatMap((entry) => listPollTimesMs(b, entry)).filter((atMs) => atMs > b.nowMs);
   if (dueTimes.length > 0) b.setTimer("drain_poll", Math.min(...dueTimes) - b.nowMs);
@@ -286,11 +288,11 @@ export function reapDrainingEpoch(b: StepBuilder, attempt: number, exit: Exit): 
   const entry = b.state.draining.find(({ process }) => process?.attempt === attempt);
   if (entry?.process === undefined) return false;
   const { number: epoch, process, sharesUdp, signalledAtMs, sinceMs, usage } = entry;
-  if (sharesUdp && signalledAtMs === undefined && mayBeCleanExit(exit)) {
+  if (sharesUdp && signalledAtMs === undefined && isCleanExit(exit)) {
     b.report({ kind: "drain_cut", epoch, why: "udp", connections: usage?.connections, drainedMs: b.nowMs - sinceMs });
   }
   b.report(buildEpochExitedFact(b, process, exit, getRole(entry)));
-  if (!mayBeCleanExit(exit)) markUnreadUdpSockets(b, entry);
+  if (!isCleanExit(exit)) markUnreadUdpSockets(b, entry);
   removeDrainingEpoch(b, entry);
   return true;
 }

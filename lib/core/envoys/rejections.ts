@@ -172,7 +172,7 @@ export function findPeerRejections(
   const recorded = published?.rejections ?? [];
   if (subscriptions === undefined) return recorded;
   const standing = updateRejections(subscriptions, subscriptions, recorded);
-  if (standing.length > 0 || published?.rejectedUpdates === undefined) return standing;
+  if (standing.length > 0 || published === undefined) return standing;
   const isOutOfDate = sumRejectedUpdates(subscriptions) > published.rejectedUpdates;
   return isOutOfDate ? subscriptions.filter(hasRejectedAndAccepted).map(({ name }) => ({ subscription: name })) : [];
 }

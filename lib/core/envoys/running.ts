@@ -129,7 +129,6 @@ export function isToldToDrain(epoch: Epoch, { epochs }: PeerObservation): boolea
 
 /** Whether a peer has started a successor of `epoch`. Call it only while this supervisor has started none. */
 export function hasPeerSuccessor(epoch: Epoch, seen: PeerObservation): boolean {
-  // A successor that was just spawned has not bound its sockets yet.
-  return isToldToDrain(epoch, seen) || (seen.launches?.unfinished?.epoch ?? 0) > epoch.number ||
+  return isToldToDrain(epoch, seen) ||
     seen.epochs.some(({ number, isOwn, isForeign }) => number > epoch.number && !isOwn && !isForeign);
 }

@@ -9,7 +9,7 @@
 
 import { standbyPreflightAttempt } from "../model/peer_phases.ts";
 import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
-import type { Connections, Event } from "../model/event.ts";
+import type { Connections, Event, TimerName } from "../model/event.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { ExitCode } from "../model/fact.ts";
 import { isReplaceablePod } from "../model/settings.ts";
@@ -39,7 +39,6 @@ import {
 } from "../coordination/coordination.ts";
 import { abandonColdRestart, convertToShutdown, startEpochZeroAfterDrain } from "./cold_restart.ts";
 import { reportHandoffFailedAndRevertBinary } from "./handoff_outcome.ts";
-import { drainOrphans, mustFindOrphans, pollForOrphans } from "../drain/orphans.ts";
 import { refusal } from "../model/refusal.ts";
 import { dropQueuedTriggers } from "../triggers/triggers.ts";
 
@@ -162,7 +161,6 @@ function onRepeatedStop(b: StepBuilder, phase: Stopping, source: string): void {
     case "awaiting_successor":
       return terminateAllEnvoys(b, again);
     case "verifying":
-    case "finding_orphans":
       return;
     case "ending_child":
       if (phase.child !== undefined) killChild(b, phase.child);
@@ -223,9 +221,7 @@ function exitOrRestartOnceEnvoysAreGone(b: StepBuilder, phase: Stopping): void {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs, gapSinceMs: b.nowMs });
   }
   if (phase.after !== undefined) return startEpochZeroAfterDrain(b, phase.after);
-  if (!mustFindOrphans(b.settings, phase)) return markServiceEnded(b, phase.exitCode, phase.reason);
-  b.setPhase({ ...phase, ...NO_ENVOYS, step: { kind: "finding_orphans", sinceMs: b.nowMs } });
-  pollForOrphans(b);
+  markServiceEnded(b, phase.exitCode, phase.reason);
 }
 
 /** Completes a shutdown that was only waiting for draining epochs, if they have exited. */
@@ -276,9 +272,9 @@ export function handleEventDuringShutdown(b: StepBuilder, phase: Stopping, event
   }
 }
 
-function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
+function onTimer(b: StepBuilder, phase: Stopping, name: TimerName): void {
   const { step } = phase;
-  if (name === "observe_peers") return step.kind === "finding_orphans" ? pollForOrphans(b) : pollPeers(b, phase);
+  if (name === "observe_peers") return pollPeers(b, phase);
   if (name === "pre_drain" && step.kind === "pre_drain") return beginShutdownDrain(b, phase);
   if (name === "drain" && step.kind === "draining") return finishShutdownDrain(b, phase, "time_over", step.last);
   if (name === "connections" && step.kind === "draining" && phase.newest !== undefined) {
@@ -295,10 +291,6 @@ function onTimer(b: StepBuilder, phase: Stopping, name: string): void {
  */
 function onPeersObserved(b: StepBuilder, phase: Stopping, sentAtMs: number, seen: PeerObservation): void {
   const { newest, step, reason, times, child } = phase;
-  if (step.kind === "finding_orphans" && sentAtMs >= step.sinceMs && drainOrphans(b, step.sinceMs, seen)) {
-    limitDrainsForStop(b, times > 1 ? 0 : drainTimeAtStopMs(b));
-    return exitOrRestartOnceEnvoysAreGone(b, { ...phase, hasFoundOrphans: true });
-  }
   if (newest === undefined || child !== undefined || step.kind === "terminating") return;
   if (hasPeerSuccessor(newest, seen)) {
     abandonColdRestart(b, phase, "superseded");

@@ -151,7 +151,7 @@ function handleHandoffLockStep(
   }
   if (event.kind !== "peers_observed" || step.lockedAtMs === undefined || event.sentAtMs < step.lockedAtMs) return;
   const { observation } = event;
-  if (acceptingEpochs(observation).length > 0 || observation.launches?.unfinished !== undefined) {
+  if (acceptingEpochs(observation).length > 0) {
     const epoch = listPredecessors(b.state).find(({ process }) => process !== undefined)?.process;
     return b.requestPhase(epoch === undefined ? { kind: "join", tries: goal.tries } : { kind: "supersede", epoch });
   }
@@ -180,7 +180,7 @@ function handleEventWhileEnvoyInitialises(
       return onEpochLive(b, goal, outcome.epoch);
     case "aborted":
       abortSuccessor(b, outcome.epoch);
-      return onEnvoyFailed(b, phase, step.child.attempt, outcome.refusal, { code: "unknown" });
+      return onEnvoyFailed(b, phase, step.child.attempt, outcome.refusal, { code: 1, why: outcome.refusal.detail });
     case "not_spawned":
       if (goal.cause === "first") return markServiceEnded(b, 3, `${outcome.refusal.name}: ${outcome.refusal.detail}`);
       return onStartFailed(b, goal, outcome.refusal, { code: 127, why: outcome.refusal.detail });

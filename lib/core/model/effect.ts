@@ -120,10 +120,6 @@ export type Effect =
   | ({ readonly kind: "observe_peers" } & PeerQuery)
   /** Write the heartbeat file and owner.json for peers. */
   | ({ readonly kind: "publish" } & Published)
-  /** Kill an Envoy whose supervisor has died, unless it has become LIVE by now. */
-  | { readonly kind: "kill_starting_orphan"; readonly pid: number }
-  /** Make an orphan close its listeners, as the commit of a successor would. */
-  | { readonly kind: "drain_orphan"; readonly epoch: number }
   /** Use the concurrency of the peer being joined. Without a value, use the configured one again. */
   | { readonly kind: "adopt"; readonly concurrency?: number }
   | { readonly kind: "write_marker"; readonly epoch: number }

@@ -40,14 +40,14 @@ export function isRecoveryHandoff({ source }: Pick<Handoff, "source">): boolean 
   return source === "recovery" || source === "probation";
 }
 
-/** An Envoy that has closed its listeners: a predecessor, an aborted successor or an orphan. */
+/** An Envoy that has closed its listeners: a predecessor or an aborted successor. */
 export interface DrainingEpoch {
   readonly number: number;
   /** Absent unless this supervisor started it. */
   readonly process?: Epoch;
   /** Set if it was never committed. It is nobody's parent, and a later epoch gets the same number. */
   readonly isAborted?: true;
-  /** True if its supervisor has died, or if epochd did not start it. */
+  /** True if no other epochd will terminate it, typically because epochd did not start it. */
   readonly isOrphan?: boolean;
   /** The handoff of this supervisor that replaced the epoch. It is done when the epoch exits. */
   readonly handoff?: Handoff;

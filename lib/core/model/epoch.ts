@@ -74,11 +74,8 @@ export function digestInPlan(plan: Plan, subject: "bootstrap" | "binary"): strin
 
 /** The exit status of a process. */
 export interface Exit {
-  /**
-   * 0 to 255, or 128 + the signal number. `unknown` if the process is not epochd's child, since only the parent gets
-   * the status.
-   */
-  readonly code: number | "unknown";
+  /** 0 to 255, or 128 + the signal number. */
+  readonly code: number;
   readonly signal?: string;
   /** The cause of the exit, if epochd could determine it. */
   readonly why?: string;
@@ -89,15 +86,9 @@ export function isCleanExit({ code, signal }: Exit): boolean {
   return code === 0 && signal === undefined;
 }
 
-/** Whether an exit may have been a clean one: exit code 0, or an unknown status. */
-export function mayBeCleanExit(exit: Exit): boolean {
-  return isCleanExit(exit) || exit.code === "unknown";
-}
-
 /** Formats an exit status, for example `exit code 1` or `killed by SIGSEGV`, followed by its cause if known. */
 export function formatExit({ code, signal, why }: Exit): string {
-  const known = signal === undefined ? `exit code ${code}` : `killed by ${signal}`;
-  const how = code === "unknown" ? "exit status unknown" : known;
+  const how = signal === undefined ? `exit code ${code}` : `killed by ${signal}`;
   return why === undefined ? how : `${how}: ${why}`;
 }
 

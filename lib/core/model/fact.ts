@@ -271,9 +271,6 @@ export type Fact =
     readonly by: "admin" | "beat" | "sockets";
     readonly pod?: string;
   }
-  /** An Envoy whose supervisor has died is still starting. It gets the rest of its `live_timeout`. */
-  | { readonly kind: "orphan_awaited"; readonly epoch: number; readonly pid: number; readonly timeoutMs: number }
-  | { readonly kind: "orphan_killed"; readonly epoch: number; readonly pid: number; readonly why: "not_live" | "stop" }
   | { readonly kind: "peer_ended"; readonly epoch: number; readonly drainedMs: number }
   | { readonly kind: "successor_attached"; readonly epoch: number; readonly to: number }
   | { readonly kind: "successor_awaited"; readonly epoch: number; readonly timeoutMs: number }

@@ -123,38 +123,6 @@ export interface PeerObservation {
   readonly announcementAgeMs?: number;
   /** True if the pod's other container asks this one to stop its Envoy, for a takeover by cold restart. */
   readonly isStopRequested?: boolean;
-  /** The starting and orphaned Envoys on this base id. Absent if Envoys exit with their supervisor. */
-  readonly launches?: Launches;
   /** Set if the state directory is in use by a running Envoy with a different base id. */
   readonly otherBase?: { readonly baseId: number; readonly pod: string };
-}
-
-/**
- * The most recently spawned Envoy on a base id, while it is not LIVE. Until then no supervisor may spawn another or
- * clear INITIALIZING.
- */
-export interface StartingEnvoy {
-  readonly epoch: number;
-  readonly pid: number;
-  readonly ageMs: number;
-  /** True if its supervisor has died and so cannot kill it at the timeout. */
-  readonly isOrphan: boolean;
-}
-
-/** A running Envoy whose supervisor has died. */
-export interface Orphan {
-  readonly epoch: number;
-  readonly pid: number;
-}
-
-/**
- * The starting and orphaned Envoys, as found in the files that record each spawn. Those files exist only if Envoys may
- * outlive their supervisors.
- */
-export interface Launches {
-  readonly unfinished?: StartingEnvoy;
-  /**
-   * The orphans, newest first. Empty if a running supervisor has an Envoy that is not draining, since it handles them.
-   */
-  readonly orphans: readonly Orphan[];
 }

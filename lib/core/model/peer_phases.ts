@@ -31,8 +31,6 @@ export interface Joining {
   readonly gapSinceMs: number | undefined;
   /** Since when the join has been waiting for the peer's epoch to accept an xDS update that it had rejected. */
   readonly rejectedSinceMs?: number;
-  /** The pid of a dead supervisor's Envoy that is still starting. The wait for it has been reported. */
-  readonly awaited?: number;
   readonly step:
     | { readonly kind: "locking" }
     | { readonly kind: "looking" }

@@ -26,6 +26,6 @@ interface ComputedSettings {
 }
 
 /** Whether this supervisor runs in a pod that Kubernetes replaces with another pod on the same node. */
-export function isReplaceablePod({ crossPod, slot, whenSuperseded, onSupervisorDeath }: Settings): boolean {
-  return crossPod && slot === undefined && whenSuperseded === "wait" && onSupervisorDeath === "end";
+export function isReplaceablePod({ crossPod, slot, whenSuperseded }: Settings): boolean {
+  return crossPod && slot === undefined && whenSuperseded === "wait";
 }

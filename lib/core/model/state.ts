@@ -142,9 +142,7 @@ export type StopStep =
   | { readonly kind: "verifying"; readonly lockedAtMs: number | undefined }
   | { readonly kind: "terminating" }
   /** The serving epoch has exited, and older ones are still draining. */
-  | { readonly kind: "awaiting_draining_epochs" }
-  /** This supervisor's own Envoys have exited. Look for those that dead supervisors left on this base id. */
-  | { readonly kind: "finding_orphans"; readonly sinceMs: number };
+  | { readonly kind: "awaiting_draining_epochs" };
 
 /**
  * What the service is doing. A phase holds the starting and serving Envoys; the draining ones are in `State.draining`.
@@ -193,8 +191,6 @@ export interface Stopping {
    * container serves.
    */
   readonly after?: ColdRestart | "stand_by";
-  /** True once the orphans, if there were any, have been added to the draining epochs. */
-  readonly hasFoundOrphans?: true;
   /** True while a dead child's INITIALIZING flag is being cleared, during which handoff.lock is held. */
   readonly isRepairing?: boolean;
   readonly step: StopStep;

@@ -101,7 +101,6 @@ function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
     case "ending_child":
     case "terminating":
       return ["kill"];
-    case "finding_orphans":
     case "awaiting_successor":
     case "awaiting_draining_epochs":
     case "verifying":
@@ -111,7 +110,6 @@ function timersAllowedInShutdownStep(step: StopStep): readonly TimerName[] {
 
 function timersAllowedInJoinStep({ kind }: Joining["step"]): readonly TimerName[] {
   switch (kind) {
-    case "looking":
     case "deciding":
     case "giving_way":
     case "standing_back":
@@ -119,6 +117,7 @@ function timersAllowedInJoinStep({ kind }: Joining["step"]): readonly TimerName[
     case "awaiting_control_plane":
       return ["control_plane_poll"];
     case "locking":
+    case "looking":
     case "preflight":
     case "repairing":
       return [];

@@ -79,9 +79,6 @@ export interface Suspects {
 /** What a supervisor publishes about its epoch's rejected updates, because only it has the history of the counters. */
 export interface RejectionRecord {
   readonly rejections: readonly Rejection[];
-  /**
-   * The sum of the rejection counters at its last poll. A higher sum means that a newer record will follow. Absent if
-   * the supervisor has died, so that none will.
-   */
-  readonly rejectedUpdates?: number;
+  /** The sum of the rejection counters at its last poll. A higher sum means that a newer record will follow. */
+  readonly rejectedUpdates: number;
 }

@@ -7,7 +7,7 @@
 
 import type { Event } from "../model/event.ts";
 import type { PhaseChange, StepBuilder } from "../model/step_builder.ts";
-import { type Epoch, type Exit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Epoch, type Exit, isCleanExit } from "../model/epoch.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import type { HandingOver, Superseded } from "../model/peer_phases.ts";
 import {
@@ -68,7 +68,7 @@ export function handleHandingOver(b: StepBuilder, phase: HandingOver, event: Eve
     case "child_exited":
       if (event.attempt !== epoch.attempt) return;
       b.report(buildEpochExitedFact(b, epoch, event.exit, "predecessor"));
-      return enterSuperseded(b, { epoch, stop }, mayBeCleanExit(event.exit));
+      return enterSuperseded(b, { epoch, stop }, isCleanExit(event.exit));
     case "peers_observed":
       return onPeersObserved(b, phase, event.observation);
     case "handoff_lock":
@@ -175,9 +175,6 @@ export function handleSuperseded(b: StepBuilder, phase: Superseded, event: Event
       ? onSuccessorMissing(b, phase)
       : onExitWithoutSuccessor(b, epoch, unexplainedExit);
   }
-  // The successor's supervisor has died, so join its orphaned Envoy.
-  const isOrphaned = (seen.launches?.orphans.length ?? 0) > 0 && seen.handoffUnderWay !== true;
-  if (isOrphaned && phase.stop === undefined) return beginJoining(b, 0);
   if (shouldTakeOverAgain(b, phase, seen)) {
     b.report({ kind: "successor_stopping", epoch: seen.owner!.epoch, pod: seen.owner!.pod });
     b.set({ resumedEpoch: epoch });

@@ -24,7 +24,6 @@ import {
 } from "../model/timing.ts";
 import { beginEpochStart } from "../lifecycle/recovery.ts";
 import { abandonColdRestart } from "../lifecycle/cold_restart.ts";
-import { waitForOrKillPeersStartingEnvoy } from "../drain/orphans.ts";
 import { decideJoin, hasFreshHeartbeat } from "./join_decision.ts";
 import { reportSegmentRepair } from "../envoys/termination.ts";
 import { beginFirstStart } from "../lifecycle/starting.ts";
@@ -70,67 +69,59 @@ export function beginJoining(
 
 /** Handles an event while this supervisor looks for a peer's epoch. */
 export function handleJoining(b: StepBuilder, phase: Joining, event: Event): void {
-  const { step, attempt } = phase;
-  if (event.kind === "timer") {
-    if (step.kind === "looking" && event.name === "observe_peers") {
-      b.addEffects({ kind: "observe_peers", queryOwnerAdmin: true, probeLock: false });
-    }
-    if (step.kind === "deciding" && event.name === "observe_peers") pollPeersAgain(b, step.plan);
-    if (step.kind === "standing_back" && event.name === "observe_peers") {
-      b.addEffects({ kind: "observe_peers", probeLock: false });
-    }
-    if (step.kind === "giving_way" && event.name === "observe_peers") {
-      beginJoining(b, phase.tries, { takeover: phase.takeover, rejectedSinceMs: phase.rejectedSinceMs });
-    }
-    if (step.kind === "awaiting_control_plane" && event.name === "control_plane_poll") {
-      queryPeerControlPlane(b, attempt, step);
-    }
-    return;
+  const { step, attempt, tries, takeover, rejectedSinceMs } = phase;
+  if ("attempt" in event && event.attempt !== attempt) return;
+  const seen = event.kind === "peers_observed" && event.sentAtMs >= phase.sinceMs ? event.observation : undefined;
+  const isPollDue = event.kind === "timer" && event.name === "observe_peers";
+  switch (step.kind) {
+    case "locking":
+      if (event.kind === "handoff_lock") onLockResult(b, phase, event.taken, event.problem);
+      return;
+    case "looking":
+      if (seen !== undefined) decideStartFromFirstPeerPoll(b, phase, seen);
+      return;
+    case "preflight":
+      return onPreflightResult(b, phase, step, event);
+    case "deciding":
+      if (isPollDue) pollPeersAgain(b, step.plan);
+      if (seen !== undefined) joinPeerEpochOrWait(b, phase, step, seen);
+      return;
+    case "awaiting_control_plane":
+      if (event.kind === "timer" && event.name === "control_plane_poll") queryPeerControlPlane(b, attempt, step);
+      if (event.kind === "inventory") onPeerInventory(b, phase, step, event.inventory);
+      return;
+    case "repairing":
+      if (event.kind !== "segment_repaired") return;
+      if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
+      return beginEpochStart(b, step.goal);
+    case "giving_way":
+      if (isPollDue) beginJoining(b, tries, { takeover, rejectedSinceMs });
+      return;
+    case "standing_back":
+      if (isPollDue) b.addEffects({ kind: "observe_peers", probeLock: false });
+      if (seen === undefined) return;
+      if (isReplacedByLivePod(seen)) return b.setTimer("observe_peers", PEER_POLL_MS);
+      return beginJoining(b, tries, { takeover });
   }
-  if (!("attempt" in event)) {
-    if (event.kind !== "peers_observed" || event.sentAtMs < phase.sinceMs) return;
-    if (step.kind === "standing_back") {
-      if (isReplacedByLivePod(event.observation)) return b.setTimer("observe_peers", PEER_POLL_MS);
-      return beginJoining(b, phase.tries, { takeover: phase.takeover });
-    }
-    if (step.kind !== "looking" && step.kind !== "deciding") return;
-    const orphan = waitForOrKillPeersStartingEnvoy(b, phase, event.observation);
-    if (orphan === "waiting") return;
-    if (orphan !== "none") return failJoin(b, phase, 4, orphan);
-    const { awaited: _, ...now } = phase;
-    if (phase.awaited !== undefined) b.setPhase(now);
-    return step.kind === "looking"
-      ? decideStartFromFirstPeerPoll(b, now, event.observation)
-      : joinPeerEpochOrWait(b, now, step, event.observation);
-  }
-  if (event.attempt !== attempt) return;
-  if (step.kind === "locking" && event.kind === "handoff_lock") {
-    return onLockResult(b, phase, event.taken, event.problem);
-  }
-  if (step.kind === "preflight" && event.kind === "preflight_refused") {
+}
+
+function onPreflightResult(b: StepBuilder, phase: Joining, step: StepOf<"preflight">, event: Event): void {
+  const tookMs = b.nowMs - step.beganAtMs;
+  if (event.kind === "preflight_refused") {
     const { refusal: why } = event;
-    b.report({ kind: "preflight_refused", refusal: why, tookMs: b.nowMs - step.beganAtMs });
+    b.report({ kind: "preflight_refused", refusal: why, tookMs });
     return failJoin(b, phase, 3, `${why.name}: ${why.detail}`, why);
   }
-  if (step.kind === "preflight" && event.kind === "preflight_passed") {
-    const { plan, cached, known, filesUnchecked } = event;
-    const { bootstrapDigest, binaryDigest } = plan;
-    const tookMs = b.nowMs - step.beganAtMs;
-    b.report({ kind: "preflight_passed", cached, known, filesUnchecked, tookMs, bootstrapDigest, binaryDigest });
-    const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
-    const now: Joining = { ...phase, sinceMs: b.nowMs, step: next };
-    b.setPhase(now);
-    // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
-    const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen)?.by === "admin";
-    return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
-  }
-  if (step.kind === "awaiting_control_plane" && event.kind === "inventory") {
-    return onPeerInventory(b, phase, step, event.inventory);
-  }
-  if (step.kind === "repairing" && event.kind === "segment_repaired") {
-    if (event.outcome.kind !== "clean") reportSegmentRepair(b, event.outcome);
-    return beginEpochStart(b, step.goal);
-  }
+  if (event.kind !== "preflight_passed") return;
+  const { plan, cached, known, filesUnchecked } = event;
+  const { bootstrapDigest, binaryDigest } = plan;
+  b.report({ kind: "preflight_passed", cached, known, filesUnchecked, tookMs, bootstrapDigest, binaryDigest });
+  const next = { kind: "deciding", plan, controlPlane: "unasked" } as const;
+  const now: Joining = { ...phase, sinceMs: b.nowMs, step: next };
+  b.setPhase(now);
+  // Reuse the observation if the preflight was fast. We hold the lock, so nothing can have started since.
+  const isFresh = tookMs < OBSERVATION_MAX_AGE_MS && decideJoin(step.seen)?.by === "admin";
+  return isFresh ? joinPeerEpochOrWait(b, now, next, step.seen) : pollPeersAgain(b, plan);
 }
 
 /** Fails the join. A standby container that was taking over returns to standby; any other supervisor exits. */
@@ -163,7 +154,7 @@ function onLockResult(b: StepBuilder, phase: Joining, taken: boolean, problem: s
  * it.
  */
 function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: PeerObservation): void {
-  const { restartGoal, tries, takeover } = phase;
+  const { restartGoal, takeover } = phase;
   if (restartGoal === undefined) learnRolledBackBootstrap(b, seen);
   if (seen.otherBase !== undefined) {
     const { baseId, pod } = seen.otherBase;
@@ -206,7 +197,7 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
   if (b.settings.slot !== undefined && takeover === undefined && isServed) {
     return b.requestPhase({ kind: "stand_by", mayStartAtMs: b.nowMs });
   }
-  adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined, tries }, seen);
+  adoptSettingsAndPreflight(b, { ...phase, restartGoal: undefined }, seen);
 }
 
 /**
@@ -300,9 +291,7 @@ function joinPeerEpochOrWait(b: StepBuilder, phase: Joining, step: StepOf<"decid
   const owner = seen.sameBoot === true ? seen.owner : undefined;
   const isPeerStopping = isServingPeerStopping(seen);
   // Without a record, the peer's epoch is known to be static, or was not started by epochd.
-  const record = owner?.epoch === epoch ? owner.xds : undefined;
-  const orphan = seen.launches?.orphans.find((one) => one.epoch === epoch);
-  const published = record && orphan ? { rejections: record.rejections } : record;
+  const published = owner?.epoch === epoch ? owner.xds : undefined;
   // Do not delay the join by querying a silent admin endpoint: that Envoy may be hung.
   const needsXdsCheck = by === "admin"
     ? published !== undefined || owner?.epoch !== epoch

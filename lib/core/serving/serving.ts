@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Exit, mayBeCleanExit } from "../model/epoch.ts";
+import { type Exit, isCleanExit } from "../model/epoch.ts";
 import type { Event, Inventory } from "../model/event.ts";
 import {
   listenerProblem,
@@ -65,7 +65,7 @@ function onServingEpochExited(b: StepBuilder, { epoch }: Serving, exit: Exit): v
   const [predecessor] = remainingPredecessors(b.state);
   // A peer may have taken over and terminated this epoch between two polls. The next poll shows whether one serves.
   const hasPeerPredecessor = predecessor !== undefined && predecessor.process === undefined;
-  if (b.settings.crossPod && mayBeCleanExit(exit) && !hasPeerPredecessor) {
+  if (b.settings.crossPod && isCleanExit(exit) && !hasPeerPredecessor) {
     return b.requestPhase({ kind: "supersede", epoch, unexplainedExit: exit });
   }
   if (isQuit(b, exit)) {

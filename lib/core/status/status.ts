@@ -102,8 +102,6 @@ export interface ServiceStatus {
   /** Set if the serving epoch has left some or all connections waiting for `watchdog`. */
   readonly isStalled?: true;
   readonly epochs: readonly EpochStatus[];
-  /** Set if this service's Envoys keep running when the supervisor dies. */
-  readonly outlivesSupervisor?: true;
   /** The draining epochs, newest first. Those of this supervisor are also in `epochs`. */
   readonly draining: readonly DrainingStatus[];
   /** Set if the serving Envoy accepts POST /runtime_modify. */

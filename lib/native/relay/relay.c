@@ -68,7 +68,7 @@ enum {
   REPLY_TIMEOUT_MS = 1000,  /* For epochd's statistics, and for a request that may have no reply. */
   CLIENT_TIMEOUT_MS = 5000, /* For an `rpc` client that neither writes nor reads. */
   DRAINING_PARENT_TIMEOUT_MS = 3000,
-  ABANDONED_DRAIN_MS = 2000, /* How long a LIVE Envoy that will never be committed may finish its requests. */
+  ORPHAN_EXIT_MS = 5000, /* How long Envoy may take to exit after its supervisor has died. */
   PACKETS_PER_ROUND = 64,
 };
 
@@ -725,15 +725,14 @@ static pid_t find_supervisor(void) {
   return creator.pid > 0 ? creator.pid : getppid();
 }
 
-static int64_t abandoned_at_ms; /* 0 unless Envoy's supervisor died before the commit. */
-
-/* Terminates a successor that nobody is left to check and commit. Its predecessor still serves. */
-static void terminate_abandoned_envoy(void) {
-  if (abandoned_at_ms == 0) abandoned_at_ms = now_ms();
-  int64_t elapsed_ms = now_ms() - abandoned_at_ms;
-  if (!journal->is_live || elapsed_ms >= 2 * ABANDONED_DRAIN_MS) signal_envoy(SIGKILL);
-  else if (elapsed_ms >= ABANDONED_DRAIN_MS) signal_envoy(SIGTERM);
-  else journal->is_draining = true;
+/*
+ * Kills an Envoy that does not exit with its supervisor, because it hangs or had not yet set its parent-death signal.
+ * An uncommitted successor gets no time, since it would accept connections without having been checked.
+ */
+static void kill_orphan_if_due(void) {
+  static int64_t kill_at_ms;
+  if (kill_at_ms == 0) kill_at_ms = now_ms() + (is_committed() ? ORPHAN_EXIT_MS : 0);
+  if (now_ms() >= kill_at_ms) signal_envoy(SIGKILL);
 }
 
 /* Waits for any socket, and serves the admin connections that are ready. */
@@ -871,8 +870,8 @@ int main(int argc, char **argv) {
   for (int64_t checked_at_ms = 0;; wait_for_work()) {
     bool is_tick = now_ms() - checked_at_ms >= TICK_MS;
     bool is_orphan = (is_tick || !journal->is_committed) && getppid() != supervisor;
-    /* Check before each request, so that an abandoned Envoy gets no further towards accepting connections. */
-    if (abandoned_at_ms != 0 || ((is_orphan || is_adopted) && !is_committed())) terminate_abandoned_envoy();
+    /* An adopted Envoy is not this supervisor's child, but nobody is left to commit it. Check before each request. */
+    if (is_adopted ? !is_committed() : is_orphan) kill_orphan_if_due();
     if (is_tick) {
       checked_at_ms = now_ms();
       /* Release the abstract names of an Envoy that still serves, because its own supervisor needs them. */

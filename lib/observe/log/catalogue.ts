@@ -51,8 +51,6 @@ const supersededText = {
   stand_by: "this container is now on standby",
 } as const;
 
-const orphanSignalText = { not_live: "it did not become LIVE in time", stop: "epochd is stopping" } as const;
-
 const cutText = {
   deadline: "parent_shutdown_time has passed",
   limit: "no more epochs may drain (max_draining_epochs)",
@@ -651,19 +649,6 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", drainedMs: "ms" },
     message: (fact) =>
       `epoch ${fact.epoch} of the previous supervisor exited after draining for ${formatDuration(fact.drainedMs)}`,
-  },
-  orphan_awaited: {
-    level: "warn",
-    fields: { epoch: "number", pid: "number", timeoutMs: "ms" },
-    message: (fact) =>
-      `epoch ${fact.epoch} (pid ${fact.pid}) is still initialising and its supervisor has exited; ` +
-      `waiting up to ${formatDuration(fact.timeoutMs)} for it to become LIVE`,
-  },
-  orphan_killed: {
-    level: "warn",
-    fields: { epoch: "number", pid: "number", why: "text" },
-    message: ({ epoch, pid, why }) =>
-      `killed the starting epoch ${epoch} (pid ${pid}), whose supervisor has exited, because ${orphanSignalText[why]}`,
   },
   logs_reopened: {
     level: "info",

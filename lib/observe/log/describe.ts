@@ -44,7 +44,7 @@ function flattenFields(
       flat.detail = refusal.detail;
     } else if (kinds[key] === "exit") {
       const exit = value as Exit;
-      if (exit.code !== "unknown") flat.exitCode = exit.code;
+      flat.exitCode = exit.code;
       if (exit.signal !== undefined) flat.exitSignal = exit.signal;
     } else flat[key] = kinds[key] === "ms" && typeof value === "number" ? Math.round(value * 10) / 10 : value;
   }

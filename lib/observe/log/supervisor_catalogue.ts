@@ -199,12 +199,6 @@ export const supervisorCatalogue: LogDefinitions<SupervisorFact> = {
     fields: { baseId: "number", epoch: "number", problem: "text" },
     message: ({ epoch, problem }) => `the relay of epoch ${epoch} failed (${problem}); starting it again`,
   },
-  launch_record_failed: {
-    level: "warn",
-    fields: { baseId: "number", epoch: "number", problem: "text" },
-    message: ({ epoch, problem }) =>
-      `${problem}; epoch ${epoch} starts anyway, but will not outlive epochd. Free disk space, then run epochd restart`,
-  },
   bootstrap_unparsed: {
     level: "warn",
     fields: { path: "text", problem: "text" },

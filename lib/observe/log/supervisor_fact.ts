@@ -112,7 +112,6 @@ export type SupervisorFact =
     readonly fix: string;
   }
   | { readonly kind: "relay_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
-  | { readonly kind: "launch_record_failed"; readonly baseId: number; readonly epoch: number; readonly problem: string }
   /** Envoy accepts a bootstrap that epochd cannot parse. */
   | { readonly kind: "bootstrap_unparsed"; readonly path: string; readonly problem: string }
   /** The bootstrap's `admin.allow_paths` blocks a path that epochd uses. */

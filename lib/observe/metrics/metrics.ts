@@ -315,6 +315,5 @@ export class Metrics {
 /** Returns the `how` label for an exit. `clean` is exit code 0, which follows both a hot restart and SIGTERM. */
 function exitCauseLabel({ exit }: Extract<Fact, { kind: "epoch_exited" }>): string {
   if (exit.signal !== undefined) return exit.signal;
-  if (exit.code === "unknown") return "unknown";
   return exit.code === 0 ? "clean" : "failed";
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { mayBeCleanExit } from "../../core/model/epoch.ts";
+import { isCleanExit } from "../../core/model/epoch.ts";
 import type { HandoffRecord } from "../../observe/handoff_history/handoff_tracker.ts";
 import type { RecordedFact } from "../../observe/record.ts";
 import type { Revision } from "../rollback/revision.ts";
@@ -33,7 +33,7 @@ export function recordHandoff(store: JournalStore, handoff: HandoffRecord): Prom
 
 /** Adds the crash of a serving or draining Envoy, if that is what the fact reports. */
 export function recordCrash(store: JournalStore, { service, wallMs, fact }: RecordedFact): void {
-  const isDraining = fact.kind === "epoch_exited" && fact.role === "predecessor" && !mayBeCleanExit(fact.exit);
+  const isDraining = fact.kind === "epoch_exited" && fact.role === "predecessor" && !isCleanExit(fact.exit);
   if (!isDraining && fact.kind !== "serving_epoch_died") return;
   const crash = {
     kind: "crash",

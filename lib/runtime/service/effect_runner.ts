@@ -115,8 +115,6 @@ export class EffectRunner {
       }
       case "signal_peer_epoch":
         return this.ports.draining.signal(effect.epoch, effect.signal);
-      case "drain_orphan":
-        return this.ports.draining.drainOrphan(effect.epoch);
       case "query_draining":
         return this.#runQueryOrReplaceQueuedOne(effect.kind, async () => {
           const sentAtMs = this.clock.nowMs();
@@ -173,7 +171,6 @@ export class EffectRunner {
       case "request_slot_stop":
       case "observe_peers":
       case "publish":
-      case "kill_starting_orphan":
         return this.#startCrossSupervisorEffect(effect);
       case "write_marker": {
         const written = this.ports.marker?.write(effect.epoch);
@@ -215,8 +212,7 @@ export class EffectRunner {
           | "release_handoff_lock"
           | "request_slot_stop"
           | "observe_peers"
-          | "publish"
-          | "kill_starting_orphan";
+          | "publish";
       }
     >,
   ): void {
@@ -227,9 +223,6 @@ export class EffectRunner {
         return pods.releaseHandoffLock();
       case "request_slot_stop":
         pods.requestColdTakeover(effect.isRequested).catch((error) => this.onBug(effect.kind, error));
-        return;
-      case "kill_starting_orphan":
-        pods.killStartingOrphan(effect.pid).catch((error) => this.onBug(effect.kind, error));
         return;
       case "take_handoff_lock": {
         const { attempt, waitMs } = effect;

@@ -205,8 +205,6 @@ export interface DrainingEpochs {
   /** Lists the running epochs, with the usage of the draining ones, and keeps their counters for the serving epoch. */
   observe(): Promise<{ readonly epochs: readonly ObservedEpoch[]; readonly isMemoryShort: boolean }>;
   signal(epoch: number, signal: ChildSignal): void;
-  /** Makes an Envoy whose supervisor has died close its listeners. */
-  drainOrphan(epoch: number): void;
   /** Resolves to whether the newest Envoy has UDP listeners, or to undefined if that is unknown. */
   hasUdpListeners(): Promise<boolean | undefined>;
 }
@@ -268,6 +266,4 @@ export interface PodState {
    * container's Envoy to exit.
    */
   requestColdTakeover(isRequested: boolean): Promise<void>;
-  /** Kills a starting Envoy whose supervisor has died. The next `observePeers` call shows whether it has exited. */
-  killStartingOrphan(pid: number): Promise<void>;
 }

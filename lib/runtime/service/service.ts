@@ -128,7 +128,6 @@ export class Service {
       nextHandoffCuts: state.phase.kind === "serving"
         ? describeCutsOfNextHandoff({ state, settings, nowMs })
         : undefined,
-      ...(this.#settings.onSupervisorDeath === "serve" ? { outlivesSupervisor: true } : {}),
     };
   }
 

@@ -40,7 +40,7 @@ export interface UpgradePorts {
   readonly readEnvironment: () => Promise<ProcessEnvironment>;
   /** Checks that the configuration on disk, which the new supervisor will read, is acceptable. */
   readonly checkConfiguration: () => Promise<UpgradeRefusal | undefined>;
-  readonly checkExecutable: (executable: string) => Promise<
+  readonly checkExecutable: (executable: string, dryRun: boolean) => Promise<
     { readonly kind: "usable"; readonly version: string } | {
       readonly kind: "refused";
       readonly refusal: UpgradeRefusal;
@@ -157,7 +157,7 @@ export class Upgrade implements UpgradeControl {
     const { checkExecutable, checkConfiguration, start } = this.ports;
     const before = await this.#findBlocker() ?? await checkConfiguration();
     if (before !== undefined) return { kind: "refused", refusal: before };
-    const checked = await checkExecutable(executable);
+    const checked = await checkExecutable(executable, dryRun);
     if (checked.kind === "refused") return checked;
     const { version } = checked;
     if (dryRun) return { kind: "possible", executable, version };
@@ -191,7 +191,7 @@ export class Upgrade implements UpgradeControl {
       // If the new supervisor dies while starting, kill its Envoys. One that had not yet set its parent-death signal
       // would survive, take over and run unsupervised.
       const isBefore = this.#successor === successor && this.#status?.phase === "starting";
-      if (isBefore && !this.#canEnvoysOutliveSupervisor()) successor.killOrphans();
+      if (isBefore) successor.killOrphans();
     });
     for (;;) {
       await Promise.race([ended, new Promise<void>((resolve) => void clock.after(POLL_MS, resolve))]);
@@ -244,14 +244,6 @@ export class Upgrade implements UpgradeControl {
       [name, { phase, step }],
     ) => [name, step ? `${phase} (${step})` : phase]);
     this.#status = { ...this.#status, services: Object.fromEntries(texts) };
-  }
-
-  /**
-   * Returns whether any service's Envoy outlives its supervisor. Such an orphan may already be serving, so the state
-   * machine decides what happens to it.
-   */
-  #canEnvoysOutliveSupervisor(): boolean {
-    return Object.values(this.ports.services()).some(({ onSupervisorDeath }) => onSupervisorDeath === "serve");
   }
 
   #takeoverTimeoutMs(): number {

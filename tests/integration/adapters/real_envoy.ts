@@ -10,7 +10,7 @@ import { EnvoyProcesses } from "../../../lib/adapters/processes/child_process.ts
 import { SharedMemory } from "../../../lib/adapters/envoy/shared_memory.ts";
 import { EpochDirectories } from "../../../lib/adapters/relay/epoch_directories.ts";
 import { Relays } from "../../../lib/adapters/relay/relays.ts";
-import { relayExecutablePath } from "../../../lib/native/relay/location.ts";
+import { relayExecutablePath } from "../../../lib/install/relay_location.ts";
 import type { AdminAddress, Exit, Plan } from "../../../lib/core/model/epoch.ts";
 import type { ChildProcess } from "../../../lib/runtime/service/ports.ts";
 import { freeBaseId, removeSharedMemory } from "../../support/envoy/base_ids.ts";

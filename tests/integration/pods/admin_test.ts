@@ -7,7 +7,6 @@
 import assert from "node:assert/strict";
 import type { BootstrapOptions } from "../../support/envoy/bootstrap.ts";
 import { assertNoFailures } from "../fixture.ts";
-import { createHostFixture } from "../orphans/host_fixture.ts";
 import { createNodeFixture } from "./support/node_fixture.ts";
 
 const NO_ADMIN = { adminPort: undefined };
@@ -28,15 +27,6 @@ Deno.test("pods identify each other's Envoy by its admin, whether that is added,
     previous = pod;
   }
   assertNoFailures(await traffic.stop());
-});
-
-Deno.test("the next supervisor finds the admin of an orphaned Envoy on port 0", async () => {
-  await using host = await createHostFixture(ANY_PORT);
-  await (await host.startServing()).kill();
-  const next = await host.startServing();
-  assert.deepEqual(next.eventsNamed("predecessor_found").map(({ epoch, by }) => [epoch, by]), [[0, "admin"]]);
-  assert.equal(await next.stop(), 0);
-  assert.deepEqual([...host.findEnvoys()], []);
 });
 
 Deno.test("a slot takes over from the other one with a .pb_text bootstrap that has no admin", async () => {

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { freeLargeBaseId } from "../../support/envoy/base_ids.ts";
 import { serverInfo } from "../../support/envoy/admin.ts";
 import { freePorts } from "../../support/ports.ts";
 import { until, within } from "../../support/until.ts";
@@ -194,3 +195,11 @@ async function startPodThenReplaceIt(node: NodeFixture, bootstrapPath: string): 
   await a.waitForEvent("superseded");
   return [a, b];
 }
+
+Deno.test("a pod takes over on a base id whose socket numbers exceed 2^31", async () => {
+  await using node = createNodeFixture({}, freeLargeBaseId());
+  await node.startPod("old").waitForReady();
+  const pod = node.startPod("new");
+  await pod.waitForLive(1);
+  await pod.waitForReady();
+});

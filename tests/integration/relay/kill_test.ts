@@ -1,5 +1,5 @@
 /**
- * Kills and stops relays, and epochd with `--on-supervisor-death serve`, while real Envoys serve traffic.
+ * Kills and stops relays, and stops epochd, while real Envoys serve traffic.
  * EPOCHD_TEST_HANDOFFS sets the number of handoffs with random faults.
  *
  * @module
@@ -10,15 +10,12 @@ import type { Json } from "../../support/envoy/listeners.ts";
 import { listRelays } from "../../support/envoy/relays.ts";
 import { msBetween } from "../../support/log_lines.ts";
 import { freePorts } from "../../support/ports.ts";
-import { isAlive } from "../../support/system/procfs.ts";
 import { pause, until } from "../../support/until.ts";
 import { assertExitedCleanly, assertNoFailures, assertStreamCompletes, createFixture, findEvents } from "../fixture.ts";
-import { createHostFixture, type HostFixture } from "../orphans/host_fixture.ts";
 
 const HANDOFFS = Number(Deno.env.get("EPOCHD_TEST_HANDOFFS") ?? 8);
 const FAULTS_PER_HANDOFF = 4;
 const LIGHT_TRAFFIC = { requestsPerSecond: 100, timeoutMs: 60_000 };
-const LONG_DRAIN = { flags: ["--parent-shutdown-time", "10m"] };
 
 /** Adds clusters whose gauges make each Stats reply about 50 datagrams long. */
 function addClusters({ static_resources: { clusters } }: Json): void {
@@ -78,80 +75,28 @@ Deno.test("SIGKILL and SIGSTOP of either relay at random moments fail no request
   assertNoFailures(await traffic.stop());
 });
 
-/** Starts epoch 1, which requests statistics at every flush, while epoch 0 drains a stream. */
-async function startWithDrainingEpoch(host: HostFixture) {
-  const supervisor = await host.startServing(LONG_DRAIN);
-  const traffic = host.node.startTraffic(LIGHT_TRAFFIC);
+Deno.test("while epochd is stopped, Envoy serves and its admin interface responds", async () => {
+  await using fixture = createFixture({ bootstrap: { statsFlushIntervalMs: 250 } });
+  const epochd = await fixture.start({ parentShutdownTimeMs: 600_000 });
+  const traffic = fixture.startTraffic(LIGHT_TRAFFIC);
   const held = traffic.hold();
   await held.opened;
-  supervisor.signal("SIGHUP");
-  await supervisor.waitForEvent("handoff_live");
-  await until("epoch 0 is draining", () => listDirectories(host).some((name) => /^0-.*draining/.test(name)));
-  return { supervisor, traffic, held };
-}
-
-/** Lists the socket directories, each with its files. */
-function listDirectories({ node: { stateDir, baseId } }: HostFixture): string[] {
-  const root = `${stateDir}/sockets-${baseId}`;
-  const list = (path: string) => [...Deno.readDirSync(path)].map(({ name }) => name);
-  return list(root).filter((name) => /^\d/.test(name)).map((name) => `${name}: ${list(`${root}/${name}`)}`);
-}
-
-/** Waits for a few stats flushes, each of which blocks Envoy's main thread until its relay has replied. */
-async function assertAdminKeepsResponding({ node }: HostFixture, epoch: number): Promise<void> {
+  epochd.signal("SIGHUP");
+  await until("epoch 1 is committed", async () => (await serverInfo(fixture.admin)).epoch === 1);
+  epochd.signal("SIGSTOP");
+  signalRelays(epochd.baseId, "SIGSTOP");
+  // Span a few stats flushes, each of which blocks Envoy's main thread until its relay has replied.
   for (let poll = 0; poll < 4; poll++, await pause(300)) {
-    assert.equal(
-      (await until("the admin interface responds", () => serverInfo({ port: node.adminPort }))).epoch,
-      epoch,
-    );
+    assert.equal((await until("the admin interface responds", () => serverInfo(fixture.admin))).epoch, 1);
   }
-}
-
-async function assertNothingIsLeft(host: HostFixture): Promise<void> {
-  await until("no Envoy or relay is left", () => host.findEnvoys().size + listRelays(host.node.baseId).length === 0);
-  assert.deepEqual(listDirectories(host), []);
-}
-
-Deno.test("serve: while epochd is stopped, Envoy serves and its admin interface responds", async () => {
-  await using host = await createHostFixture({ statsFlushIntervalMs: 250 });
-  const { supervisor, traffic, held } = await startWithDrainingEpoch(host);
-  supervisor.signal("SIGSTOP");
-  signalRelays(host.node.baseId, "SIGSTOP");
-  await assertAdminKeepsResponding(host, 1);
-  supervisor.signal("SIGCONT");
+  epochd.signal("SIGCONT");
   // Again in the middle of a handoff, where both epochs accept connections until epochd can commit.
-  supervisor.signal("SIGHUP");
-  await until("epoch 2 has a relay", () => listRelays(host.node.baseId).some(({ epoch }) => epoch === 2));
-  supervisor.signal("SIGSTOP");
+  epochd.signal("SIGHUP");
+  await until("epoch 2 has a relay", () => listRelays(epochd.baseId).some(({ epoch }) => epoch === 2));
+  epochd.signal("SIGSTOP");
   await until("epoch 2 serves", () => traffic.snapshot().epochs.includes(2));
-  supervisor.signal("SIGCONT");
+  epochd.signal("SIGCONT");
   await assertStreamCompletes(held);
-  await until("the predecessors have exited", () => supervisor.eventsNamed("handoff_done").length === 2);
+  await until("the predecessors have exited", () => findEvents(epochd, "handoff_done").length === 2);
   assertNoFailures(await traffic.stop());
-  assert.equal(await supervisor.stop(), 0);
-  await assertNothingIsLeft(host);
 });
-
-for (const killsRelays of [false, true]) {
-  const victims = killsRelays ? "epochd and all relays" : "epochd";
-  Deno.test(`serve: after SIGKILL of ${victims}, a new epochd takes over and terminates the old epochs`, async () => {
-    await using host = await createHostFixture({ statsFlushIntervalMs: 250 });
-    const { supervisor, traffic, held } = await startWithDrainingEpoch(host);
-    const old = host.findEnvoys();
-    await supervisor.kill();
-    if (killsRelays) {
-      signalRelays(host.node.baseId, "SIGKILL");
-      // Let epoch 1 send a Stats request that nobody reads.
-      await pause(1_000);
-    } else await assertAdminKeepsResponding(host, 1);
-    const next = await host.startServing(LONG_DRAIN);
-    assert.equal(next.eventsNamed("epoch_live")[0]?.epoch, 2);
-    await until("epoch 1 has exited, because it is empty", () => !isAlive(old.get(1)!));
-    await assertStreamCompletes(held);
-    await until("epoch 0 has exited", () => !isAlive(old.get(0)!));
-    assert.deepEqual(next.eventsNamed("handoff_failed", "drain_cut", "epoch_ending"), []);
-    assertNoFailures(await traffic.stop());
-    assert.equal(await next.stop(), 0);
-    await assertNothingIsLeft(host);
-  });
-}

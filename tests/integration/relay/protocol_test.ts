@@ -304,13 +304,12 @@ Deno.test("the file `draining` alone drains an Envoy, and a restarted relay does
   await passRequest(envoy, REQUESTS.stats, REPLIES.emptyStats);
 });
 
-Deno.test("an uncommitted successor that has lost its supervisor is drained and terminated", async () => {
+Deno.test("an uncommitted successor that has lost its supervisor is killed", async () => {
   await using chain = new ScriptedChain();
   await using process = new Deno.Command("sleep", { args: ["600"] }).spawn();
-  const [old, next] = [await chain.add(), await chain.add({ mode: "adopted", pid: process.pid })];
-  await next.endpoints.parent.expect(REQUESTS.shutdownAdmin);
-  await next.endpoints.parent.expect(REQUESTS.drainListeners);
-  assert.match(String((await within("the signal", process.status)).signal), /^SIG(TERM|KILL)$/);
+  const old = await chain.add();
+  await chain.add({ mode: "adopted", pid: process.pid });
+  assert.equal((await within("the signal", process.status)).signal, "SIGKILL");
   await passRequest(old, REQUESTS.stats, REPLIES.emptyStats);
 });
 

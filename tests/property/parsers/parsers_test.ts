@@ -11,8 +11,6 @@ import { parseHotRestartSockets } from "../../../lib/adapters/envoy/hot_restart_
 import { parseMarker } from "../../../lib/adapters/files/ready_marker.ts";
 import { parseHeartbeat } from "../../../lib/adapters/peers/heartbeat.ts";
 import { parseOwnerFile } from "../../../lib/adapters/peers/owner_file.ts";
-import { parseWatcherOutput } from "../../../lib/adapters/processes/launched_process.ts";
-import { parseLaunchRecord } from "../../../lib/adapters/processes/launch_records.ts";
 import { parseProcStat } from "../../../lib/adapters/system/proc_stat.ts";
 import {
   parseListeningTcpRows,
@@ -139,7 +137,7 @@ property(
 );
 
 property(
-  "heartbeat, ready marker and launch records round-trip",
+  "heartbeats and ready markers round-trip",
   fc.tuple(natural(), natural(9_999_999_999), natural()),
   {
     runs: 200,
@@ -147,27 +145,16 @@ property(
   ([epoch, unixMs, pid]) => {
     assert.deepEqual(parseHeartbeat(`${epoch} ${unixMs}\n`), { epoch, unixMs });
     assert.deepEqual(parseMarker(`${unixMs} ${epoch} ${pid}\n`), { unixMs, epoch, pid });
-    assert.deepEqual(parseLaunchRecord(`${pid} 5 ${unixMs} 7 8 ${epoch} boot/1\n`), {
-      pid,
-      startTicks: 5,
-      atNs: BigInt(unixMs),
-      supervisor: { pid: 7, startTicks: 8 },
-      epoch,
-      pidScope: "boot/1",
-    });
   },
 );
 
 const records = fc.constantFrom(
   "7 1700000000000\n",
   "1700000000000 7 12\n",
-  "12 5 99 7 8 3 boot/1\n",
-  "exit 256\n",
-  "unknown\n",
 );
 
 property(
-  "corrupt heartbeat, ready marker, launch and exit records yield valid numbers or undefined",
+  "corrupt heartbeats and ready markers yield valid numbers or undefined",
   withRandomCorruption(records),
   {
     runs: 1_000,
@@ -176,10 +163,6 @@ property(
     for (const read of [parseHeartbeat(text), parseMarker(text)]) {
       for (const value of Object.values(read ?? {})) assert.ok(Number.isSafeInteger(value) && value >= 0, `${value}`);
     }
-    const record = parseLaunchRecord(text);
-    if (record !== undefined) assert.ok(Number.isInteger(record.pid) && record.pid >= 0 && record.pidScope.length > 0);
-    const exit = parseWatcherOutput(text);
-    if (exit !== undefined && exit.code !== "unknown") assert.ok(exit.code >= 0 && exit.code <= 255);
   },
 );
 

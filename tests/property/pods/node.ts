@@ -116,14 +116,6 @@ export class Node {
     return this.living.filter(({ outcome }) => outcome !== "aborted");
   }
 
-  drainOrphan(epoch: number): void {
-    const envoy = this.chain.find(({ number }) => number === epoch);
-    if (envoy === undefined || envoy.drainsSinceMs !== undefined) return;
-    if (this.isAlive(envoy.pod)) this.#recordViolation(`epoch ${epoch} was drained as an orphan, but has a supervisor`);
-    this.#closeListeners(envoy);
-    envoy.drainsSinceMs = this.scheduler.nowMs;
-  }
-
   spawnEnvoy(
     podIndex: number,
     { attempt, epoch, parent: parentEpoch, terminatesParentAfterMs }: Extract<Effect, { kind: "spawn" }>,
@@ -138,11 +130,10 @@ export class Node {
     const later = others.find((other) => other.number >= epoch && !this.#isDying(other));
     if (later !== undefined) this.#recordViolation(`epoch ${epoch} was started while epoch ${later.number} is running`);
     const parent = others.find(({ number, isUnbound }) => number === parentEpoch && !isUnbound);
-    const startedAtMs = this.scheduler.nowMs;
     const envoy: Envoy = {
       pod: podIndex,
       attempt,
-      startedAtMs,
+      startedAtMs: this.scheduler.nowMs,
       number: epoch,
       parent,
       admin: { kind: "unix", path: `/state/${podIndex}-${attempt}/admin`, epoch },
@@ -165,15 +156,7 @@ export class Node {
       this.#scheduleAfterRandomDelay(1, 5, () => this.#die(envoy, { code: 1 }));
       return envoy;
     }
-    const early = others.find(({ state }) => state === "starting" || state === "attached");
-    if (this.envoysOutliveSupervisor && early !== undefined) {
-      this.#recordViolation(`epoch ${epoch} was started while epoch ${early.number} is initialising`);
-    }
-    this.#scheduleAfterRandomDelay(
-      this.envoysOutliveSupervisor ? 1 : 0,
-      this.envoysOutliveSupervisor ? 120 : 0,
-      () => this.#bindHotRestartSocket(envoy),
-    );
+    this.scheduler.schedule(0, () => this.#bindHotRestartSocket(envoy));
     return envoy;
   }
 
@@ -181,14 +164,9 @@ export class Node {
   isAlive: (pod: number) => boolean = () => true;
   /** Returns whether a pod's supervisor has been asked to stop. Set by the same simulation. */
   isStopping: (pod: number) => boolean = () => false;
-  /**
-   * Whether Envoys outlive their supervisors. If so, they bind their sockets shortly after launch rather than
-   * immediately.
-   */
-  envoysOutliveSupervisor = false;
 
   #isDying({ pod }: Envoy): boolean {
-    return !this.envoysOutliveSupervisor && !this.isAlive(pod);
+    return !this.isAlive(pod);
   }
 
   #bindHotRestartSocket(envoy: Envoy): void {
@@ -252,14 +230,6 @@ export class Node {
     this.#closeListeners(envoy);
   }
 
-  /** Does what the relay of an orphan does: it terminates a successor whose predecessor still accepts connections. */
-  terminateIfUncommitted(envoy: Envoy): void {
-    this.#scheduleAfterRandomDelay(0, 250, () => {
-      if (!hasAcceptingParent(envoy)) return;
-      this.signal(envoy, envoy.state === "live" ? "SIGTERM" : "SIGKILL");
-    });
-  }
-
   #closeListeners(envoy: Envoy): void {
     envoy.accepts = false;
     envoy.connections = createConnections(this.random, this.traffic.connections, this.scheduler.nowMs);
@@ -288,11 +258,6 @@ export class Node {
 
   get hasStaleInitializingFlag(): boolean {
     return this.#initializingEnvoy !== undefined && this.#initializingEnvoy.state === "dead";
-  }
-
-  /** Whether the INITIALIZING flag is set, regardless of whether the child that set it is still running. */
-  get isInitializing(): boolean {
-    return this.#initializingEnvoy !== undefined;
   }
 
   #becomeLive(envoy: Envoy): void {

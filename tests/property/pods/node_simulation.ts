@@ -58,7 +58,6 @@ export abstract class NodeSimulation {
     this.node = new Node(this.scheduler, this.random, traffic);
     this.node.isAlive = (index) => this.pods[index]?.hasExited === false;
     this.node.isStopping = (index) => this.pods[index]?.wasStopped === true;
-    this.node.envoysOutliveSupervisor = settings.onSupervisorDeath === "serve";
   }
 
   runFor(ms: number): void {

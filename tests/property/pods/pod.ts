@@ -9,7 +9,7 @@ import type { ChildSignal, Effect } from "../../../lib/core/model/effect.ts";
 import type { AdminAddress, Plan } from "../../../lib/core/model/epoch.ts";
 import type { EventData, SuccessorCheckResult } from "../../../lib/core/model/event.ts";
 import type { Fact } from "../../../lib/core/model/fact.ts";
-import type { Launches, PeerObservation, PeerQuery } from "../../../lib/core/model/peer_observation.ts";
+import type { PeerObservation, PeerQuery } from "../../../lib/core/model/peer_observation.ts";
 import type { PodSlot } from "../../../lib/core/model/pod_slot.ts";
 import type { Settings } from "../../../lib/core/model/settings.ts";
 import { readyEpoch } from "../../../lib/core/status/readiness.ts";
@@ -21,7 +21,7 @@ import { type CheckedEnvoy, chooseCheckDelayMs, compareEnvoys } from "../world/s
 import { VirtualTimers } from "../world/virtual_timers.ts";
 import { HandoffLock } from "./handoff_lock.ts";
 import { trafficOf } from "../../transcripts/traffic.ts";
-import { type Envoy, type Flaw, hasAcceptingParent, type Node, pidOf } from "./node.ts";
+import { type Envoy, type Flaw, hasAcceptingParent, type Node } from "./node.ts";
 
 const PLAN: Plan = {
   key: "b0+x0",
@@ -99,13 +99,10 @@ export class Pod {
     if (newest !== undefined) this.node.signal(newest, "SIGKILL");
   }
 
-  /** Kills the supervisor. Its Envoys are killed too, as in a container, unless they are configured to outlive it. */
+  /** Kills the supervisor. Its Envoys are killed too, as in a container. */
   killSupervisor(): void {
     this.isKilled = true;
-    for (const envoy of this.envoys) {
-      if (this.settings.onSupervisorDeath === "serve") this.node.terminateIfUncommitted(envoy);
-      else this.node.signal(envoy, "SIGKILL");
-    }
+    for (const envoy of this.envoys) this.node.signal(envoy, "SIGKILL");
     this.#lock.release();
   }
 
@@ -325,10 +322,6 @@ export class Pod {
           this.submitEvent({ kind: "published", problem: undefined });
         });
       }
-      case "drain_orphan":
-        return node.drainOrphan(effect.epoch);
-      case "kill_starting_orphan":
-        return this.#scheduleAfterRandomDelay(0, 10, () => this.#killStartingOrphan(effect.pid));
       case "write_marker":
         this.marker = true;
         return;
@@ -373,40 +366,10 @@ export class Pod {
           identity,
           ...(probeLock ? { handoffUnderWay: isLocked } : {}),
           ...(probeTakeover && isToEnd ? { isStopRequested: isToEnd } : {}),
-          ...(this.settings.onSupervisorDeath === "serve" ? { launches: this.#findOrphanedAndStartingEnvoys() } : {}),
         };
         this.submitEvent({ kind: "peers_observed", sentAtMs, observation });
       });
     });
-  }
-
-  /**
-   * Returns the Envoys whose supervisor has died, and the Envoy that is still starting, if any. The real epochd derives
-   * both from its records of the Envoy processes that it has spawned.
-   */
-  #findOrphanedAndStartingEnvoys(): Launches {
-    const { node } = this;
-    const living = node.living.toReversed();
-    const isOwned = living.some(({ pod, drainsSinceMs }) => this.#isPodAlive(pod) && drainsSinceMs === undefined);
-    const orphans = living.filter(({ pod }) => !isOwned && !this.#isPodAlive(pod))
-      .map((envoy) => ({ epoch: envoy.number, pid: pidOf(envoy) }));
-    const newest = node.envoys.at(-1);
-    if (newest === undefined || newest.state === "dead" || !(newest.isUnbound || node.isInitializing)) {
-      return { orphans };
-    }
-    const ageMs = node.scheduler.nowMs - newest.startedAtMs;
-    const unfinished = { epoch: newest.number, pid: pidOf(newest), ageMs, isOrphan: !this.#isPodAlive(newest.pod) };
-    return { unfinished, orphans };
-  }
-
-  #killStartingOrphan(pid: number): void {
-    const envoy = this.node.living.find((one) => pidOf(one) === pid);
-    if (this.hasExited || envoy === undefined || this.#isPodAlive(envoy.pod)) return;
-    if (this.#findOrphanedAndStartingEnvoys().unfinished?.pid === pid) this.node.signal(envoy, "SIGKILL");
-  }
-
-  #isPodAlive(pod: number): boolean {
-    return this.node.isAlive(pod);
   }
 
   #buildOwnerRecord(pod: number) {

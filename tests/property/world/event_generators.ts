@@ -29,7 +29,6 @@ const exit = fc.constantFrom(
   { code: 0 },
   { code: 1 },
   { code: 137, signal: "SIGKILL" },
-  { code: "unknown" as const },
 );
 const kind = <K extends string>(name: K) => fc.constant(name);
 
@@ -60,10 +59,6 @@ const observation: fc.Arbitrary<PeerObservation> = fc.record({
   epochs,
   identity: fc.record({ epoch, state: fc.constantFrom("LIVE" as const, "DRAINING" as const), hotRestartVersion: text }),
   handoffUnderWay: fc.boolean(),
-  launches: fc.record({
-    unfinished: fc.record({ epoch, pid: fc.nat(), ageMs: fc.nat({ max: 200_000 }), isOrphan: fc.boolean() }),
-    orphans: fc.array(fc.record({ epoch, pid: fc.nat() }), { maxLength: 2 }),
-  }, { requiredKeys: ["orphans"] }),
 }, { requiredKeys: ["heartbeat", "isOwnRecord", "epochs"] });
 
 const traffic = fc.nat(1_000).chain((total) => fc.nat(total).map((failed) => trafficOf({ total, failed })));

@@ -99,7 +99,7 @@ Deno.test("an invalid environment variable is reported by its own name", async (
 
 Deno.test("EPOCHD_* variables used internally, by tests or by Kubernetes are not reported as typos", () => {
   const others = [
-    ...["EPOCHD_SUCCEEDS", "EPOCHD_SUPERVISOR", "EPOCHD_LAUNCHER", "EPOCHD_COMMIT"],
+    ...["EPOCHD_SUCCEEDS", "EPOCHD_SUPERVISOR", "EPOCHD_COMMIT"],
     ...["EPOCHD_TEST_PROGRAM", "EPOCHD_TEST_LOGS", "EPOCHD_PROPERTY_RUNS", "EPOCHD_FUZZ_RUNS", "EPOCHD_CHAOS_SEED"],
     ...["EPOCHD_SERVICE_HOST", "EPOCHD_SERVICE_PORT", "EPOCHD_PORT", "EPOCHD_PORT_80_TCP", "EPOCHD_API_PORT"],
   ];

@@ -53,7 +53,6 @@ Deno.test("the schema has the documented defaults", () => {
     crossPod: false,
     whenSuperseded: "exit",
     gracePeriodMs: 0,
-    onSupervisorDeath: "end",
     slot: undefined,
   });
   const config = toServiceConfig(defaultServiceName, serviceSchema.parse(minimalService));
@@ -74,14 +73,6 @@ Deno.test("slot implies cross_pod, and the core's settings include the slot", ()
     true,
   );
   assert.deepEqual([settings.crossPod, settings.slot], [true, "a"]);
-});
-
-Deno.test("on_supervisor_death: serve implies cross_pod", () => {
-  const config = toServiceConfig(
-    defaultServiceName,
-    serviceSchema.parse({ ...minimalService, on_supervisor_death: "serve" }),
-  );
-  assert.deepEqual([config.crossPod, toCoreSettings(config, false).crossPod], [true, true]);
 });
 
 Deno.test("every field of the schema is mapped to the service configuration", () => {
@@ -105,7 +96,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     slot_file: "/run/slot",
     grace_period: "60s",
     when_superseded: "wait",
-    on_supervisor_death: "serve",
     jitter: "9s",
     gate_approved: "/run/approved",
     gate_bootstrap: "/run/fleets.yaml",
@@ -145,7 +135,6 @@ Deno.test("every field of the schema is mapped to the service configuration", ()
     slotFile: "/run/slot",
     gracePeriodMs: 60_000,
     whenSuperseded: "wait",
-    onSupervisorDeath: "serve",
     jitterMs: 9_000,
     gateApproved: "/run/approved",
     gateBootstrap: "/run/fleets.yaml",

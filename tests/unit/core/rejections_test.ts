@@ -118,12 +118,6 @@ Deno.test("a peer's rejections are taken from its record and brought up to date"
   assert.deepEqual([find([rds(2, 1)], clean), find([rds(2, 2)], clean)], [0, 1]);
 });
 
-Deno.test("a dead peer's record does not go out of date", () => {
-  const rejections = updateRejections([rds(1, 1)], [rds(1, 0)], []);
-  assert.equal(findPeerRejections([rds(1, 9)], { rejections }).length, 1);
-  assert.deepEqual(findPeerRejections([rds(2, 9)], { rejections }), []);
-});
-
 Deno.test("next to a listener that was never valid, only the rejection of a loaded listener counts", () => {
   const lds = (rejected: number, rejectedNames: string[]) => counted("LDS", "l", [0, rejected], { rejectedNames });
   assert.deepEqual(followPolls(lds(1, []), lds(2, ["a"]), lds(2, ["a"]), lds(3, [])), ["", "l", "l", ""]);

@@ -10,10 +10,7 @@ import { checkMemoryFitsTwoEnvoys } from "../../../lib/doctor/memory.ts";
 import { checkReferencedFilesAreReloaded } from "../../../lib/doctor/referenced_files.ts";
 import { checkSharedMemorySegment, checkShmDir } from "../../../lib/doctor/shared_memory.ts";
 import { checkRelayInstalled } from "../../../lib/doctor/relay.ts";
-import {
-  checkDrainAndShutdownTimeouts,
-  checkEnvoyOutlivesSupervisorIfConfigured,
-} from "../../../lib/doctor/lifecycle.ts";
+import { checkDrainAndShutdownTimeouts } from "../../../lib/doctor/lifecycle.ts";
 import { checkRejectedXdsUpdates } from "../../../lib/doctor/admin.ts";
 import { checkPidLimitFitsTwoEnvoys, checkWorkerCount } from "../../../lib/doctor/workers.ts";
 import {
@@ -329,28 +326,4 @@ Deno.test("doctor fails if epochd-relay is missing or not executable", async () 
   Deno.chmodSync(program, 0o755);
   assertFinding(checkRelayInstalled(program), "ok", /is installed/);
   assertFinding(checkRelayInstalled(`${program}-not`), "fail", /is missing: no hot restart/);
-});
-
-Deno.test("doctor uses Envoy's actual parent pid to check whether Envoy outlives epochd", async () => {
-  await using host = createFakeMachine();
-  const serve = { on_supervisor_death: "serve" };
-  assertFinding(checkEnvoyOutlivesSupervisorIfConfigured(host.running()), "ok", /exits when epochd does/);
-  assertFinding(checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)), "unknown", /cannot determine/);
-  host.write(`/proc/${ENVOY_PID}/status`, `Name:\tenvoy\nPPid:\t${EPOCHD_PID}\n`);
-  assertFinding(
-    checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)),
-    "fail",
-    /a child of epochd and exits with it/,
-  );
-  host.write(`/proc/${ENVOY_PID}/status`, "Name:\tenvoy\nPPid:\t1\n");
-  assertFinding(
-    checkEnvoyOutlivesSupervisorIfConfigured(host.running({}, serve)),
-    "ok",
-    /child of process 1 and outlives epochd/,
-  );
-  assertFinding(
-    checkEnvoyOutlivesSupervisorIfConfigured(host.service({ inPod: true }, serve)),
-    "fail",
-    /Kubernetes pod/,
-  );
 });

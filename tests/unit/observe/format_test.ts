@@ -28,7 +28,6 @@ Deno.test("versions, digests, exit statuses and counts are formatted for display
   assert.equal(shortDigest("0123456789abcdef"), "0123456789ab");
   assert.equal(formatExit({ code: 1 }), "exit code 1");
   assert.equal(formatExit({ code: 139, signal: "SIGSEGV" }), "killed by SIGSEGV");
-  assert.equal(formatExit({ code: "unknown" }), "exit status unknown");
   assert.equal(formatCount(1, "handoff"), "1 handoff");
   assert.equal(formatCount(0, "handoff"), "0 handoffs");
 });

@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { freeBaseId } from "../../../support/envoy/base_ids.ts";
 import { epochdCommand, startEpochd } from "../../../support/epochd.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
+import { listRelays } from "../../../support/envoy/relays.ts";
 import { envoyPath } from "../../../support/envoy/envoys.ts";
 import { until } from "../../../support/until.ts";
 import { createBlockingEnvoy } from "../support/envoy_wrappers.ts";
@@ -46,6 +47,8 @@ async function killEpochdAfterSpawnAndRestart(context: ScenarioContext, extraArg
   const spawned = await fixture.waitForEvent("epoch_spawned", undefined, 0);
   fixture.epochd.signal("SIGKILL");
   await fixture.epochd.exit;
+  // As if epochd had died before it started the relay, which would kill the orphan.
+  for (const { pid } of listRelays(fixture.epochd.baseId)) Deno.kill(pid, "SIGKILL");
   envoy.releaseAll();
   await until("the orphan is listening", () => isPortInUse(fixture.listenPort));
   const { baseId } = fixture.epochd;
@@ -150,12 +153,12 @@ export const scenarios: readonly Scenario[] = [{
     return "the orphan was terminated";
   },
 }, {
-  name: "with --cross-pod, the next epochd takes over from an Envoy orphaned right after the spawn",
+  name: "with --cross-pod, the next epochd terminates an Envoy orphaned right after the spawn instead of joining it",
   async run(context) {
     const { next, orphan } = await killEpochdAfterSpawnAndRestart(context, ["--cross-pod"]);
-    assert.equal((await next.waitForEvent("epoch_live")).epoch, 1);
-    await until("the orphan has exited", () => !isAlive(orphan));
+    assert.equal((await next.waitForEvent("epoch_live")).epoch, 0);
+    assert.equal(isAlive(orphan), false);
     await next.waitForEvent("ready_changed", ({ ready }) => ready === true);
-    return "epoch 1 succeeded the orphan, which exited";
+    return "the orphan was terminated";
   },
 }];

@@ -5,6 +5,7 @@
  */
 
 import assert from "node:assert/strict";
+import { listRelays } from "../../../support/envoy/relays.ts";
 import { freePort } from "../../../support/ports.ts";
 import { isAlive } from "../../../support/system/procfs.ts";
 import { tempDir } from "../../../support/tempdir.ts";
@@ -107,6 +108,8 @@ export const scenarios: readonly Scenario[] = [
       // A paused Envoy cannot act on its parent-death signal.
       Deno.kill(envoy, "SIGSTOP");
       await killEpochd(fixture);
+      // Its relay would kill it too.
+      for (const { pid } of listRelays(fixture.epochd.baseId)) Deno.kill(pid, "SIGKILL");
       const next = await context.startServing({ baseId: fixture.epochd.baseId });
       const { pids } = await next.waitForEvent("orphans_terminated", undefined, 0);
       assert.deepEqual(pids, [String(envoy)]);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { directChildStarter } from "../../../../lib/adapters/processes/child_process.ts";
+import { spawnChild } from "../../../../lib/adapters/processes/child_process.ts";
 import { resetInheritedSignals } from "../../../../lib/adapters/system/inherited_signals.ts";
 import { tempDir } from "../../../support/tempdir.ts";
 import { until, within } from "../../../support/until.ts";
 
-const startShell = (script: string) => directChildStarter.start("/bin/sh", ["-c", script], {}, 0);
+const startShell = (script: string) => spawnChild("/bin/sh", ["-c", script], {});
 const runUntilExit = (script: string) => within("the child to exit", startShell(script).exit);
 
 Deno.test("a child gets its arguments and environment, its own session and default signal handling", async () => {
@@ -24,7 +24,7 @@ Deno.test("a child gets its arguments and environment, its own session and defau
   ].join("\n");
   const args = (name: string) => ["-c", script, "sh", dir.at(name), "two words", ""];
   const env = { MINE: "a=b c" };
-  assert.deepEqual(await within("the child to exit", directChildStarter.start("/bin/sh", args("ours"), env, 0).exit), {
+  assert.deepEqual(await within("the child to exit", spawnChild("/bin/sh", args("ours"), env).exit), {
     code: 0,
   });
   const output = Deno.readTextFileSync(dir.at("ours"));
@@ -47,6 +47,6 @@ Deno.test("each child's exit status is reported, and only a running child can be
 });
 
 Deno.test("starting a missing or non-executable program throws with the errno", () => {
-  assert.throws(() => directChildStarter.start("/no/such/envoy", [], {}, 0), /os error 2\b/);
-  assert.throws(() => directChildStarter.start("/etc/passwd", [], {}, 0), /os error 13\b/);
+  assert.throws(() => spawnChild("/no/such/envoy", [], {}), /os error 2\b/);
+  assert.throws(() => spawnChild("/etc/passwd", [], {}), /os error 13\b/);
 });
