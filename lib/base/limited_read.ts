@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 
 /** Thrown by `readBodyTextWithSizeLimit` when a response body exceeds its size limit. */
-export class BodyTooLarge extends Error {
+class BodyTooLarge extends Error {
   constructor(maxBytes: number) {
     super(`the response is larger than ${maxBytes} bytes`);
   }

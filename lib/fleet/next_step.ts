@@ -291,7 +291,7 @@ function listPodsToUpdateNext(
 /**
  * Returns how many nodes may be changing at the same time: the remaining canary count, and after that the wave size.
  */
-export function getConcurrencyLimit({ podStates }: Rollout, { canary, wave }: FleetSpec): number {
+function getConcurrencyLimit({ podStates }: Rollout, { canary, wave }: FleetSpec): number {
   const all = podStates.length;
   const passed = podStates.filter(hasPassedCanaryChecks).length;
   const first = canary.kind === "named" ? canary.nodes.length : resolveNodeCount(canary, all);
@@ -299,11 +299,11 @@ export function getConcurrencyLimit({ podStates }: Rollout, { canary, wave }: Fl
 }
 
 /** Converts a count or percentage into a number of nodes, rounded down but at least 1. */
-export function resolveNodeCount({ kind, value }: NodeCount, totalNodes: number): number {
+function resolveNodeCount({ kind, value }: NodeCount, totalNodes: number): number {
   return Math.max(1, kind === "nodes" ? value : Math.floor(totalNodes * value / 100));
 }
 
-export const isInProgress = ({ kind }: PodRolloutState): boolean => kind === "in_progress";
+const isInProgress = ({ kind }: PodRolloutState): boolean => kind === "in_progress";
 
 function describeWait({ podStates }: Rollout, { paused }: FleetSpec): string {
   for (const kind of ["in_progress", "behind"]) {

@@ -32,7 +32,7 @@ export type Progress =
  */
 export type RequiredProbations = "all" | "handoffs" | "none";
 
-export const AT_TARGET: Progress = { kind: "there" };
+const AT_TARGET: Progress = { kind: "there" };
 
 /**
  * Returns what the pod needs next to reach the desired template, bootstrap or images. `approvals` lists the bootstrap

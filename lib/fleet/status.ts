@@ -298,7 +298,7 @@ function buildNodeStatusEntry(
 }
 
 /** Converts one epochd's status into an entry of `status.members`, without the node name. */
-export function containerStatusToNodeEntry(slotStatus: SlotStatus, nowMs: number): Omit<Member, "node"> {
+function containerStatusToNodeEntry(slotStatus: SlotStatus, nowMs: number): Omit<Member, "node"> {
   if (slotStatus.kind === "silent") return { state: "silent", problem: slotStatus.problem };
   if (slotStatus.kind !== "serves") {
     return { state: "moving", problem: slotStatus.kind === "busy" ? slotStatus.phase : "no slot is serving" };
@@ -316,6 +316,6 @@ export function containerStatusToNodeEntry(slotStatus: SlotStatus, nowMs: number
 }
 
 /** Formats a time as RFC 3339 in whole seconds, the resolution of Kubernetes timestamps. */
-export function formatTimestamp(ms: number): string {
+function formatTimestamp(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19)}Z`;
 }

@@ -42,7 +42,7 @@ const PULL_CONTAINER_PREFIX = "epochd-pull-";
  */
 const REPLACED_CONTAINER_ANNOTATION = "epochd.dev/replaced-container";
 
-export const slotContainerName = (slot: Slot): string => `envoy-${slot}`;
+const slotContainerName = (slot: Slot): string => `envoy-${slot}`;
 
 /**
  * Formats a workload's selector as the `labelSelector` of a list request.

@@ -88,11 +88,6 @@ export function path() {
   return PATH;
 }
 
-/** Returns a schema for a string that matches `pattern`. `expected` describes the pattern in the error message. */
-export function stringMatching(pattern: RegExp, expected: string) {
-  return z.string({ error: "expected a string" }).check(z.regex(pattern, { error: `expected ${expected}` }));
-}
-
 /** Returns a schema that parses a TCP address. */
 export function listenAddress() {
   return parsedStringSchema<ListenAddress>(parseListenAddress, `expected ${listenAddressExamples}`);
@@ -150,7 +145,7 @@ function parsePositiveMs(text: string): number | undefined {
 }
 
 /** Joins alternatives for a message: `a, b or c`. */
-export function joinAlternatives(choices: readonly string[]): string {
+function joinAlternatives(choices: readonly string[]): string {
   return choices.length < 2 ? choices.join("") : `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`;
 }
 

@@ -86,11 +86,6 @@ export class SimulatedNodes implements AsyncDisposable {
     await this.#makePod(nodeIndex, spec.template);
   }
 
-  /** The IP address of the first node's pod. */
-  get address(): string {
-    return nodeAddress(0);
-  }
-
   async pods(): Promise<readonly V1Pod[]> {
     return (await this.api.request("GET", PODS)).items;
   }

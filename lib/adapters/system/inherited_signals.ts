@@ -41,7 +41,7 @@ export function resetInheritedSignals(inherited = readSignalMasks()): string | u
 }
 
 /** Extracts the ignored and blocked signal masks from /proc/self/status. Returns undefined if either is missing. */
-export function parseSignalMasks(status: string): InheritedSignals | undefined {
+function parseSignalMasks(status: string): InheritedSignals | undefined {
   const bits = (name: string) => new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1];
   const [ignored, blocked] = [bits("SigIgn"), bits("SigBlk")];
   return ignored === undefined || blocked === undefined

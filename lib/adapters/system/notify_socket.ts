@@ -61,7 +61,7 @@ export function openNotifySocket(address: string): NotifySocket | { readonly pro
 }
 
 /** Encodes a NOTIFY_SOCKET address as a `struct sockaddr_un`. Returns an error message if the address is invalid. */
-export function encodeNotifyAddress(address: string): Uint8Array<ArrayBuffer> | string {
+function encodeNotifyAddress(address: string): Uint8Array<ArrayBuffer> | string {
   const bytes = encoder.encode(address);
   const isAbstract = address.startsWith("@");
   const shown = JSON.stringify(address.slice(0, 120));

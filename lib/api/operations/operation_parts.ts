@@ -134,7 +134,7 @@ export const refusedByState = defineErrorResponse(
   "refused in the current state, nothing was changed; `type` gives the reason",
 );
 export const preconditionFailed = defineErrorResponse("If-Match does not match the current state");
-export const invalidConfig = defineErrorResponse("invalid configuration; `problems` lists the errors");
+const invalidConfig = defineErrorResponse("invalid configuration; `problems` lists the errors");
 export const waitTimedOut = defineErrorResponse("timed out waiting for the outcome; the operation continues");
 export const unavailable = defineErrorResponse("the API is shutting down or overloaded");
 export const notModified: ResponseSpec = { description: "not modified: If-None-Match matches the current state" };

@@ -68,7 +68,7 @@ export function getQueuedRestartStatus(control: Control, service: string): { rea
 }
 
 /** Returns a 200 response with a UTF-8 text body. */
-export function textResponse(body: string, type = "text/plain"): Response {
+function textResponse(body: string, type = "text/plain"): Response {
   return new Response(body, { headers: { "content-type": `${type}; charset=utf-8` } });
 }
 

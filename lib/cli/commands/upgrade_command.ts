@@ -55,7 +55,7 @@ interface StagedInstall {
 }
 
 /** Runs `epochd upgrade` and resolves to the exit code. */
-export async function upgradeEpochdCommand(flags: Flags, terminal: Terminal): Promise<number> {
+async function upgradeEpochdCommand(flags: Flags, terminal: Terminal): Promise<number> {
   const json = flags.json === true;
   if (flags.to === "") {
     terminal.err("error: --to is empty, expected the path of an executable\n");

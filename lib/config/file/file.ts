@@ -14,7 +14,7 @@ import { describeError } from "../../base/errors.ts";
  * Size limit of epochd.yaml, the same as in the API. Parsing a larger file would block the event loop and delay the
  * ready marker's refresh.
  */
-export const MAX_CONFIG_BYTES = 262_144;
+const MAX_CONFIG_BYTES = 262_144;
 
 export type FileContent =
   | {

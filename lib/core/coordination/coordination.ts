@@ -19,7 +19,7 @@ import { buildRejectionRecord } from "../envoys/rejections.ts";
 import type { RejectionRecord } from "../model/xds.ts";
 
 /** Returns the epoch to publish to peers. An epoch is published only while it serves. */
-export function epochToPublish(phase: Phase): Epoch | undefined {
+function epochToPublish(phase: Phase): Epoch | undefined {
   switch (phase.kind) {
     case "serving":
       return phase.epoch;

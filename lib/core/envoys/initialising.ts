@@ -180,7 +180,7 @@ function buildLiveTimeoutFailure(
 }
 
 /** Returns the interval until the next poll for LIVE: short during a typical start, longer once the child is slow. */
-export function livePollIntervalMs(tookMs: number): number {
+function livePollIntervalMs(tookMs: number): number {
   return tookMs < POLL_FAST_FOR_MS ? POLL_FAST_MS : POLL_SLOW_MS;
 }
 

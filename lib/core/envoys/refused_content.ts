@@ -3,7 +3,7 @@ import type { RefusedContent } from "../model/state.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 
 /** The number of refused changes that are remembered. */
-export const MAX_REFUSED = 16;
+const MAX_REFUSED = 16;
 
 /**
  * Remembers a refusal, so that epochd does not start the same content again by itself.

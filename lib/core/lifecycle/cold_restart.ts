@@ -98,7 +98,7 @@ export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason
 }
 
 /** Returns the cold restart that is in progress in this phase, if any. */
-export function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
+function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
   switch (phase.kind) {
     case "stopping":
       return phase.after === "stand_by" ? undefined : phase.after;

@@ -61,7 +61,7 @@ export const HAND_BACK_WAIT_MS = 10_000;
 export const DISK_RETRY_MS = 10_000;
 
 /** Initial restart backoff, about the duration of a cold start (170 to 290 ms). */
-export const BACKOFF_FIRST_MS = 200;
+const BACKOFF_FIRST_MS = 200;
 /** Upper limit of the restart backoff. */
 export const BACKOFF_MAX_MS = 30_000;
 

@@ -56,6 +56,6 @@ export function summariseDiff({ changes, added, removed }: ConfigDiff): readonly
 }
 
 /** Formats one changed field as `FIELD OLD to NEW`. */
-export function formatFieldChange({ field, running, asked }: FieldChange): string {
+function formatFieldChange({ field, running, asked }: FieldChange): string {
   return `${field} ${formatSettingValue(running)} to ${formatSettingValue(asked)}`;
 }

@@ -82,7 +82,7 @@ export interface JournalStore {
 }
 
 /** How many entries of each kind are kept. A flood of one kind does not displace the others. */
-export const KEPT_ENTRIES = { handoff: 200, revision: 20, crash: 20, refusal: 20, unknown: 1 } as const;
+const KEPT_ENTRIES = { handoff: 200, revision: 20, crash: 20, refusal: 20, unknown: 1 } as const;
 
 /** Returns the ID of the next entry. */
 export function getNextId({ entries }: Journal): number {

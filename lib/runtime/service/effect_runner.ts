@@ -254,13 +254,6 @@ export class EffectRunner {
   }
 
   /**
-   * The child processes that are still running, so that the supervisor can kill them as a last resort when it exits.
-   */
-  get runningChildren(): readonly ChildProcess[] {
-    return [...this.#children.values()].map(({ process }) => process);
-  }
-
-  /**
    * Returns the PID of the Envoy that was spawned for this start attempt, or undefined if that Envoy is not a child of
    * this supervisor.
    */

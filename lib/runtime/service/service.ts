@@ -14,7 +14,7 @@ import type { Refusal } from "../../core/model/refusal.ts";
 import { describeCutsOfNextHandoff, findEpochToTerminate } from "../../core/drain/draining.ts";
 import { currentServingEpoch } from "../../core/envoys/running.ts";
 import { EffectRunner, type ServicePorts } from "./effect_runner.ts";
-import type { ChildProcess, Clock } from "./ports.ts";
+import type { Clock } from "./ports.ts";
 import { Timers } from "./timers.ts";
 
 /** An entry in a service's event queue. An entry without an event only calls `onProcessed`. */
@@ -129,10 +129,6 @@ export class Service {
         ? describeCutsOfNextHandoff({ state, settings, nowMs })
         : undefined,
     };
-  }
-
-  get runningChildren(): readonly ChildProcess[] {
-    return this.#effects.runningChildren;
   }
 
   #enqueueAndProcessQueue(item: QueueItem): void {

@@ -256,10 +256,6 @@ export class Node {
     return true;
   }
 
-  get hasStaleInitializingFlag(): boolean {
-    return this.#initializingEnvoy !== undefined && this.#initializingEnvoy.state === "dead";
-  }
-
   #becomeLive(envoy: Envoy): void {
     if (envoy.state !== "attached") return;
     envoy.state = "live";

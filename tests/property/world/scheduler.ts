@@ -9,10 +9,6 @@ export class Scheduler {
   /** Scheduled tasks, sorted by due time and then by the order in which they were added. */
   readonly #entries: Entry[] = [];
 
-  get isEmpty(): boolean {
-    return this.#entries.length === 0;
-  }
-
   schedule(afterMs: number, task: () => void): void {
     const entry = { atMs: this.nowMs + afterMs, task };
     let low = 0;
