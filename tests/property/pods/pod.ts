@@ -204,7 +204,11 @@ export class Pod {
       case "spawn": {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
-        if (!this.keptSockets.lend(epoch)) this.#recordViolation("epoch 0 was started although sockets are kept");
+        // A cold restart must not inherit. It still has the copies if its Envoy died just before the drain.
+        const isCold = facts.some((fact) => fact.kind === "start_began" && fact.cause === "drained");
+        if (!this.keptSockets.lend(epoch) && !isCold) {
+          this.#recordViolation("epoch 0 was started although sockets are kept");
+        }
         const { admin } = node.spawnEnvoy(this.index, effect, this.flaw, (exit) => {
           this.#scheduleAfterRandomDelay(0, 20, () => this.submitEvent({ kind: "child_exited", attempt, exit }));
         });
