@@ -29,7 +29,11 @@ import {
   onProbationElapsed,
 } from "./probation/probation.ts";
 import { onTrafficSample, queryTraffic } from "./probation/sampling.ts";
-import { dropTakeoverRequestIfAlreadyServing, onSlotFileChanged } from "./triggers/desired_slot.ts";
+import {
+  dropTakeoverRequestIfAlreadyServing,
+  onSlotFileChanged,
+  requeueUnansweredTakeovers,
+} from "./triggers/desired_slot.ts";
 import {
   enterHandingOver,
   enterSuperseded,
@@ -87,6 +91,7 @@ const AFTER_EVERY_EVENT: readonly ((b: StepBuilder, before: State) => void)[] = 
   killHungEpoch,
   // If a handoff has just started, the SIGUSR1 that reopens access logs must wait for the successor.
   forwardPendingLogReopenSignal,
+  requeueUnansweredTakeovers,
   updateKeptSockets,
 
   // The last two steps publish the difference between `before` and the final state. The ready marker is written first,

@@ -6,6 +6,7 @@
  */
 
 import type { AdminAddress, Epoch, Exit, Plan } from "./epoch.ts";
+import type { Trigger } from "./event.ts";
 import type { PeerObservation } from "./peer_observation.ts";
 import type { PodSlot } from "./pod_slot.ts";
 import type { Refusal } from "./refusal.ts";
@@ -112,6 +113,8 @@ export interface DesiredSlot {
    * standby.
    */
   readonly requested: TakeoverRequest | undefined;
+  /** The takeover requests that wait for a poll to show whether this container still serves, oldest first. */
+  readonly unanswered?: readonly { readonly trigger: Trigger; readonly atMs: number }[];
 }
 
 /**

@@ -25,6 +25,7 @@ import { pollPeersAndScheduleNextPoll } from "../coordination/coordination.ts";
 import { standByAfterCrash, stopEnvoyForOtherContainerTakeover } from "../coordination/takeover.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
 import { abandonOverdueHandBack, isCrashHandedBack } from "../probation/hand_back.ts";
+import { refuseTakeoversBefore } from "../triggers/desired_slot.ts";
 import { hasPeerSuccessor } from "../envoys/running.ts";
 
 /** Handles an event while one epoch serves and no handoff is in progress. */
@@ -94,6 +95,7 @@ function onPeersObserved(b: StepBuilder, { epoch }: Serving, sentAtMs: number, s
   if (seen.isStopRequested && slot !== undefined) {
     return stopEnvoyForOtherContainerTakeover(b, epoch, slot);
   }
+  refuseTakeoversBefore(b, sentAtMs);
   abandonOverdueHandBack(b, seen);
   if (seen.handoffUnderWay === true) b.setTimer("observe_peers", PEER_POLL_FAST_MS);
 }

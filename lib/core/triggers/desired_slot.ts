@@ -26,13 +26,20 @@ export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): v
  * Queues an API request that this container take over from the pod's other one, or refuses it. It stays queued while
  * this container is still handing over.
  */
-export function queueTakeover(b: StepBuilder, { source, requests, force, drained }: Trigger): void {
+export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
+  const { source, requests, force, drained } = trigger;
   const { phase, desiredSlot } = b.state;
   const { slot } = b.settings;
   const drop = (why: ReturnType<typeof refusal>) =>
     b.report({ kind: "trigger_dropped", source, requests, refusal: why });
   if (slot === undefined) {
     return drop(refusal("no_other_slot", "this epochd is not a slot of a pod: expected `epochd run --slot a|b`"));
+  }
+  if (phase.kind === "serving") {
+    // The other container may have taken over since the last poll.
+    const unanswered = [...desiredSlot.unanswered ?? [], { trigger, atMs: b.nowMs }];
+    b.set({ desiredSlot: { ...desiredSlot, unanswered } });
+    return b.setTimer("observe_peers", 0);
   }
   const isStoppingForTakeover = phase.kind === "stopping" && phase.after === "stand_by";
   if ((phase.kind === "stopping" && !isStoppingForTakeover) || phase.kind === "ended") {
@@ -42,7 +49,7 @@ export function queueTakeover(b: StepBuilder, { source, requests, force, drained
     !isStoppingForTakeover && phase.kind !== "standing_by" && phase.kind !== "handing_over" &&
     phase.kind !== "superseded"
   ) {
-    return drop(refusal("unchanged", `slot ${slot} is already serving, or is about to`));
+    return refuseAsAlreadyServing(b, trigger);
   }
   const before = desiredSlot.requested;
   b.report({ kind: "trigger_accepted", source, requests });
@@ -52,6 +59,29 @@ export function queueTakeover(b: StepBuilder, { source, requests, force, drained
     drained: drained || before?.drained,
   };
   b.set({ desiredSlot: { ...desiredSlot, requested } });
+}
+
+/** Refuses the takeover requests from before a poll that found this container still serving. */
+export function refuseTakeoversBefore(b: StepBuilder, polledAtMs: number): void {
+  for (const trigger of takeUnansweredTakeovers(b, polledAtMs)) refuseAsAlreadyServing(b, trigger);
+}
+
+/** Handles the takeover requests that were waiting for a poll, if this container has left the `serving` phase. */
+export function requeueUnansweredTakeovers(b: StepBuilder): void {
+  if (b.state.phase.kind === "serving") return;
+  for (const trigger of takeUnansweredTakeovers(b, Infinity)) queueTakeover(b, trigger);
+}
+
+function takeUnansweredTakeovers(b: StepBuilder, untilMs: number): readonly Trigger[] {
+  const { desiredSlot, desiredSlot: { unanswered = [] } } = b.state;
+  const due = unanswered.filter(({ atMs }) => atMs <= untilMs);
+  if (due.length > 0) b.set({ desiredSlot: { ...desiredSlot, unanswered: unanswered.slice(due.length) } });
+  return due.map(({ trigger }) => trigger);
+}
+
+function refuseAsAlreadyServing(b: StepBuilder, { source, requests }: Trigger): void {
+  const why = refusal("unchanged", `slot ${b.settings.slot} is already serving, or is about to`);
+  b.report({ kind: "trigger_dropped", source, requests, refusal: why });
 }
 
 /** Whether the watched slot file asks this container to serve and no takeover has been attempted for that yet. */
