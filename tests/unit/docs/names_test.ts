@@ -37,6 +37,7 @@ for (const [command, help] of helpTexts) {
 /** Log events, refusals and Envoy's fields look like settings, so every word of the code outside comments is accepted. */
 const knownNames = new Set([
   ...FOREIGN_NAMES,
+  ...read("deploy/ansible/rollout.yaml").match(/\w+(?= \| default)/g)!,
   ...read("docs/reference/metrics.md").match(/(?<=^\| `)\w+/gm)!,
   ...ALL_SETTINGS.flatMap(({ key, flag }) => [key, `EPOCHD_${flag.toUpperCase().replaceAll("-", "_")}`]),
   ...[...helpTexts.values()].flatMap(listDefinedFlags),
