@@ -12,6 +12,7 @@ import { parseArgs } from "node:util";
 import { compile } from "../tools/compile.ts";
 import { describeEnvironment, loadAverage } from "./support/environment.ts";
 import { benchmarkMetricsContinuity } from "./continuity.ts";
+import { benchmarkOutageAfterKill } from "./epochd_killed.ts";
 import { benchmarkHandoffDuration } from "./handoffs.ts";
 import { benchmarkRestartsUnderLoad } from "./load.ts";
 import { runMeterBenchmark, runMeterWithDefaultTimes } from "./meter/figures.ts";
@@ -35,6 +36,7 @@ const PARTS = {
   supervisor: benchmarkStartupExitAndIdleCpu,
   pods: benchmarkCrossPodHandoff,
   slots: benchmarkFailoverToStandbyContainer,
+  killed: benchmarkOutageAfterKill,
   load: benchmarkRestartsUnderLoad,
   continuity: benchmarkMetricsContinuity,
   scale: runScaleBenchmarks,
