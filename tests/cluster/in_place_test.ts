@@ -161,6 +161,8 @@ await clusterTest(
     for (const [what, pattern] of [["Envoy", "/usr/local/bin/envoy"], ["epochd", "/opt/epochd/epochd run"]] as const) {
       await step(`a crash of ${what} restarts the container, and it serves again`, async () => {
         const before = await pod();
+        // The death of a draining Envoy would not restart the container.
+        await until("only the serving Envoy is left", async () => /^\d+ newest$/.test(await epochs(before.name)));
         const victim = processesOfPod(before.uid).find(({ command }) => command.startsWith(pattern));
         assert.ok(victim, `no ${what} in the pod`);
         Deno.kill(victim.pid, "SIGKILL");
