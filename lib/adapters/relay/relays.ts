@@ -263,8 +263,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     }
     if (usage.busyConnections > 0) return usage;
     // Only the kernel knows its queues, and whether a client is still waiting in a listener filter.
-    const pid = this.#own.get(directory.path)?.process.pid ??
-      (header.hasSupervisor ? 0 : findPidWithSocketPath(directory.socketPath));
+    const pid = this.#own.get(directory.path)?.process.pid ?? 0;
     const sockets = await readAcceptedSockets(pid, getPrivateAdmin(directory));
     if (sockets === undefined) return { ...usage, busyConnections: usage.connections };
     const uncounted = usage.connections > 0 || countsPendingSockets(stats) ? 0 : sockets.count;

@@ -35,7 +35,7 @@ Exit codes: 0 success, 1 failed (the --to directory is unchanged), 2 usage error
 /** Defines the flags of `epochd install`. */
 export function addInstallOptions(command: Command): void {
   command
-    .option("--to <DIR>", "directory into which epochd, its three helpers and their library are copied, all or nothing")
+    .option("--to <DIR>", "directory into which epochd, its two helpers and their library are copied, all or nothing")
     .option("--host-dir <DIR>", "directory to create, accessible only to --owner (repeatable)", appendValue)
     .option("--owner <UID:GID>", "owner of the directories given with --host-dir")
     .option(
