@@ -190,6 +190,8 @@ Deno.test("the new supervisor refuses another upgrade until the old one has hand
   fixture.editBootstrap({ xds: { kind: "ads", port: controlPlane.port, initialFetchTimeoutMs: 3_000 } });
   const first = fixture.upgrade(fixture.other);
   const { pid } = await epochd.waitForEvent("upgrade_began");
+  // Until the new supervisor has handoff.lock, the old one could be paused while its probe holds that.
+  await epochd.waitForEvent("predecessor_found");
   epochd.signal("SIGSTOP");
   try {
     await until(
