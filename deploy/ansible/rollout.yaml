@@ -17,6 +17,7 @@
     epochd: "{{ epochd_path | default('epochd') | quote }}"
     service_name: "{{ epochd_service | default('envoy') }}"
     request_flags: --service {{ service_name | quote }} --reason ansible
+    timeout_seconds: "{{ wait_seconds | default(900) }}"
     source: "{{ (binary if binary is defined else bootstrap) | expanduser | realpath }}"
     target: >-
       {{ envoy_path | default('/usr/local/bin/envoy') if binary is defined
@@ -58,7 +59,7 @@
         and service.isDebouncing is undefined and service.waiting is undefined
         and probation.outcome != 'running' and probation.rollback.kind | default('') != 'pending')
       delay: 2
-      retries: "{{ (30 if failure is defined else wait_seconds | default(900) | int) // 2 }}"
+      retries: "{{ (30 if failure is defined else timeout_seconds | int) // 2 }}"
 
     - name: Remember which epochd runs
       ansible.builtin.set_fact: { first_pid: "{{ supervisor.pid }}" }
@@ -90,6 +91,7 @@
 
         - name: Hot restart, unless the file watch has
           ansible.builtin.command: "{{ epochd }} restart --wait=probation {{ request_flags }}"
+          timeout: "{{ timeout_seconds }}"
           when: serving != digest and not rolled_back
 
         - *wait
@@ -122,6 +124,7 @@
 
             - name: Roll back, unless epochd has
               ansible.builtin.command: "{{ epochd }} rollback {{ request_flags }}"
+              timeout: "{{ timeout_seconds }}"
               when: status.rc == 0 and serving == digest
               ignore_errors: true
 
@@ -135,6 +138,7 @@
 
             - name: Hot restart into the old file, if the rollback was not possible
               ansible.builtin.command: "{{ epochd }} restart {{ request_flags }}"
+              timeout: "{{ timeout_seconds }}"
               when: status.rc != 0 or serving == digest
 
     - name: Remove the copy of the old file

@@ -24,7 +24,7 @@ async function startHost(stack: AsyncDisposableStack, flags: readonly string[]) 
   await Deno.copyFile(envoyPath("1.39.3"), binaryPath);
   // A new file would not get this group by itself.
   if (Deno.uid() === 0) await Deno.chown(fixture.bootstrapPath, 0, 1);
-  const extraArguments = ["--probation", "4s", ...flags];
+  const extraArguments = flags.includes("--probation") ? flags : ["--probation", "4s", ...flags];
   const epochd = await fixture.start({ program: "dist", envoyPath: binaryPath, extraArguments });
   const variables: Record<string, unknown> = {
     envoy_config: fixture.bootstrapPath,

@@ -130,3 +130,11 @@ Deno.test("a binary that crashes on the second host is rolled back, and can be r
   await assertPlaybook(runPlaybook(hosts, ...args), 0);
   assert.deepEqual(await fetchVersions(), ["1.40.2", "1.40.2", "1.40.2"]);
 });
+
+Deno.test("a host without a result after wait_seconds is rolled back", NEEDS_ANSIBLE, async () => {
+  await using stack = new AsyncDisposableStack();
+  const hosts = await startHosts(stack, [...UNWATCHED, "--probation", "2m"], WATCHED, WATCHED);
+  for (const host of hosts) host.offer(GOOD);
+  await assertPlaybook(runPlaybook(hosts, "-e", "wait_seconds=15"), 2, /"rolled back: .*time/i);
+  assert.deepEqual(await fetchGenerations(hosts), ["first", "first", "first"]);
+});
