@@ -5,7 +5,8 @@
  * @module
  */
 
-import { isAlive, type ProcessIdentity, signalProcess } from "./process_identity.ts";
+import { hasExited, isAlive, type ProcessIdentity, signalProcess } from "./process_identity.ts";
+import { listNames } from "../relay/epoch_directories.ts";
 import { readProcStatSync } from "../system/proc_stat.ts";
 
 const SUPERVISOR_VARIABLE = "EPOCHD_SUPERVISOR";
@@ -44,10 +45,10 @@ export class OrphanCleanup {
   findOrphans(): readonly ProcessIdentity[] {
     const { baseId, pidScope } = this.options;
     const found: ProcessIdentity[] = [];
-    for (const { name } of Deno.readDirSync(this.#procDir)) {
+    for (const name of listNames(this.#procDir)) {
       if (!/^\d+$/.test(name) || Number(name) === Deno.pid) continue;
       const owner = this.#readSupervisorTag(Number(name), `${SUPERVISOR_VARIABLE}=${baseId} ${pidScope} `);
-      if (owner === undefined || isAlive(owner, this.#procDir)) continue;
+      if (owner === undefined || !hasExited(owner, this.#procDir)) continue;
       const process = this.#identifyProcess(Number(name));
       if (process !== undefined && isAlive(process, this.#procDir)) found.push(process);
     }

@@ -1,9 +1,10 @@
 /**
- * Identifies and signals processes that are not children of this one, so that their pid may be reused at any time.
+ * Identifies and signals processes that are not children of this one. Their pids may be reused at any time.
  *
  * @module
  */
 
+import { kill } from "node:process";
 import type { ChildSignal } from "../../core/model/effect.ts";
 import { readProcStatSync } from "../system/proc_stat.ts";
 
@@ -30,6 +31,17 @@ export function readPidScope(bootId: string | undefined, procDir = "/proc"): str
 export function isAlive({ pid, startTicks }: ProcessIdentity, procDir = "/proc"): boolean {
   const stat = readProcStatSync(pid, procDir);
   return stat?.startTicks === startTicks && !/[ZXx]/.test(stat.state);
+}
+
+/** Whether the process is known to have exited. Its absence from /proc is no evidence, because `hidepid` can hide it. */
+export function hasExited(process: ProcessIdentity, procDir = "/proc"): boolean {
+  if (readProcStatSync(process.pid, procDir) !== undefined) return !isAlive(process, procDir);
+  try {
+    kill(process.pid, 0);
+    return false;
+  } catch (error) {
+    return (error as { code?: string }).code === "ESRCH";
+  }
 }
 
 /**

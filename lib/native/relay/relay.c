@@ -870,7 +870,7 @@ int main(int argc, char **argv) {
   for (int64_t checked_at_ms = 0;; wait_for_work()) {
     bool is_tick = now_ms() - checked_at_ms >= TICK_MS;
     bool is_orphan = (is_tick || !journal->is_committed) && getppid() != supervisor;
-    /* An adopted Envoy is not this supervisor's child, but nobody is left to commit it. Check before each request. */
+    /* An adopted Envoy is not this supervisor's child. It is killed only if its own supervisor never committed it. */
     if (is_adopted ? !is_committed() : is_orphan) kill_orphan_if_due();
     if (is_tick) {
       checked_at_ms = now_ms();
