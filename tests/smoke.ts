@@ -26,7 +26,7 @@ export const SMOKE_TESTS: Readonly<Record<string, readonly string[]>> = {
   "integration/ready_test.ts": ["the ready marker appears at LIVE", "the ready marker goes stale"],
   "integration/triggers/coalescing_test.ts": ["edits made while the successor initialises", "at max_draining_epochs"],
   "integration/triggers/draining_test.ts": ["--pre-drain-delay fails health checks"],
-  "integration/push/cold_restart_test.ts": ["restart --drained switches", "restart --drained rolls back"],
+  "integration/push/cold_restart_test.ts": ["restart --cold switches", "restart --cold rolls back"],
 
   // Draining epochs and the relay
   "integration/draining/generations_test.ts": ["Envoy 1.40.2: ten changes"],

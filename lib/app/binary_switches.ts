@@ -94,7 +94,7 @@ async function preflightEnvoyBinary(
   service: Service,
   adapters: ServiceAdapters,
   path: string,
-  { drained, clientDisconnected }: BinarySwitchRequestOptions,
+  { cold, clientDisconnected }: BinarySwitchRequestOptions,
 ): Promise<{ readonly version: string } | Refusal> {
   const headerRefusal = checkBinaryHeader(path);
   if (headerRefusal !== undefined) return headerRefusal;
@@ -113,8 +113,8 @@ async function preflightEnvoyBinary(
       : String(ran.error);
     return refusal(ran.kind === "timeout" ? "binary_hangs" : "spawn_failed", `run ${path} --version: ${why}`);
   }
-  // A drained restart has no handoff, so the hot restart versions need not match.
-  const hotRestartVersion = drained ? undefined : service.newest?.hotRestartVersion;
+  // A cold restart has no handoff, so the hot restart versions need not match.
+  const hotRestartVersion = cold ? undefined : service.newest?.hotRestartVersion;
   const outcome = await adapters.preflightForBinary(path).run({
     depth: "full",
     provenKeys: [],

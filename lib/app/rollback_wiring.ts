@@ -144,7 +144,7 @@ class ServiceRollbacks implements RollbackServices {
     name: string,
     config: ServiceConfig,
     { snapshot, binary: wanted, slot }: ServiceRevision,
-    options: Pick<RestartOptions, "force" | "drained">,
+    options: Pick<RestartOptions, "force" | "cold">,
   ): Promise<PreparedRollback | Refusal> {
     const { adapters, service } = this.services.findService(name)!;
     if (await adapters.readSnapshot(snapshot) === undefined) {
@@ -172,7 +172,7 @@ class ServiceRollbacks implements RollbackServices {
       snapshot,
       binary,
       force: options.force,
-      hotRestartVersion: options.drained ? undefined : service.newest?.hotRestartVersion,
+      hotRestartVersion: options.cold ? undefined : service.newest?.hotRestartVersion,
     }, new AbortController().signal);
     if (preflight.kind === "refused") return preflight.refusal;
     const installed = storedDigest === undefined ? await adapters.identifyBinary(config.envoyPath) : undefined;

@@ -238,7 +238,7 @@ export class Services implements RunningServices {
   async preflight(
     name: string,
     config: ServiceConfig,
-    { force, drained }: PreflightOptions = {},
+    { force, cold }: PreflightOptions = {},
   ): Promise<Refusal | undefined> {
     const entry = this.getServiceState(name) === "running" ? this.#entries.get(name) : undefined;
     const adapters = entry?.adapters ?? this.#createAdapters(name, config);
@@ -249,7 +249,7 @@ export class Services implements RunningServices {
       depth: "full",
       provenKeys: [],
       joining: false,
-      hotRestartVersion: drained ? undefined : newest?.hotRestartVersion,
+      hotRestartVersion: cold ? undefined : newest?.hotRestartVersion,
       ...(force ? { force } : entry?.service.substitutes),
     }, signal);
     if (full.kind === "refused") return full.refusal;

@@ -55,7 +55,7 @@ export async function addCommands(
       "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also apply a file that was rolled back, and skip the error check of the probation",
     )
     .option(
-      "--drained",
+      "--cold",
       "drain and stop Envoy, then start it again, instead of hot restarting; first prints how many connections this closes",
     )
     .option("--dry-run", "run the preflight and print which connections would be cut, without restarting")
@@ -69,7 +69,7 @@ export async function addCommands(
         await restartCommand({
           socket: getApiSocketPath(options),
           force: options.force === true,
-          drained: options.drained === true,
+          cold: options.cold === true,
           dryRun: options.dryRun === true,
           json: options.json === true,
           all: options.all === true,
@@ -142,7 +142,7 @@ interface RestartFlags {
   readonly all?: true;
   readonly reason?: string;
   readonly force?: true;
-  readonly drained?: true;
+  readonly cold?: true;
   readonly dryRun?: true;
   readonly json?: true;
   readonly apiSocket?: string;
@@ -167,6 +167,6 @@ Examples:
   epochd restart --wait=probation wait until the new epoch's probation is over
   epochd restart --service edge --json
   epochd restart --all            restart every service and wait until all new epochs are serving
-  epochd restart --drained --dry-run    print how many connections a drained restart would close
+  epochd restart --cold --dry-run    print how many connections a cold restart would close
 
 Exit codes: 0 success, 1 refused, a probation that did not pass or no supervisor, 2 usage error.`;

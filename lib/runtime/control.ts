@@ -30,12 +30,12 @@ export interface SupervisorStatus {
 }
 
 /**
- * Options of a restart. `force` proceeds even if the control plane is unreachable, `drained` makes it a cold restart,
+ * Options of a restart. `force` proceeds even if the control plane is unreachable, `cold` makes it a cold restart,
  * and `gated` waits for the fleet gate's approval.
  */
 export interface RestartOptions extends Pick<Trigger, "rollbackTo" | "isBinarySwitch" | "isSettingsChange"> {
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   readonly gated?: boolean;
   /** In a pod with two Envoy containers (slots), make this standby container take over from the one that is serving. */
   readonly takeover?: boolean;

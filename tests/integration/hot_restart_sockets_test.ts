@@ -50,7 +50,7 @@ Deno.test("neither a plain Envoy nor a second epochd can take a base id that is 
   assertNoFailures(await traffic.stop());
 });
 
-Deno.test("after the socket directory is deleted, a handoff fails with that reason and restart --drained recreates it", async () => {
+Deno.test("after the socket directory is deleted, a handoff fails with that reason and restart --cold recreates it", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--retry-limit", "0"] });
   const traffic = fixture.startTraffic();
@@ -60,10 +60,10 @@ Deno.test("after the socket directory is deleted, a handoff fails with that reas
   epochd.signal("SIGHUP");
   const { refusal, detail } = await epochd.waitForEvent("handoff_failed");
   assert.equal(refusal, "spawn_failed");
-  assert.match(String(detail), /the socket directory of epoch 0, was removed; run `epochd restart --drained`$/);
+  assert.match(String(detail), /the socket directory of epoch 0, was removed; run `epochd restart --cold`$/);
   assertNoFailures(await traffic.stop());
-  const drained = await epochd.command("restart", "--drained", "--wait");
-  assert.equal(drained.code, 0, drained.stderr);
+  const cold = await epochd.command("restart", "--cold", "--wait");
+  assert.equal(cold.code, 0, cold.stderr);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 3);
 });

@@ -79,15 +79,15 @@ Deno.test("a socket option can be removed and added again without a failed reque
   assertNoFailures(await traffic.stop());
 });
 
-Deno.test("a field that is fixed at the bind is refused, and applied by restart --drained", async () => {
+Deno.test("a field that is fixed at the bind is refused, and applied by restart --cold", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start(LONG_DEADLINE);
   fixture.editBootstrap({ generation: "second", ...withFields({ enable_reuse_port: false }) });
   const { code, stderr } = await epochd.command("restart", "--wait");
   assert.equal(code, 1);
-  assert.match(stderr, /enable_reuse_port of the listener on tcp:.*epochd restart --drained/);
+  assert.match(stderr, /enable_reuse_port of the listener on tcp:.*epochd restart --cold/);
   await assertServes(fixture.listener, "first");
-  assert.equal((await epochd.command("restart", "--drained", "--wait")).code, 0);
+  assert.equal((await epochd.command("restart", "--cold", "--wait")).code, 0);
   await assertServes(fixture.listener, "second");
 });
 

@@ -10,7 +10,7 @@ import { createFixture, findEvents, waitForHandoff } from "./fixture.ts";
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-Deno.test("after the shared memory segment is deleted, handoffs are refused until a restart --drained", async () => {
+Deno.test("after the shared memory segment is deleted, handoffs are refused until a restart --cold", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start(SHORT_DRAIN);
   const traffic = fixture.startTraffic();
@@ -18,11 +18,11 @@ Deno.test("after the shared memory segment is deleted, handoffs are refused unti
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "segment_missing");
-  assert.match(String(refused.detail), /was removed.*run `epochd restart --drained`/);
+  assert.match(String(refused.detail), /was removed.*run `epochd restart --cold`/);
   assert.deepEqual([(await serverInfo(fixture.admin)).state, findEvents(epochd, "epoch_spawned").length], ["LIVE", 1]);
   assert.deepEqual((await traffic.stop()).failures, []);
-  const drained = await epochd.command("restart", "--drained", "--wait");
-  assert.equal(drained.code, 0, drained.stderr);
+  const cold = await epochd.command("restart", "--cold", "--wait");
+  assert.equal(cold.code, 0, cold.stderr);
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 3);
   assert.equal((await serverInfo(fixture.admin)).epoch, 1);

@@ -73,7 +73,7 @@ property("ready_changed is emitted exactly when readiness changes", anyScenario,
 });
 
 property(
-  "readiness is only lost through a crash, hang, stop, drained restart or marker write failure",
+  "readiness is only lost through a crash, hang, stop, cold restart or marker write failure",
   anyScenario,
   { runs: 400 },
   (scenario) => {
@@ -82,7 +82,7 @@ property(
       const hasReason = facts.some(({ kind }) =>
         kind === "serving_epoch_died" || kind === "epoch_hung" || kind === "stop_requested" ||
         kind === "marker_failed" ||
-        kind === "drained_restart"
+        kind === "cold_restart"
       );
       assert.ok(hasReason, `readiness was lost on ${event.kind} at ${event.atMs} ms`);
     }

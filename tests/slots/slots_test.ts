@@ -94,7 +94,7 @@ await clusterTest(
       assert.deepEqual([failed.slot, failed.refusal.name], ["b", "child_died"]);
     });
 
-    await step("a drained takeover works in both directions between incompatible hot restart versions", async () => {
+    await step("a cold takeover works in both directions between incompatible hot restart versions", async () => {
       const image = await imageWithIncompatibleHotRestartVersion("localhost/envoy:later", directory);
       await cluster.loadImages(...await writeImageArchives([image], directory.path));
       await slots.setImage("b", "later");
@@ -105,7 +105,7 @@ await clusterTest(
       );
       const { name } = await slots.pod();
       for (const slot of ["b", "a"] as const) {
-        const { code, stderr } = await slots.releases[slot].exec(name, "epochd", "takeover", "--drained", "--wait");
+        const { code, stderr } = await slots.releases[slot].exec(name, "epochd", "takeover", "--cold", "--wait");
         assert.equal(code, 0, stderr);
         await until(`slot ${slot} serves`, () => slots.servingEpoch(slot), POLL_OPTIONS);
       }

@@ -66,13 +66,13 @@ export function privateAdminOf(epoch: number): AdminAddress {
  *     linked                              the binary store's links were written
  *     lock ATTEMPT taken|held             published ok|PROBLEM...
  *     peers [epochs=OBSERVED,OBSERVED] [beat=EPOCH [beat_age=MS]] [owner=EPOCH[:ready]] [answers=EPOCH] [xds[=rejected]] [mine] [lock] [succeeded] [stopping] [announced=AGE_MS] [slot=a|b[:traffic]] [to_end]
- *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:drained]]      in owner.json; to b0
+ *             [rolled_back=DIGEST] [fallback=SNAPSHOT] [hand_back=probation|rollback[:cold]]      in owner.json; to b0
  *     named a|b|none
  *     approve [DIGEST[@MARK]]... | approvals_unusable PROBLEM...      the content of the approval file
  *     last_good SNAPSHOT                  the saved bootstrap that a node with a gate starts
  *     rolled_back DIGEST [SNAPSHOT]       a saved rollback of the bootstrap, and what to start instead
  *     rollback NAME PLAN FILES [SLOT]     `epochd rollback` to PLAN, while the files have the content of the plan FILES
- *     hup | request NAME [force] [drained] [takeover] [settings] | push NAME [drained] | config NAME
+ *     hup | request NAME [force] [cold] [takeover] [settings] | push NAME [cold] | config NAME
  *     stop SOURCE | reopen | start | marker ok|PROBLEM...
  *
  * OBSERVED is a running Envoy: `EPOCH[:draining][:foreign][:udp][:orphan][:aborted=PID][:cx=ALL[/BUSY]][:dropped=PACKETS]`. In a
@@ -248,7 +248,7 @@ function buildTriggerEvent(trigger: Pick<Trigger, "source" | "requests"> & Parti
 function parseTriggerFlags(args: readonly string[]): Partial<Trigger> {
   return {
     force: args.includes("force"),
-    ...(args.includes("drained") && { drained: true }),
+    ...(args.includes("cold") && { cold: true }),
     ...(args.includes("takeover") && { takeover: true }),
     ...(args.includes("settings") && { isSettingsChange: true }),
   };
@@ -330,10 +330,10 @@ function parseRollbackFields(value: (name: string) => string | undefined): Parti
   const rolledBack = digest === undefined
     ? undefined
     : { path: DEFAULTS.envoyConfig, digest, refusal: refusal("probation_failed", "it failed") };
-  const [source, drained] = value("hand_back")?.split(":") ?? [];
+  const [source, cold] = value("hand_back")?.split(":") ?? [];
   if (source === undefined) return { lastGood: "b0.yaml", rolledBack, fallback: value("fallback") };
   return {
-    handBack: { source: source as "probation", snapshot: "b0.yaml", rolledBack, drained: !!drained || undefined },
+    handBack: { source: source as "probation", snapshot: "b0.yaml", rolledBack, drained: !!cold || undefined },
   };
 }
 

@@ -247,7 +247,7 @@ export class SharedMemory implements SharedMemorySegment {
       `hot restart on base id ${this.baseId}: ${this.path} was removed, and nothing can take over from Envoy ${
         pids.join(" and ")
       } without it; ` +
-        "run `epochd restart --drained`, or, if epochd is not running, send SIGTERM to that Envoy and start epochd",
+        "run `epochd restart --cold`, or, if epochd is not running, send SIGTERM to that Envoy and start epochd",
     );
   }
 

@@ -365,7 +365,7 @@ export class EnvoyPreflight implements Preflight {
         `${plan.binaryPath} prints hot restart version ${printed.version}, the serving epoch has ${wanted}`;
       const advice = request.joining
         ? "the new Envoy can start only after the running one has exited"
-        : "use `epochd restart --drained` to switch to it";
+        : "use `epochd restart --cold` to switch to it";
       const detail = `${versions}: a hot restart between them is not possible; ${advice}`;
       return { kind: "refused", refusal: refusal("hot_restart_version_differs", detail), checkedDigests };
     }

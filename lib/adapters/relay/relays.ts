@@ -315,7 +315,7 @@ export class Relays implements DrainingEpochs, Handoffs {
     // A successor would start without the sockets, and both epochs would accept connections.
     if (parent === undefined && ownPath !== undefined && !listNames(ownPath).includes("rpc")) {
       throw new Error(
-        `${ownPath}, the socket directory of epoch ${number}, was removed; run \`epochd restart --drained\``,
+        `${ownPath}, the socket directory of epoch ${number}, was removed; run \`epochd restart --cold\``,
       );
     }
     if (parent === undefined) return undefined;

@@ -38,7 +38,7 @@ export function checkInheritable(
     const field = before && findFixedDifference(before, listener);
     if (field === undefined) continue;
     const why = `${field} of the listener on ${listener.url} cannot change while its socket is open`;
-    return refusal("socket_not_inheritable", `${why}: use \`epochd restart --drained\`, which closes all connections`);
+    return refusal("socket_not_inheritable", `${why}: use \`epochd restart --cold\`, which closes all connections`);
   }
   return undefined;
 }

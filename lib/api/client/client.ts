@@ -31,7 +31,7 @@ export type ApiResult<T> =
   /** The supervisor is unreachable or its response is unusable. `why` is a message for the user. */
   | { readonly kind: "absent"; readonly why: string };
 
-/** The result of a dry run of a cold restart (`--drained`): how many connections it would close. */
+/** The result of a dry run of a cold restart (`--cold`): how many connections it would close. */
 export interface RestartPlan {
   readonly service: string;
   /** The number of open connections. Absent if Envoy did not report it. */
@@ -45,7 +45,7 @@ export interface RestartPlan {
 export interface RestartParams {
   readonly wait: WaitStage;
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   readonly takeover?: boolean;
 }
 
@@ -67,7 +67,7 @@ export interface PushParams {
   readonly sha256?: string;
   readonly signature?: string;
   readonly force: boolean;
-  readonly drained: boolean;
+  readonly cold: boolean;
 }
 
 /** The response to a push of the Envoy binary. */
@@ -108,7 +108,7 @@ export interface ConfigChangeParams {
 export interface RollbackParams extends ConfigChangeParams {
   readonly to?: string;
   readonly service?: string;
-  readonly drained: boolean;
+  readonly cold: boolean;
 }
 
 /** The response to a rollback. */
@@ -135,7 +135,7 @@ export interface Client {
   /** Runs the preflight and reports which connections a restart would cut, without restarting. */
   previewRestart(
     service: string,
-    options: { readonly force: boolean; readonly drained: boolean },
+    options: { readonly force: boolean; readonly cold: boolean },
   ): Promise<ApiResult<RestartPlan>>;
   /** Terminates a draining epoch before its deadline, which closes its connections. */
   terminateEpoch(
@@ -180,24 +180,22 @@ export function createApiClient(
       const target = `/v1/status${connections ? "?connections=true" : ""}`;
       return callApi(socket, { method: "GET", target, timeoutMs });
     },
-    restart: (service, { wait, force, drained = false, takeover = false }) => {
-      const how = `${drained ? "&drained=true" : ""}${takeover ? "&takeover=true" : ""}`;
+    restart: (service, { wait, force, cold = false, takeover = false }) => {
+      const how = `${cold ? "&cold=true" : ""}${takeover ? "&takeover=true" : ""}`;
       const query = `wait=${wait}&force=${force}${how}`;
       const target = `/v1/services/${encodeURIComponent(service)}/restart?${query}`;
       return callApi(socket, { method: "POST", target, timeoutMs: wait === "accepted" ? timeoutMs : undefined });
     },
-    previewRestart: (service, { force, drained }) => {
-      const target = `/v1/services/${
-        encodeURIComponent(service)
-      }/restart?dry_run=true&force=${force}&drained=${drained}`;
+    previewRestart: (service, { force, cold }) => {
+      const target = `/v1/services/${encodeURIComponent(service)}/restart?dry_run=true&force=${force}&cold=${cold}`;
       return callApi(socket, { method: "POST", target, timeoutMs: CHANGE_TIMEOUT_MS });
     },
     terminateEpoch: (service, epoch) => {
       const target = `/v1/services/${encodeURIComponent(service)}/epochs/${epoch}/terminate`;
       return callApi(socket, { method: "POST", target, timeoutMs });
     },
-    push: (service, { chunks, sizeBytes, sha256, signature, force, drained }) => {
-      const query = `?force=${force}&drained=${drained}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
+    push: (service, { chunks, sizeBytes, sha256, signature, force, cold }) => {
+      const query = `?force=${force}&cold=${cold}${sha256 === undefined ? "" : `&sha256=${sha256}`}`;
       return callApi(socket, {
         method: "PUT",
         target: `/v1/services/${encodeURIComponent(service)}/binary${query}`,
@@ -239,10 +237,10 @@ function requestConfigChange<T>(
   socket: ApiEndpoint,
   method: "POST" | "PUT" | "PATCH",
   path: string,
-  { wait, dryRun, force, persist, to, service, drained }: ConfigChangeParams & Partial<RollbackParams>,
+  { wait, dryRun, force, persist, to, service, cold }: ConfigChangeParams & Partial<RollbackParams>,
   body?: unknown,
 ): Promise<ApiResult<T>> {
-  const query = Object.entries({ wait, dry_run: dryRun, force, persist, to, service, drained })
+  const query = Object.entries({ wait, dry_run: dryRun, force, persist, to, service, cold })
     .flatMap(([name, value]) => value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`]).join("&");
   return callApi(socket, {
     method,

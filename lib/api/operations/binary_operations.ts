@@ -20,7 +20,7 @@ import {
   waitTimedOut,
 } from "./operation_parts.ts";
 
-const drainedSwitch = booleanParameter(
+const coldSwitch = booleanParameter(
   "use a cold restart, for a binary that cannot hot restart from the running one; connections are closed",
   "false",
 );
@@ -72,7 +72,7 @@ export const binaryOperations: readonly Operation[] = [
       size: { description: "the expected size in bytes", pattern: "^[1-9][0-9]{0,14}$", expected: "a whole number" },
       wait,
       force: forceSwitch,
-      drained: drainedSwitch,
+      cold: coldSwitch,
       reason,
     },
     headers: ["epochd-signature", "if-match"],

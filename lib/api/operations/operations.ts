@@ -62,12 +62,12 @@ export const operations: readonly Operation[] = [
     query: {
       wait,
       force,
-      drained: booleanParameter(
+      cold: booleanParameter(
         "cold restart: drain and stop the serving Envoy, then start a new one; connections are closed",
         "false",
       ),
       takeover: booleanParameter(
-        "make this standby slot take over from the pod's other slot; with `drained`, after the other slot's Envoy has exited",
+        "make this standby slot take over from the pod's other slot; with `cold`, after the other slot's Envoy has exited",
         "false",
       ),
       dry_run: booleanParameter(
@@ -199,7 +199,7 @@ export const operations: readonly Operation[] = [
       ),
       wait,
       force,
-      drained: booleanParameter("use a cold restart instead of a hot restart; connections are closed", "false"),
+      cold: booleanParameter("use a cold restart instead of a hot restart; connections are closed", "false"),
       persist: {
         ...persist,
         description: "write the settings to epochd.yaml; `default` does if api.persist is on and epochd wrote it last",

@@ -97,7 +97,7 @@ async function handleBinarySwitchRequest(
   try {
     const switched = await switchBinary({
       force: query.force === "true",
-      drained: query.drained === "true",
+      cold: query.cold === "true",
       clientDisconnected,
     });
     if (switched === undefined) return undefined;

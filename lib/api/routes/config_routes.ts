@@ -65,7 +65,7 @@ export function configHandlers(context: ApiContext): Readonly<Record<string, Rou
     rollback: (call) => {
       const { query, identity } = call;
       const scope = { to: query.to || undefined, service: query.service || undefined };
-      const how = { drained: query.drained === "true", mayReadBootstraps: identity.subject === socketClient.subject };
+      const how = { cold: query.cold === "true", mayReadBootstraps: identity.subject === socketClient.subject };
       return handleConfigChange(context, call, (options) => context.rollback.run({ ...options, ...scope, ...how }));
     },
     history: async ({ request, query: { kind = "all" } }) => {

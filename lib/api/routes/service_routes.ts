@@ -91,14 +91,14 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const { name: service, query, clientDisconnected, identity, request: { headers } } = call;
   const until = query.wait as WaitStage;
   const force = query.force === "true";
-  const drained = query.drained === "true";
+  const cold = query.cold === "true";
   const takeover = query.takeover === "true";
-  if (query.dry_run === "true") return await dryRunRestartResponse(context, service, { force, drained });
+  if (query.dry_run === "true") return await dryRunRestartResponse(context, service, { force, cold });
   const given = headers.get("idempotency-key");
   const keyProblem = IdempotencyKeys.validateKeyLength(given);
   if (keyProblem !== undefined) return badRequest(keyProblem);
   const key = given === null ? null : `${identity.who}\n${given}`;
-  const parameters = JSON.stringify([service, force, drained, takeover]);
+  const parameters = JSON.stringify([service, force, cold, takeover]);
   const before = keys.find(key);
   if (before !== undefined && before.parameters !== parameters) {
     const detail = "Idempotency-Key was already used for a different request: use a new key";
@@ -117,7 +117,7 @@ async function handleRestart(context: ApiContext, keys: IdempotencyKeys, call: V
   const waiting = createOutcomeWaiter(control, clientDisconnected, before?.afterSeq ?? newest);
   try {
     const request = before?.request ??
-      control.trigger(service, "api", { force, drained, ...(takeover && { takeover }) })
+      control.trigger(service, "api", { force, cold, ...(takeover && { takeover }) })
         ?.request;
     if (request === undefined) return unknownServiceResponse(service, Object.keys(control.status().services));
     context.telemetry.recordRequester(request, identity.who, query.reason || undefined, identity.peer);

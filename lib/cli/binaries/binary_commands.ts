@@ -17,7 +17,7 @@ interface SwitchFlags {
   readonly wait?: boolean | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
-  readonly drained?: true;
+  readonly cold?: true;
   readonly reason?: string;
   readonly json?: true;
   readonly apiSocket?: string;
@@ -42,7 +42,7 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
       "proceed even if this binary is already running, the control plane is unreachable, or the new epoch lacks a resource; also skip the error check of the probation",
     )
     .option(
-      "--drained",
+      "--cold",
       "drain and stop Envoy, then start the new binary; for binaries that cannot hot restart from the running one",
     )
     .addOption(reasonOption())
@@ -74,11 +74,11 @@ export function addBinaryCommands(program: Command, terminal: Terminal, setExitC
 }
 
 function toBinarySwitchOptions(flags: SwitchFlags): SwitchCommandOptions {
-  const { wait, service, force, drained, json, reason } = flags;
+  const { wait, service, force, cold, json, reason } = flags;
   return {
     socket: getApiSocketPath(flags),
     force: force === true,
-    drained: drained === true,
+    cold: cold === true,
     json: json === true,
     reason,
     service,

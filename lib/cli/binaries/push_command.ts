@@ -25,7 +25,7 @@ export interface SwitchCommandOptions {
   readonly wait?: WaitFlagValue;
   readonly force: boolean;
   /** Drain and restart instead of hot restarting, which closes all connections. */
-  readonly drained: boolean;
+  readonly cold: boolean;
   readonly json: boolean;
 }
 
@@ -62,7 +62,7 @@ export async function pushBinaryCommand(options: PushOptions, terminal: Terminal
       const response = await client.push(service, {
         chunks: progress.count(source.pieces),
         force: options.force,
-        drained: options.drained,
+        cold: options.cold,
         sizeBytes: source.sizeBytes,
         sha256: source.sha256,
         signature: source.signature,
@@ -88,7 +88,7 @@ async function requestBinarySwitch(
   const client = createApiClient(options.socket, { reason: options.reason });
   const chosen = await chooseService(client, options, terminal);
   if (typeof chosen === "number") return chosen;
-  const failureCode = options.drained ? await printRestartImpact(client, chosen.service, options, terminal) : undefined;
+  const failureCode = options.cold ? await printRestartImpact(client, chosen.service, options, terminal) : undefined;
   if (failureCode !== undefined) return failureCode;
   // Subscribe before sending the request, so that no event is missed.
   const events = options.wait === undefined ? undefined : await client.events();
@@ -104,7 +104,7 @@ async function requestBinarySwitch(
 
 async function reportBinarySwitch(
   response: BinarySwitchResponse,
-  { socket, json, wait, drained }: SwitchCommandOptions,
+  { socket, json, wait, cold }: SwitchCommandOptions,
   events: EventStream | undefined,
   terminal: Terminal,
 ): Promise<number> {
@@ -126,7 +126,7 @@ async function reportBinarySwitch(
   return await waitForRestarts(
     [{ service, request }],
     wait,
-    { socket, json, drained, events, extraJson },
+    { socket, json, cold, events, extraJson },
     terminal,
   );
 }

@@ -20,7 +20,7 @@ export interface RestartOptions {
   readonly wait?: WaitFlagValue;
   readonly force: boolean;
   /** Drain and restart instead of hot restarting, which closes all connections. */
-  readonly drained: boolean;
+  readonly cold: boolean;
   /** Only run the preflight, and print which connections the restart would cut. */
   readonly dryRun: boolean;
   readonly json: boolean;
@@ -32,7 +32,7 @@ export async function restartCommand(options: RestartOptions, terminal: Terminal
   const services = await selectServices(client, options, terminal);
   if (typeof services === "number") return services;
   if (!options.force) await warnOfRolledBackFiles(client, terminal, services);
-  if (options.drained || options.dryRun) {
+  if (options.cold || options.dryRun) {
     for (const service of services) {
       const refused = await printRestartImpact(client, service, options, terminal);
       if (refused !== undefined) return refused;
@@ -68,7 +68,7 @@ async function selectServices(
 export async function printRestartImpact(
   client: Client,
   service: string,
-  options: Pick<RestartOptions, "json" | "force" | "drained"> & { readonly dryRun?: boolean },
+  options: Pick<RestartOptions, "json" | "force" | "cold"> & { readonly dryRun?: boolean },
   terminal: Terminal,
 ): Promise<number | undefined> {
   const plan = await client.previewRestart(service, options);
@@ -80,14 +80,14 @@ export async function printRestartImpact(
     return undefined;
   }
   const { connections, drainTimeMs, cuts } = plan.value;
-  if (!options.drained) {
+  if (!options.cold) {
     terminal.out(`a hot restart of ${service} passes its preflight${cuts ? `, and would cut ${cuts}` : ""}\n`);
     return undefined;
   }
   const held = connections === undefined ? "an unknown number of connections" : formatCount(connections, "connection");
   const given = drainTimeMs === undefined ? "the drain time" : formatDuration(drainTimeMs);
   terminal.out(
-    `a drained restart of ${service} closes ${held} after draining for ${given}; new connections are refused until the new Envoy is LIVE\n`,
+    `a cold restart of ${service} closes ${held} after draining for ${given}; new connections are refused until the new Envoy is LIVE\n`,
   );
   return undefined;
 }
@@ -108,8 +108,8 @@ async function requestRestarts(
   return code;
 }
 
-function toRestartRequest({ force, drained }: RestartOptions) {
-  return { wait: "accepted", force, drained } as const;
+function toRestartRequest({ force, cold }: RestartOptions) {
+  return { wait: "accepted", force, cold } as const;
 }
 
 function formatAccepted({ service, request, waiting }: RestartResponse): string {

@@ -14,20 +14,20 @@ import { createPainter, type Paint, type Terminal } from "../output/terminal.ts"
 interface RollbackFlags extends ChangeFlags {
   readonly to?: string;
   readonly service?: string;
-  readonly drained?: true;
+  readonly cold?: true;
 }
 
 /** Defines the flags and the action of `epochd rollback`. */
 export function defineRollbackCommand(command: Command, terminal: Terminal, setExitCode: (code: number) => void): void {
   command.option("--to <ID>", `what to restore: ${TARGET_EXPECTED} (default: undo the last change)`, parseTarget)
     .option("--service <NAME>", "roll back only this service")
-    .option("--drained", "drain and restart instead of hot restarting, which closes all connections")
+    .option("--cold", "drain and restart instead of hot restarting, which closes all connections")
     .option("--persist", "write the settings to epochd.yaml (default: if api.persist is on and epochd wrote it last)")
     .option("--no-persist", "do not write the settings to epochd.yaml");
   addConfigChangeOptions(command, false).addOption(apiSocketOption()).addHelpText("after", examples)
     .action(async (flags: RollbackFlags) => {
-      const { to, service, drained = false, json = false } = flags;
-      const params = { ...toChangeRequest(flags), to, service, drained };
+      const { to, service, cold = false, json = false } = flags;
+      const params = { ...toChangeRequest(flags), to, service, cold };
       const response = await createClientWithAuditReason(flags).rollBack(params);
       if (response.kind !== "ok") return setExitCode(reportFailure(response, terminal, json));
       const paint = createPainter(terminal.colour);
@@ -41,7 +41,7 @@ function parseTarget(value: string): string {
   throw new InvalidArgumentError(`Expected ${TARGET_EXPECTED}.`);
 }
 
-function formatRollback(result: RollbackResponse, { to, wait, drained }: RollbackFlags, paint: Paint): string {
+function formatRollback(result: RollbackResponse, { to, wait, cold }: RollbackFlags, paint: Paint): string {
   const { dryRun, verdict, revision, changes, differences, persisted, kept = [] } = result;
   const target = revision === undefined ? `binary ${to}` : `revision ${revision}`;
   if (verdict === "unchanged") return `${paint("green", "nothing to do")}: ${target} is already running`;
@@ -55,7 +55,7 @@ function formatRollback(result: RollbackResponse, { to, wait, drained }: Rollbac
   return [
     head,
     ...entries.flatMap(([service, difference]) => formatDifference(difference).map((text) => `  ${service}: ${text}`)),
-    ...formatChangeLines(result, drained),
+    ...formatChangeLines(result, cold),
     ...kept.map((field) => `  ${field} ${paint("yellow", "keeps its current value")}, which differs from ${target}`),
     ...entries.flatMap(([service, { bootstrap }]) => formatDiff(service, bootstrap, paint)),
   ].join("\n");

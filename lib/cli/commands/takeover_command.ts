@@ -19,7 +19,7 @@ interface TakeoverFlags {
   readonly wait?: boolean | WaitFlagValue;
   readonly service?: string;
   readonly force?: true;
-  readonly drained?: true;
+  readonly cold?: true;
   readonly reason?: string;
   readonly json?: true;
   readonly apiSocket?: string;
@@ -35,7 +35,7 @@ export function defineTakeoverCommand(command: Command, terminal: Terminal, setE
       "proceed even if the control plane is unreachable, Envoy rejects an xDS resource, or the new epoch lacks one; also skip the error check of the probation",
     )
     .option(
-      "--drained",
+      "--cold",
       "drain and stop the other slot's Envoy, then start this one, instead of hot restarting; closes all connections",
     )
     .addOption(reasonOption())
@@ -55,8 +55,8 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
   const events = await client.events();
   if (events.kind !== "ok") return reportFailure(events, terminal, json);
   try {
-    const drained = flags.drained === true;
-    const restartRequest = { wait: "accepted", force: flags.force === true, takeover: true, drained } as const;
+    const cold = flags.cold === true;
+    const restartRequest = { wait: "accepted", force: flags.force === true, takeover: true, cold } as const;
     const response = await client.restart(service.service, restartRequest);
     if (response.kind === "problem" && response.problem.refusal === "unchanged") {
       const { detail } = response.problem;
@@ -72,7 +72,7 @@ async function takeOverFromOtherContainer(flags: TakeoverFlags, terminal: Termin
       );
       return exitCode.ok;
     }
-    const how = { socket, json, events: events.value, drained };
+    const how = { socket, json, events: events.value, cold };
     return await waitForRestarts([{ ...service, request }], wait, how, terminal);
   } finally {
     events.value.close();
@@ -83,6 +83,6 @@ const takeoverExamples = `
 Examples, run in the container of the slot that should serve:
   epochd takeover                 take over, and wait until this slot is serving
   epochd takeover --wait=drained  wait until the other slot's epoch has exited
-  epochd takeover --drained       take over from an Envoy with an incompatible hot restart version
+  epochd takeover --cold       take over from an Envoy with an incompatible hot restart version
 
 Exit codes: 0 success or already serving, 1 refused or no supervisor, 2 usage error.`;

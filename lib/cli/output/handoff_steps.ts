@@ -57,7 +57,7 @@ export function createEventToProgressStepMapper(
 
 function getStageAfter(kind: Kind): Stage {
   if (kind === "trigger_accepted" || kind === "trigger_coalesced") return "waiting";
-  if (kind === "handoff_began" || kind === "drained_restart") return "running";
+  if (kind === "handoff_began" || kind === "cold_restart") return "running";
   return kind === "handoff_live" ? "draining" : "elsewhere";
 }
 
@@ -76,7 +76,7 @@ const steps: Readonly<Record<Stage, Partial<Record<Kind, string>>>> = {
     successor_unchecked: "LIVE",
     admin_state_carried: "LIVE",
     epoch_live: "LIVE",
-    drained_restart: "draining",
+    cold_restart: "draining",
     drain_began: "draining",
     drain_ended: "exiting",
     epoch_exited: "start",

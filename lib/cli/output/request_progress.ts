@@ -23,8 +23,8 @@ export interface WaitOptions {
   readonly socket: string;
   readonly json: boolean;
   readonly events: EventStream;
-  /** Whether this is a drained restart, in which the old epoch exits before the new one starts. */
-  readonly drained?: boolean;
+  /** Whether this is a cold restart, in which the old epoch exits before the new one starts. */
+  readonly cold?: boolean;
   /** Additional fields for the JSON output. */
   readonly extraJson?: Readonly<Record<string, unknown>>;
 }
@@ -88,7 +88,7 @@ function printRestartOutcome(
   if (options.json) {
     terminal.out(`${JSON.stringify({ service, request, ...options.extraJson, outcome: kind, ...values })}\n`);
   } else if (outcome.kind === "live") {
-    const before = `epoch ${outcome.from} ${options.drained === true ? "has already exited" : "is draining"}`;
+    const before = `epoch ${outcome.from} ${options.cold === true ? "has already exited" : "is draining"}`;
     const what = `epoch ${outcome.to} is LIVE after ${formatDuration(outcome.tookMs)}, ${before}`;
     terminal.out(`${label}${paint("green", "done")}: ${what}\n`);
   } else if (outcome.kind === "probation") {

@@ -125,11 +125,11 @@ export function isAwaitingTakeover({ phase }: Pick<State, "phase">): boolean {
 function needsOtherContainerToStopEnvoy(phase: Phase): boolean {
   switch (phase.kind) {
     case "standing_by":
-      return phase.drained?.plan !== undefined;
+      return phase.cold?.plan !== undefined;
     case "joining":
-      return phase.takeover?.handoff.drained === true;
+      return phase.takeover?.handoff.cold === true;
     case "starting":
-      return phase.goal.takeover?.handoff.drained === true;
+      return phase.goal.takeover?.handoff.cold === true;
     default:
       return false;
   }

@@ -34,7 +34,7 @@ export function onPeerSucceeded(b: StepBuilder, goal: StartGoal, epoch: Epoch): 
     kind: "handoff_live",
     ...of,
     tookMs: b.nowMs - handoff.beganAtMs,
-    ...(!hasDrain && { drainedFirst: true }),
+    ...(!hasDrain && { isCold: true }),
     probationMs: probationMsAfter(handoff, b.settings),
   });
   if (!hasDrain) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
@@ -64,7 +64,7 @@ function reportTakeoverFailed(b: StepBuilder, { handoff, from }: Takeover, reaso
     kind: "handoff_failed",
     handoff: id,
     from,
-    to: handoff.drained ? 0 : from + 1,
+    to: handoff.cold ? 0 : from + 1,
     requests,
     refusal: reason,
     tookMs,

@@ -20,12 +20,12 @@ import { beginHandBack } from "../probation/hand_back.ts";
 /** Starts a handoff: by asking the pod's other container, by requesting a preflight, or with a plan that has served. */
 export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffRequest): void {
   const { epoch: from } = serving;
-  const { source, requests, drained, force, rollbackTo, plan } = request;
+  const { source, requests, cold, force, rollbackTo, plan } = request;
   if (rollbackTo?.isInOtherSlot) return beginHandBack(b, from, request, rollbackTo);
   const handoff = b.createHandoff(request);
   const attempt = b.allocateAttemptId();
-  const to = drained ? 0 : from.number + 1;
-  const cuts = drained ? undefined : describeCutsOfNextHandoff(b);
+  const to = cold ? 0 : from.number + 1;
+  const cuts = cold ? undefined : describeCutsOfNextHandoff(b);
   b.report({ kind: "handoff_began", handoff: handoff.id, from: from.number, to, source, requests, cuts });
   const step = { kind: "preflight", attempt, beganAtMs: b.nowMs } as const;
   const phase = { kind: "replacing", from, handoff, step } as const;
@@ -37,7 +37,7 @@ export function beginHandoff(b: StepBuilder, serving: Serving, request: HandoffR
     attempt,
     depth: "full",
     // A cold restart does not use the hot restart protocol, so the versions need not match.
-    hotRestartVersion: drained ? undefined : from.hotRestartVersion,
+    hotRestartVersion: cold ? undefined : from.hotRestartVersion,
     provenKeys: restartablePlans(b.state).map(({ key }) => key),
     ...(rollbackTo === undefined
       ? substitutesForRolledBackFiles(b.state)
@@ -54,7 +54,7 @@ export function continueWithPlan(
   plan: Plan,
   isRepairing = b.state.needsSegmentRepair,
 ): void {
-  if (phase.handoff.drained) return queryConnectionCountBeforeColdRestart(b, phase, attempt, plan);
+  if (phase.handoff.cold) return queryConnectionCountBeforeColdRestart(b, phase, attempt, plan);
   b.setPhase({
     ...phase,
     step: { kind: "awaiting_control_plane", attempt, plan, hasReportedWait: false, isRepairing },

@@ -17,7 +17,7 @@ export function joinOrReplaceHandoff(b: StepBuilder): void {
   const plan = runningOrStartingPlan(b.state);
   if (phase.kind !== "replacing" || pending === undefined || plan === undefined) return;
   const { handoff, step, from } = phase;
-  if (handoff.drained || handoff.plan || handoff.rollbackTo || step.kind === "preflight" || "refusal" in step) return;
+  if (handoff.cold || handoff.plan || handoff.rollbackTo || step.kind === "preflight" || "refusal" in step) return;
   if (pending.inputs !== undefined && pending.inputs === plan.inputs && plan.inputs !== from.plan.inputs) {
     const { requests } = dequeueTriggers(b, pending);
     b.report({ kind: "trigger_coalesced", source: "api", requests, waiting: requests.length, handoff: handoff.id });

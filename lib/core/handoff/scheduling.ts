@@ -32,7 +32,7 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
       return startQueuedHandoffIfUnblocked(b);
     }
     // Only a cold restart can replace an epoch with a silent admin, so it does not wait for the rollback.
-    if (rollbackPlan(b.state) !== undefined && !pending?.drained) {
+    if (rollbackPlan(b.state) !== undefined && !pending?.cold) {
       return pending && deferTriggers(b, pending, "handoff");
     }
   }
@@ -45,13 +45,13 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
   const jitterMs = pending.notBeforeMs - b.nowMs;
   if (jitterMs > 0) return deferTriggers(b, pending, "jitter", jitterMs);
   // A successor needs the serving epoch's sockets, which only its main thread can hand over.
-  if (isAdminSilent(b.state, phase.epoch) && !pending.drained) return deferTriggers(b, pending, "admin_silent");
-  const drainMs = pending.drained || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
+  if (isAdminSilent(b.state, phase.epoch) && !pending.cold) return deferTriggers(b, pending, "admin_silent");
+  const drainMs = pending.cold || pending.rollbackTo !== undefined ? 0 : timeUntilRoomToDrainMs(b);
   if (drainMs > 0) return deferTriggers(b, pending, "predecessor_drains", drainMs);
   const [bootstrapDigest] = digestsForNextHandoff(b.state, phase.epoch.plan);
   const whyUnapproved = pending.isGated ? explainMissingApproval(b, bootstrapDigest) : undefined;
   if (whyUnapproved !== undefined) return waitForApproval(b, pending, whyUnapproved);
-  const { sources, requests, when, force, drained, isGated, rollbackTo, isReplacement } = dequeueTriggers(b, pending);
+  const { sources, requests, when, force, cold, isGated, rollbackTo, isReplacement } = dequeueTriggers(b, pending);
   const source = rollbackTo === undefined ? sources[0] ?? "signal" : "rollback";
   const tries = source === "retry" ? b.state.retry?.tries ?? 0 : 0;
   if (when === "always" || !doWatchedFilesMatchCurrentPlan(b.state)) {
@@ -61,7 +61,7 @@ export function startQueuedHandoffIfUnblocked(b: StepBuilder): void {
       when,
       force,
       tries,
-      drained,
+      cold,
       isGated,
       rollbackTo,
       isReplacement,

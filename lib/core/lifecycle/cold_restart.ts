@@ -1,5 +1,5 @@
 /**
- * Cold restart (`epochd restart --drained`): the serving epoch drains and exits, then epoch 0 of the new plan starts.
+ * Cold restart (`epochd restart --cold`): the serving epoch drains and exits, then epoch 0 of the new plan starts.
  * It closes connections and briefly refuses new ones, so it only runs on request, or to roll back a cold restart.
  *
  * @module
@@ -37,7 +37,7 @@ export function beginColdRestartDrain(
 ): void {
   const { handoff, from } = phase;
   b.report({
-    kind: "drained_restart",
+    kind: "cold_restart",
     handoff: handoff.id,
     epoch: from.number,
     connections: connections?.active,
@@ -47,7 +47,7 @@ export function beginColdRestartDrain(
   const stopping: Stopping = {
     kind: "stopping",
     exitCode: 0,
-    reason: "drained restart",
+    reason: "cold restart",
     times: 0,
     child: undefined,
     newest: from,
@@ -58,9 +58,9 @@ export function beginColdRestartDrain(
 }
 
 /** Starts epoch 0 of the new plan after the last Envoy has exited. */
-export function startEpochZeroAfterDrain(b: StepBuilder, drained: ColdRestart): void {
-  const after: ColdRestart = { ...drained, endedAtMs: b.nowMs };
-  const goal: StartGoal = { ...buildEpochZeroStartGoal(b, drained.plan), cause: "drained", drained: after };
+export function startEpochZeroAfterDrain(b: StepBuilder, cold: ColdRestart): void {
+  const after: ColdRestart = { ...cold, endedAtMs: b.nowMs };
+  const goal: StartGoal = { ...buildEpochZeroStartGoal(b, cold.plan), cause: "cold", cold: after };
   b.requestPhase({ kind: "start_afresh", goal });
 }
 
@@ -76,7 +76,7 @@ export function reportColdRestartLive(
       kind: "handoff_live",
       ...of,
       tookMs: b.nowMs - handoff.beganAtMs,
-      drainedFirst: true,
+      isCold: true,
       probationMs: probationMsAfter(handoff, b.settings),
     },
     { kind: "handoff_done", ...of, drainedMs: (endedAtMs ?? b.nowMs) - sinceMs },
@@ -85,14 +85,14 @@ export function reportColdRestartLive(
 }
 
 /** Restarts the previous plan after the new one failed to start. Returns false if the two plans are the same. */
-export function rollBackColdRestart(b: StepBuilder, drained: ColdRestart, reason: Refusal, exit: Exit): boolean {
-  const { from, plan } = drained;
-  reportColdRestartFailed(b, drained, reason);
+export function rollBackColdRestart(b: StepBuilder, cold: ColdRestart, reason: Refusal, exit: Exit): boolean {
+  const { from, plan } = cold;
+  reportColdRestartFailed(b, cold, reason);
   if (plan.key === from.plan.key) return false;
   // Allow no retries: each one would close as many connections as this restart did.
   rememberRefusal(b, reason, plan, b.settings.retryLimit);
   b.report({ kind: "serving_epoch_died", epoch: 0, exit, answer: "rollback" });
-  const goal = { ...buildEpochZeroStartGoal(b, from.plan), gapSinceMs: drained.endedAtMs ?? b.nowMs };
+  const goal = { ...buildEpochZeroStartGoal(b, from.plan), gapSinceMs: cold.endedAtMs ?? b.nowMs };
   b.requestPhase({ kind: "start_afresh", goal });
   return true;
 }
@@ -104,9 +104,9 @@ function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
       return phase.after === "stand_by" ? undefined : phase.after;
     case "starting":
     case "pausing":
-      return phase.goal.drained;
+      return phase.goal.cold;
     case "joining":
-      return phase.restartGoal?.drained;
+      return phase.restartGoal?.cold;
     default:
       return undefined;
   }
@@ -116,10 +116,10 @@ function coldRestartInProgress(phase: Phase): ColdRestart | undefined {
  * Reports the cold restart in progress, if any, as failed because of a shutdown or a takeover by another supervisor.
  */
 export function abandonColdRestart(b: StepBuilder, phase: Phase, name: "stopping" | "superseded"): void {
-  const drained = coldRestartInProgress(phase);
-  if (drained === undefined) return;
+  const cold = coldRestartInProgress(phase);
+  if (cold === undefined) return;
   const reason = name === "stopping" ? "supervisor is stopping" : "another supervisor started an epoch first";
-  reportColdRestartFailed(b, drained, refusal(name, reason));
+  reportColdRestartFailed(b, cold, refusal(name, reason));
 }
 
 /** Turns the drain of a cold restart into a real shutdown, after which nothing is started. */

@@ -13,7 +13,7 @@ export function reportHandoffFailedAndRevertBinary(b: StepBuilder, phase: Replac
     kind: "handoff_failed",
     handoff: handoff.id,
     from: from.number,
-    to: handoff.drained ? 0 : from.number + 1,
+    to: handoff.cold ? 0 : from.number + 1,
     requests: handoff.requests,
     refusal: reason,
     tookMs: b.nowMs - handoff.beganAtMs,

@@ -29,7 +29,7 @@ function mayStartNextEnvoy({ phase }: State): boolean {
     case "superseded":
       return phase.stop === undefined;
     case "standing_by":
-      return phase.drained?.plan === undefined;
+      return phase.cold?.plan === undefined;
     case "stopping":
       return phase.step.kind === "awaiting_successor";
     case "idle":
@@ -40,7 +40,7 @@ function mayStartNextEnvoy({ phase }: State): boolean {
 
 /** Returns the goal with the next epoch number instead of 0 if sockets are kept, because epoch 0 never asks for any. */
 export function inheritKeptSockets({ keptSocketsOf }: State, goal: StartGoal): StartGoal {
-  const mayInherit = goal.number === 0 && goal.cause !== "drained" && !goal.mustBeEpochZero;
+  const mayInherit = goal.number === 0 && goal.cause !== "cold" && !goal.mustBeEpochZero;
   return mayInherit && keptSocketsOf !== undefined ? { ...goal, number: keptSocketsOf + 1 } : goal;
 }
 

@@ -168,8 +168,8 @@ export function spawnEpoch(b: StepBuilder, requested: StartGoal, attempt: number
  * Retries, rolls back or exits after a start failed. The child must have been reaped and the shared memory repaired.
  */
 export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, exit: Exit): void {
-  const { drained } = goal;
-  if (drained !== undefined && rollBackColdRestart(b, drained, reason, exit)) return;
+  const { cold } = goal;
+  if (cold !== undefined && rollBackColdRestart(b, cold, reason, exit)) return;
   if (goal.cause !== "first" && goal.takeover !== undefined) {
     return failTakeoverAndReturnToStandby(b, goal.takeover, reason);
   }
@@ -186,7 +186,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
     // Nothing serves, and the last good plan no longer starts. The plan that has failed its probation did.
     finishRollback(b, undefined);
     liftRollback(b, (subject, { digest }) => digest === digestInPlan(failed, subject));
-    return startEpochAfterSuccessorCleanup(b, { ...goal, plan: failed, drained: undefined });
+    return startEpochAfterSuccessorCleanup(b, { ...goal, plan: failed, cold: undefined });
   }
   const tries = goal.tries + 1;
   const mayRetry = goal.cause === "join" || (goal.cause === "revival" && listPredecessors(b.state).length > 0);
@@ -203,7 +203,7 @@ export function onStartFailed(b: StepBuilder, goal: StartGoal, reason: Refusal, 
   const plan = served.find(({ key }) => key === goal.plan?.key) ?? served[0] ?? goal.plan;
   restartFailOverOrExitAfterCrash(
     b,
-    { ...goal, plan, cause: "crash", number: 0, tries, drained: undefined },
+    { ...goal, plan, cause: "crash", number: 0, tries, cold: undefined },
     goal.number,
     exit,
   );

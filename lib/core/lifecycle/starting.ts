@@ -194,7 +194,7 @@ function onEpochLive(b: StepBuilder, goal: StartGoal, epoch: Epoch): void {
   if (goal.gapSinceMs !== undefined) {
     b.report({ kind: "service_gap", epoch: epoch.number, durationMs: b.nowMs - goal.gapSinceMs });
   }
-  const coldRestart = goal.drained && reportColdRestartLive(b, goal.drained, epoch.number);
+  const coldRestart = goal.cold && reportColdRestartLive(b, goal.cold, epoch.number);
   const takeover = onPeerSucceeded(b, goal, epoch);
   enterServingAtLive(b, {
     epoch,

@@ -17,7 +17,7 @@ export interface HandoffRequest {
   readonly requests: readonly string[];
   readonly when: "always" | "changed";
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   /** True if the handoff needed the approval of the fleet's gate. */
   readonly isGated?: boolean;
   /** The number of earlier attempts, if this is a retry. */
@@ -116,7 +116,7 @@ export interface StartGoal {
   readonly tries: number;
   /** Set after a start that was to inherit the kept sockets has failed. */
   readonly mustBeEpochZero?: true;
-  readonly drained?: ColdRestart;
+  readonly cold?: ColdRestart;
   /** Set if this start is a takeover from the pod's other Envoy container. */
   readonly takeover?: Takeover;
   /** Set if the pod's standby container gets the first chance to start Envoy after this crash. */

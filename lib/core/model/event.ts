@@ -53,7 +53,7 @@ export interface Trigger {
   /**
    * Do a cold restart: drain and stop the serving epoch, then start epoch 0. For changes that cannot be hot restarted.
    */
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   /** What to restore. A rollback waits neither for the gate nor for draining epochs. */
   readonly rollbackTo?: RollbackTarget;
   /** Set if the binary store's symlinks were changed for this request. */

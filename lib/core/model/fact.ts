@@ -122,7 +122,7 @@ export type Fact =
   }
   /** A cold restart began: the serving epoch drains and exits, then epoch 0 of the new plan starts. */
   | {
-    readonly kind: "drained_restart";
+    readonly kind: "cold_restart";
     readonly handoff: number;
     readonly epoch: number;
     readonly connections: number | undefined;
@@ -130,7 +130,7 @@ export type Fact =
     readonly requests: readonly string[];
   }
   /**
-   * The successor is LIVE, `tookMs` after the handoff began. The predecessor now drains, unless `drainedFirst` is set.
+   * The successor is LIVE, `tookMs` after the handoff began. The predecessor now drains, unless `isCold` is set.
    */
   | {
     readonly kind: "handoff_live";
@@ -141,7 +141,7 @@ export type Fact =
     readonly to: number;
     readonly requests: readonly string[];
     readonly tookMs: number;
-    readonly drainedFirst?: true;
+    readonly isCold?: true;
     /** The length of the probation, if the epoch has one. A `probation_ended` fact then follows. */
     readonly probationMs?: number;
   }
@@ -311,6 +311,6 @@ export type ExitCode = 0 | 1 | 3 | 4;
 
 /**
  * Why an epoch starts outside a handoff. `revival` restarts a dead epoch while older ones drain, `join`
- * succeeds a peer's epoch, and `drained` is a {@link ColdRestart}.
+ * succeeds a peer's epoch, and `cold` is a {@link ColdRestart}.
  */
-export type StartCause = "first" | "crash" | "revival" | "join" | "drained";
+export type StartCause = "first" | "crash" | "revival" | "join" | "cold";

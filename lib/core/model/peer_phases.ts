@@ -118,13 +118,13 @@ export interface DesiredSlot {
 }
 
 /**
- * An API request that the pod's standby container take over. With `drained`, the serving container stops its Envoy
+ * An API request that the pod's standby container take over. With `cold`, the serving container stops its Envoy
  * first.
  */
 export interface TakeoverRequest {
   readonly requests: readonly string[];
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
 }
 
 /** The initial value, in which neither of the pod's two containers has been asked to serve. */
@@ -156,11 +156,11 @@ export interface StandingBy {
   readonly check: StandbyCheck;
   /** The number of consecutive failed attempts at a takeover that the pod's other container has asked for. */
   readonly misses: number;
-  readonly drained?: DrainedTakeover;
+  readonly cold?: ColdTakeover;
 }
 
 /** A takeover by cold restart: the Envoy in the pod's other container exits before this container's Envoy starts. */
-export interface DrainedTakeover {
+export interface ColdTakeover {
   readonly takeover: Takeover;
   /**
    * The binary and bootstrap to start, once they have passed preflight. From then on the pod's other container is asked

@@ -77,6 +77,7 @@ export interface HandBackRequest {
   readonly snapshot: string;
   /** The content of the bootstrap file that counts as rolled back afterwards. */
   readonly rolledBack?: RolledBackFile;
+  /** Whether it needs a cold restart. owner.json has had this name for it since 0.3.0. */
   readonly drained?: boolean;
   readonly force?: boolean;
   /** Why the probation failed. */

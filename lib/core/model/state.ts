@@ -33,7 +33,7 @@ export interface QueuedTriggers {
   readonly requests: readonly string[];
   readonly when: "always" | "changed";
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   readonly rollbackTo?: RollbackTarget;
   /** True if every merged trigger needs the approval of the fleet's gate. */
   readonly isGated?: boolean;

@@ -188,7 +188,7 @@ function decideStartFromFirstPeerPoll(b: StepBuilder, phase: Joining, seen: Peer
         : { ...restartGoal, cause: "crash", number: 0, peerEpoch: undefined },
     );
   }
-  if (restartGoal !== undefined && !isServed && restartGoal.drained === undefined) {
+  if (restartGoal !== undefined && !isServed && restartGoal.cold === undefined) {
     const number = Math.max(restartGoal.number, newest.number + 1);
     return repairSharedMemoryThenStart(b, phase, { ...restartGoal, cause: "join", number, peerEpoch: newest.number });
   }

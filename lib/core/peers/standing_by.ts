@@ -26,7 +26,7 @@ import {
   beginTakeoverByColdRestart,
   onColdRestartTakeoverPreflightResult,
   startEnvoyOnceOtherContainerHasStopped,
-} from "./drained_takeover.ts";
+} from "./cold_takeover.ts";
 import { beginJoining } from "./joining.ts";
 import {
   beginStandbyPreflight,
@@ -72,7 +72,7 @@ function pollOtherEnvoyContainer(b: StepBuilder, queryAdmin: boolean): void {
 
 /** Handles an event while this container is on standby. */
 export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event): void {
-  const { check, drained } = phase;
+  const { check, cold } = phase;
   const { slot } = b.settings;
   if (slot === undefined) return;
   switch (event.kind) {
@@ -85,9 +85,9 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
     case "peers_observed":
       if (event.sentAtMs < phase.sinceMs) return;
       learnRolledBackBootstrap(b, event.observation);
-      if (drained !== undefined) {
-        return drained.plan &&
-          startEnvoyOnceOtherContainerHasStopped(b, phase, { ...drained, plan: drained.plan }, event.observation);
+      if (cold !== undefined) {
+        return cold.plan &&
+          startEnvoyOnceOtherContainerHasStopped(b, phase, { ...cold, plan: cold.plan }, event.observation);
       }
       return acceptingEpochs(event.observation).length > 0
         ? takeOverOrKeepStandingBy(b, phase, slot, event.observation)
@@ -95,7 +95,7 @@ export function handleStandingBy(b: StepBuilder, phase: StandingBy, event: Event
     case "preflight_passed":
     case "preflight_refused":
       if (standbyPreflightAttempt(check) !== event.attempt) return;
-      if (drained !== undefined) return onColdRestartTakeoverPreflightResult(b, phase, drained, event);
+      if (cold !== undefined) return onColdRestartTakeoverPreflightResult(b, phase, cold, event);
       return recordStandbyPreflightResult(
         b,
         phase,
@@ -151,8 +151,8 @@ function findTakeoverCause(
   // Each cold restart closes connections, and a user who has asked for the rollback decides about another attempt.
   const maxTries = handBack?.source === "probation" && !handBack.drained ? ROLLBACK_TRIES : 1;
   if (handBack !== undefined && mayTry && misses < maxTries) {
-    const { source, drained, force = false } = handBack;
-    return { source, requests: [], force, drained, ...requested, isPeerStopping: false, handBack };
+    const { source, drained: cold, force = false } = handBack;
+    return { source, requests: [], force, cold, ...requested, isPeerStopping: false, handBack };
   }
   const change = { source: "slot", requests: [], force: false, isPeerStopping: false, traffic } as const;
   if (requested !== undefined) return { ...change, ...requested, source: "api", handBackTo };
@@ -203,7 +203,7 @@ type TakeoverCause = Omit<Takeover, "handoff" | "from"> & {
   readonly source: TriggerSource;
   readonly requests: readonly string[];
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
 };
 
 function beginTakeover(
@@ -219,9 +219,9 @@ function beginTakeover(
   const handoff = b.createHandoff({ ...asked, when: "always", tries: phase.misses });
   const from = phase.epoch ?? 0;
   const takeover = { handoff, from, isPeerStopping, traffic, handBackTo, handBack };
-  const to = asked.drained ? 0 : from + 1;
+  const to = asked.cold ? 0 : from + 1;
   const slot = b.settings.slot;
   b.report({ kind: "handoff_began", handoff: handoff.id, from, to, source, requests, slot, why: handBack?.why });
-  if (asked.drained) beginTakeoverByColdRestart(b, phase, takeover, seen);
+  if (asked.cold) beginTakeoverByColdRestart(b, phase, takeover, seen);
   else beginJoining(b, 0, { takeover });
 }

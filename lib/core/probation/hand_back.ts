@@ -37,14 +37,14 @@ export function handBackAfterFailedProbation(b: StepBuilder, epoch: Epoch): void
 
 /** Asks the other container to take over from `epoch`, and to restore `target`. */
 export function beginHandBack(b: StepBuilder, { number }: Epoch, asked: HandoffRequest, target: RollbackTarget): void {
-  const { requests, drained, force } = asked;
+  const { requests, cold, force } = asked;
   const { snapshot, why } = target;
   const source = why === undefined ? "rollback" : "probation";
   const file = findFileToBlock(b, "bootstrap", digestOfSnapshot(snapshot), target);
   // The failed plan may itself have run in place of a rolled-back file.
   const rolledBack = why === undefined ? file : b.state.rolledBack.bootstrap ?? file;
   const handoff = b.createHandoff(asked);
-  const request = { source, snapshot, rolledBack, drained, force: force || undefined, why } as const;
+  const request = { source, snapshot, rolledBack, drained: cold, force: force || undefined, why } as const;
   b.set({ handBack: { handoff, from: number, request }, retry: undefined });
   b.report({ kind: "hand_back_requested", handoff: handoff.id, epoch: number, source, requests });
 }
@@ -56,8 +56,8 @@ export function finishHandBack(b: StepBuilder, owner: Owner): void {
   const { handoff, from } = handBack;
   const of = { handoff: handoff.id, from, to: owner.epoch, requests: handoff.requests };
   const entry = listPredecessors(b.state).find(({ number }) => number === from);
-  const drainedFirst = entry === undefined || undefined;
-  b.report({ kind: "handoff_live", ...of, tookMs: b.nowMs - handoff.beganAtMs, drainedFirst });
+  const isCold = entry === undefined || undefined;
+  b.report({ kind: "handoff_live", ...of, tookMs: b.nowMs - handoff.beganAtMs, isCold });
   if (entry === undefined) b.report({ kind: "handoff_done", ...of, drainedMs: 0 });
   else updateDrainingEpoch(b, entry, { handoff });
   b.set({ handBack: undefined });
@@ -89,8 +89,8 @@ export function failHandBack(b: StepBuilder, reason: Refusal): void {
 }
 
 function withdrawRequest(b: StepBuilder, { handoff, from }: PendingHandBack, reason: Refusal): void {
-  const { id, requests, drained, beganAtMs } = handoff;
-  const to = drained ? 0 : from + 1;
+  const { id, requests, cold, beganAtMs } = handoff;
+  const to = cold ? 0 : from + 1;
   b.report({ kind: "handoff_failed", handoff: id, from, to, requests, refusal: reason, tookMs: b.nowMs - beganAtMs });
   const { probation } = b.state;
   const isFailed = probation?.step.kind === "rolling_back";

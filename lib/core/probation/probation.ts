@@ -91,9 +91,9 @@ function beginProbation(b: StepBuilder, { number, plan }: Epoch, change: Change 
   const isUnproven = restartablePlans(b.state).length > 1;
   const isNoStandard = unfinished !== undefined || (isUnproven && last?.plan.key === plan.key);
   const baseline = (isNoStandard ? last?.baseline : undefined) ?? change?.baseline;
-  const { id, requests = [], force = false, drained = false } = change?.handoff ?? {};
+  const { id, requests = [], force = false, cold = false } = change?.handoff ?? {};
   const errors = force ? undefined : beginErrorCheck(baseline, b.nowMs);
-  const needsColdRestart = drained || ((unfinished !== undefined || isUnproven) && last?.needsColdRestart) || undefined;
+  const needsColdRestart = cold || ((unfinished !== undefined || isUnproven) && last?.needsColdRestart) || undefined;
   const handBackTo = change?.handBackTo ?? (unfinished && last?.handBackTo);
   const step = { kind: "running", endsAtMs: b.nowMs + probationMs, errors } as const;
   const probation = { epoch: number, plan, handoff: id, requests, needsColdRestart, handBackTo, baseline, step };

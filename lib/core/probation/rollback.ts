@@ -94,8 +94,8 @@ export function buildAutomaticRollback(b: StepBuilder): HandoffRequest | undefin
     fileDigests: listFailedFiles(b, probation.plan),
     why: probation.step.why,
   };
-  const drained = probation.needsColdRestart;
-  return { source: "probation", requests: [], when: "always", force: false, tries: 0, drained, rollbackTo, plan };
+  const cold = probation.needsColdRestart;
+  return { source: "probation", requests: [], when: "always", force: false, tries: 0, cold, rollbackTo, plan };
 }
 
 /** Returns the automatic rollback if an attempt is due, and counts that. Gives it up after `ROLLBACK_TRIES`. */

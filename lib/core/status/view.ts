@@ -98,7 +98,7 @@ function currentStep({ phase, draining }: State): string | undefined {
     case "serving":
       return draining.length === 0 ? undefined : "predecessor_drains";
     case "standing_by":
-      return phase.drained?.plan === undefined ? phase.check.kind : "awaiting_end";
+      return phase.cold?.plan === undefined ? phase.check.kind : "awaiting_end";
     case "pausing":
       return phase.goal.cause;
     case "idle":
@@ -200,10 +200,10 @@ function statusNote(state: State): string | undefined {
   return markerProblem === undefined ? undefined : `ready marker: ${markerProblem}`;
 }
 
-function standbyNote({ isServed, epoch, check, drained }: StandingBy): string {
+function standbyNote({ isServed, epoch, check, cold }: StandingBy): string {
   if (!isServed) return "no Envoy is serving; the other slot has priority to start one";
   const serves = `${epoch === undefined ? "an epoch" : `epoch ${epoch}`} of the other slot serves`;
-  if (drained?.plan !== undefined) return `${serves} until it has drained, then this slot starts`;
+  if (cold?.plan !== undefined) return `${serves} until it has drained, then this slot starts`;
   if (check.kind === "able") return `${serves}, this slot can take over`;
   if (check.kind === "unknown") {
     return `${serves}, but its admin has not reported a hot restart version: unknown whether this slot can take over`;

@@ -27,7 +27,7 @@ export function onSlotFileChanged(b: StepBuilder, named: PodSlot | undefined): v
  * this container is still handing over.
  */
 export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
-  const { source, requests, force, drained } = trigger;
+  const { source, requests, force, cold } = trigger;
   const { phase, desiredSlot } = b.state;
   const { slot } = b.settings;
   const drop = (why: ReturnType<typeof refusal>) =>
@@ -56,7 +56,7 @@ export function queueTakeover(b: StepBuilder, trigger: Trigger): void {
   const requested: TakeoverRequest = {
     requests: [...before?.requests ?? [], ...requests],
     force: force || before?.force === true,
-    drained: drained || before?.drained,
+    cold: cold || before?.cold,
   };
   b.set({ desiredSlot: { ...desiredSlot, requested } });
 }

@@ -313,7 +313,7 @@ export function queueTrigger(b: StepBuilder, trigger: Trigger): void {
         requests,
         when: pending.when === "always" ? "always" : trigger.when,
         force: pending.force || trigger.force,
-        drained: pending.drained || trigger.drained,
+        cold: pending.cold || trigger.cold,
         rollbackTo: trigger.rollbackTo ?? pending.rollbackTo,
         inputs: trigger.inputs === pending.inputs ? pending.inputs : undefined,
         // One trigger that bypasses the gate makes the merged entry bypass it. A retry does not change this.
@@ -336,7 +336,7 @@ function createQueuedTriggers(b: StepBuilder, trigger: Trigger, jitterMs: number
     requests: trigger.requests,
     when: trigger.when,
     force: trigger.force,
-    drained: trigger.drained,
+    cold: trigger.cold,
     rollbackTo: trigger.rollbackTo,
     isGated: trigger.isGated,
     inputs: trigger.inputs,

@@ -83,7 +83,7 @@ const startCauseText = {
   crash: " after a crash",
   revival: " again after a crash, while its predecessor is still draining",
   join: " to take over from another supervisor's Envoy",
-  drained: " for a cold restart",
+  cold: " for a cold restart",
 } as const;
 
 const drainFormText = {
@@ -261,7 +261,7 @@ export const catalogue: LogDefinitions<Fact> = {
     fields: { epoch: "number", pid: "number", signal: "text", role: "text" },
     message: (fact) => `sent ${fact.signal} to epoch ${fact.epoch} (${roleText[fact.role]})`,
   },
-  drained_restart: {
+  cold_restart: {
     level: "warn",
     fields: { handoff: "number", epoch: "number", connections: "number", timeoutMs: "ms", requests: "list" },
     message: (fact) => {
@@ -279,12 +279,12 @@ export const catalogue: LogDefinitions<Fact> = {
       to: "number",
       requests: "list",
       tookMs: "ms",
-      drainedFirst: "boolean",
+      isCold: "boolean",
       probationMs: "ms",
       cuts: "text",
     },
     message: (fact) => {
-      const what = fact.drainedFirst ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;
+      const what = fact.isCold ? `epoch ${fact.from} has already exited` : `epoch ${fact.from} is draining`;
       return `handoff ${fact.handoff}: epoch ${fact.to} is serving after ${formatDuration(fact.tookMs)}, ${what}`;
     },
   },

@@ -61,7 +61,7 @@ export interface BinarySwitchRequestOptions {
   /** Switch even if this binary is already running or the control plane is unreachable. */
   readonly force: boolean;
   /** Use a cold restart, for a binary that cannot hot restart from the running one. */
-  readonly drained: boolean;
+  readonly cold: boolean;
   readonly clientDisconnected: AbortSignal;
 }
 

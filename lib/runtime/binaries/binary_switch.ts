@@ -71,7 +71,7 @@ export class EnvoyBinarySwitcher {
       }
       const problem = await store.add(received, checked.version);
       if (problem !== undefined) return buildRefusedSwitchResult(problem);
-      const restart = { force, drained: options.drained, gated: true };
+      const restart = { force, cold: options.cold, gated: true };
       return await this.#repointSymlinksAndRestart(digest, "push", restart, checked.version);
     }, receiving);
   }

@@ -3,7 +3,7 @@ import type { Trigger, TriggerSource } from "../../core/model/event.ts";
 import type { Refusal } from "../../core/model/refusal.ts";
 
 /** The flags of the restart that a preflight is for. */
-export type PreflightOptions = Partial<Pick<Trigger, "force" | "drained">>;
+export type PreflightOptions = Partial<Pick<Trigger, "force" | "cold">>;
 
 /** The operations that a configuration change performs on running services. */
 export interface RunningServices {

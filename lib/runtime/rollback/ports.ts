@@ -29,6 +29,6 @@ export interface RollbackServices {
     service: string,
     config: ServiceConfig,
     target: ServiceRevision,
-    options: { readonly force: boolean; readonly drained: boolean },
+    options: { readonly force: boolean; readonly cold: boolean },
   ): Promise<PreparedRollback | Refusal>;
 }

@@ -29,7 +29,7 @@ export interface RollbackRequest extends Omit<ChangeOptions, "source"> {
   /** Matches `TARGET_PATTERN`. By default, the last change is undone. */
   readonly to?: string;
   readonly service?: string;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   /** Whether a dry run may return the content of bootstraps, which can hold secrets. */
   readonly mayReadBootstraps?: boolean;
 }
@@ -105,10 +105,10 @@ export class Rollback {
       buildRefusedChangeOutcome("rollback_not_now", `nothing was changed: ${why}; see \`epochd status\``);
     // A repeated request must not undo one more change. With a cold restart it is the remedy for a hung epoch.
     if (this.#unfinished !== undefined && request.to === undefined) {
-      return request.drained ? { ...request, ...this.#unfinished } : refuse("another rollback is in progress");
+      return request.cold ? { ...request, ...this.#unfinished } : refuse("another rollback is in progress");
     }
     const isIdle = await this.#waitUntilIdle(request.service);
-    return isIdle || request.drained ? request : refuse("a handoff or another rollback is still in progress");
+    return isIdle || request.cold ? request : refuse("a handoff or another rollback is still in progress");
   }
 
   /** The last change is only known once the handoff that is in progress has succeeded or failed. */
@@ -143,7 +143,7 @@ export class Rollback {
   async #check(
     { target, running, settingsBefore, handoffs }: CheckedRollback,
     requested: RunningConfig,
-    { force = false, drained = false }: RollbackRequest,
+    { force = false, cold = false }: RollbackRequest,
   ): Promise<ChangeRefused | undefined> {
     const { services } = this.options;
     const overridden = refuseOverriddenSettings(target, requested);
@@ -161,7 +161,7 @@ export class Rollback {
       const isOtherFile = target.revision === undefined && wanted.binary.path !== running.services[name]?.binary.path;
       if (!needsNewEpoch(running, target.content, name) && !isOtherFile) continue;
       if (services.getServingEpoch(name) === undefined) return refuseAsNotServing(name);
-      const prepared = await services.prepareRollback(name, config, wanted, { force, drained });
+      const prepared = await services.prepareRollback(name, config, wanted, { force, cold });
       if ("detail" in prepared) return refuseTarget(target, name, prepared);
       handoffs.set(name, prepared);
     }

@@ -77,8 +77,8 @@ export class Service {
 
   /** Submits a trigger. A plain restart during a handoff first reads the files, so that it can join or replace that. */
   async trigger(trigger: Trigger): Promise<void> {
-    const { source, force, drained, takeover, rollbackTo, isSettingsChange } = trigger;
-    const isPlain = source === "api" && !(force || drained || takeover || rollbackTo || isSettingsChange);
+    const { source, force, cold, takeover, rollbackTo, isSettingsChange } = trigger;
+    const isPlain = source === "api" && !(force || cold || takeover || rollbackTo || isSettingsChange);
     const inputs = isPlain && this.#state.phase.kind === "replacing"
       ? await this.#options.ports.preflight.identifyInputs(this.substitutes).catch(() => undefined)
       : undefined;

@@ -130,13 +130,13 @@ for (
     await assertEverySocketIsServed(node.listenPort, sockets);
 
     if (kind === "standby slot") {
-      await runCommand(keeper, "takeover", "--drained", "--wait");
+      await runCommand(keeper, "takeover", "--cold", "--wait");
       [serving, keeper] = [keeper, serving];
       await assertEverySocketIsServed(node.listenPort, sockets);
       await waitForKeptSockets(keeper, node.listenPort);
     }
     // The other supervisor may start the next Envoy first, so the command's result is not checked.
-    await serving.command("restart", "--drained", "--wait");
+    await serving.command("restart", "--cold", "--wait");
     await until("an Envoy serves", () => fetchOnce({ port: node.listenPort }, { path: "/direct", timeoutMs: 1_000 }));
     await assertEverySocketIsServed(node.listenPort, sockets);
     assert.deepEqual(node.pods.flatMap((pod) => pod.eventsNamed("serving_epoch_died", "ended")), []);

@@ -284,7 +284,7 @@ Deno.test("`epochd rollback` undoes a takeover, and both slots show one history"
   assert.match((await a.command("rollback")).stderr, /no earlier revision/);
 });
 
-Deno.test("takeover --drained switches between slots with incompatible hot restart versions, and reverts on failure", async () => {
+Deno.test("takeover --cold switches between slots with incompatible hot restart versions, and reverts on failure", async () => {
   await using node = createNodeWithBootstrap();
   const a = startContainer(node, "a");
   await a.waitForLive(0);
@@ -293,7 +293,7 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   // An earlier check passes if the serving Envoy's admin was too slow to report its version.
   await b.waitForEvent("standby_checked", ({ refusal }) => refusal === "hot_restart_version_differs");
   for (const [to, from] of [[b, a], [a, b]] as const) {
-    const { code, stdout, stderr } = await to.command("takeover", "--drained", "--wait");
+    const { code, stdout, stderr } = await to.command("takeover", "--cold", "--wait");
     assert.equal(code, 0, stderr);
     assert.match(stdout, /epoch 0 is LIVE .*, epoch 0 has already exited/);
     assert.deepEqual([from.eventsNamed("stopping_for_takeover").length, (await from.status()).phase], [
@@ -304,7 +304,7 @@ Deno.test("takeover --drained switches between slots with incompatible hot resta
   }
   // This Envoy passes preflight but exits at startup.
   installIncompatibleEnvoy(later, "exit 41");
-  const { code, stderr } = await b.command("takeover", "--drained", "--wait");
+  const { code, stderr } = await b.command("takeover", "--cold", "--wait");
   assert.equal(code, 1);
   assert.match(stderr, /refused \(child_died\)/);
   await until("slot a serves again", async () => (await a.status()).ready);

@@ -1,5 +1,5 @@
 /**
- * Tests `epochd restart --drained`, the cold restart for an Envoy that cannot be hot restarted.
+ * Tests `epochd restart --cold`, the cold restart for an Envoy that cannot be hot restarted.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { createFixture, findEvents, installByRename, waitForHandoff } from "../f
 
 const SHORT_DRAIN = { drainTimeMs: 1_000, parentShutdownTimeMs: 2_000 };
 
-Deno.test("restart --drained switches to an Envoy with an incompatible hot restart version", async () => {
+Deno.test("restart --cold switches to an Envoy with an incompatible hot restart version", async () => {
   await using fixture = createFixture();
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.2"), envoy);
@@ -23,19 +23,19 @@ Deno.test("restart --drained switches to an Envoy with an incompatible hot resta
   epochd.signal("SIGHUP");
   const refused = await epochd.waitForEvent("handoff_failed");
   assert.equal(refused.refusal, "hot_restart_version_differs");
-  assert.match(String(refused.detail), /epochd restart --drained/);
-  const plan = await epochd.command("restart", "--drained", "--dry-run", "--json");
+  assert.match(String(refused.detail), /epochd restart --cold/);
+  const plan = await epochd.command("restart", "--cold", "--dry-run", "--json");
   const { connections, outcome, drainTimeMs } = JSON.parse(plan.stdout);
   assert.deepEqual([plan.code, outcome, drainTimeMs], [0, "planned", SHORT_DRAIN.drainTimeMs]);
   assert.ok(connections >= 1, plan.stdout);
   assert.equal((await serverInfo(fixture.admin)).version, "1.40.2", "a dry run must not restart Envoy");
-  const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
+  const { code, stdout, stderr } = await epochd.command("restart", "--cold", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
-  assert.match(stdout, /^a drained restart of envoy closes \d+ connections? after draining for 1 s/);
+  assert.match(stdout, /^a cold restart of envoy closes \d+ connections? after draining for 1 s/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version, info.state], [0, "1.39.3", "LIVE"]);
   assert.equal((await held.outcome).kind, "broken", "a stream that outlasts the drain must be cut");
-  const [restart] = findEvents(epochd, "drained_restart");
+  const [restart] = findEvents(epochd, "cold_restart");
   assert.ok(Number(restart?.connections) >= 1);
   await epochd.waitForEvent("service_gap");
   const before = (await traffic.stop()).requests;
@@ -49,13 +49,13 @@ Deno.test("restart --drained switches to an Envoy with an incompatible hot resta
   assert.deepEqual((await after.stop()).failures, []);
 });
 
-Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails to start", async () => {
+Deno.test("restart --cold rolls back and exits with 1 if the new Envoy fails to start", async () => {
   await using fixture = createFixture();
   const envoy = fixture.directory.at("envoy");
   installByRename(envoyPath("1.40.2"), envoy);
   const epochd = await fixture.start({ ...SHORT_DRAIN, envoyPath: envoy });
   installIncompatibleEnvoy(envoy, "exit 41");
-  const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
+  const { code, stdout, stderr } = await epochd.command("restart", "--cold", "--wait");
   assert.equal(code, 1, stdout);
   assert.match(stderr, /^refused \(child_died\): epoch 0 exited before LIVE: exit code 41$/m);
   await epochd.waitForEvent("service_gap");
@@ -63,13 +63,13 @@ Deno.test("restart --drained rolls back and exits with 1 if the new Envoy fails 
   assert.deepEqual(findEvents(epochd, "serving_epoch_died").map(({ answer }) => answer), ["rollback"]);
 });
 
-Deno.test("SIGTERM during restart --drained stops epochd normally and fails the command", async () => {
+Deno.test("SIGTERM during restart --cold stops epochd normally and fails the command", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ drainTimeMs: 60_000, parentShutdownTimeMs: 61_000 });
   const traffic = fixture.startTraffic();
   const held = traffic.hold({ chunks: 2_000, everyMs: 50 });
   await held.opened;
-  const command = epochd.command("restart", "--drained", "--wait");
+  const command = epochd.command("restart", "--cold", "--wait");
   await epochd.waitForEvent("drain_began");
   epochd.signal("SIGTERM");
   await epochd.waitForEvent("stop_requested");
@@ -82,12 +82,12 @@ Deno.test("SIGTERM during restart --drained stops epochd normally and fails the 
   assert.equal(findEvents(epochd, "epoch_spawned").length, 1);
 });
 
-Deno.test("restart --drained with --cross-pod starts epoch 0, and the next handoff works", async () => {
+Deno.test("restart --cold with --cross-pod starts epoch 0, and the next handoff works", async () => {
   await using fixture = createFixture();
   const epochd = await fixture.start({ ...SHORT_DRAIN, extraArguments: ["--cross-pod"] });
   epochd.signal("SIGHUP");
   await waitForHandoff(epochd, 1, "done");
-  const { code, stdout, stderr } = await epochd.command("restart", "--drained", "--wait");
+  const { code, stdout, stderr } = await epochd.command("restart", "--cold", "--wait");
   assert.deepEqual([code, stderr], [0, ""], stdout);
   assert.deepEqual([(await serverInfo(fixture.admin)).epoch, epochd.envoyPids().length], [0, 1]);
   const traffic = fixture.startTraffic();

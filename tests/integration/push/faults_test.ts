@@ -321,7 +321,7 @@ Deno.test("a pushed binary that crashes on probation is rolled back, during and 
   assert.deepEqual(findEvents(epochd, "serving_epoch_died").map(({ answer }) => answer), ["rollback", "rollback"]);
 });
 
-Deno.test("push --drained installs an incompatible Envoy and rolls it back if it crashes on probation", async () => {
+Deno.test("push --cold installs an incompatible Envoy and rolls it back if it crashes on probation", async () => {
   await using fixture = createFixture();
   const crash = fixture.directory.at("crash");
   const incompatible = writeEnvoyWrapper(
@@ -332,9 +332,9 @@ Deno.test("push --drained installs an incompatible Envoy and rolls it back if it
   );
   const epochd = await startWithBinaryStore(fixture, { ...SHORT_DRAIN, envoyPath: envoyPath("1.39.3") });
   await assertPushRefused(epochd, [incompatible], /hot.restart.version.differs/);
-  const { code, stdout, stderr } = await epochd.command("push", incompatible, "--drained", "--wait");
+  const { code, stdout, stderr } = await epochd.command("push", incompatible, "--cold", "--wait");
   assert.equal(code, 0, stderr);
-  assert.match(stdout, /^a drained restart of envoy closes \d+ connections?/);
+  assert.match(stdout, /^a cold restart of envoy closes \d+ connections?/);
   const info = await serverInfo(fixture.admin);
   assert.deepEqual([info.epoch, info.version], [0, "1.40.2"]);
   assert.notEqual(readBinaryStoreSymlink(fixture, "current"), undefined);

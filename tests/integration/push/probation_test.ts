@@ -146,7 +146,7 @@ Deno.test("a pushed binary is rolled back if it crashes while a successor starts
   assert.deepEqual([await getVersion(fixture), readBinaryStoreSymlink(fixture, "current")], ["1.38.3", undefined]);
 });
 
-for (const flags of [[], ["--drained"]]) {
+for (const flags of [[], ["--cold"]]) {
   Deno.test(`with rollback_on: errors, ${["push", ...flags].join(" ")} rolls back a binary whose requests fail`, async () => {
     await using fixture = createFixture();
     const epochd = await startWithBinaryStore(fixture, { ...OPTIONS, extraArguments: ["--rollback-on", "errors"] });

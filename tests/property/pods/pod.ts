@@ -85,7 +85,7 @@ export class Pod {
 
   triggerRestart(
     source: "signal" | "api",
-    how: { readonly takeover?: boolean; readonly drained?: boolean } = {},
+    how: { readonly takeover?: boolean; readonly cold?: boolean } = {},
   ): void {
     this.submitEvent({
       kind: "trigger",
@@ -205,7 +205,7 @@ export class Pod {
         const { attempt, epoch } = effect;
         if (node.lockedBy !== this.index) this.#recordViolation(`epoch ${epoch} was started without the handoff lock`);
         // A cold restart must not inherit. It still has the copies if its Envoy died just before the drain.
-        const isCold = facts.some((fact) => fact.kind === "start_began" && fact.cause === "drained");
+        const isCold = facts.some((fact) => fact.kind === "start_began" && fact.cause === "cold");
         if (!this.keptSockets.lend(epoch) && !isCold) {
           this.#recordViolation("epoch 0 was started although sockets are kept");
         }

@@ -17,7 +17,7 @@ export type SlotAction =
   /** Sets or removes the pod annotation that selects which of the two Envoy containers (slots) serves. */
   | { readonly kind: "name"; readonly slot: PodSlot | undefined }
   | {
-    readonly kind: "takeover" | "kill" | "stop" | "kill_envoy" | "hangup" | "drained" | "takeover_drained";
+    readonly kind: "takeover" | "kill" | "stop" | "kill_envoy" | "hangup" | "cold" | "takeover_cold";
     readonly slot: PodSlot;
   }
   | { readonly kind: "kill_both" }
@@ -52,7 +52,7 @@ export const disruptiveActions: fc.Arbitrary<SlotAction> = fc.oneof(
   {
     weight: 3,
     arbitrary: fc.record({
-      kind: fc.constantFrom("kill" as const, "stop", "kill_envoy", "drained", "takeover_drained"),
+      kind: fc.constantFrom("kill" as const, "stop", "kill_envoy", "cold", "takeover_cold"),
       slot,
     }),
   },
@@ -136,12 +136,12 @@ export class SlotSimulation extends NodeSimulation {
     switch (action.kind) {
       case "takeover":
         return pod.triggerRestart("api", { takeover: true });
-      case "takeover_drained":
-        return pod.triggerRestart("api", { takeover: true, drained: true });
+      case "takeover_cold":
+        return pod.triggerRestart("api", { takeover: true, cold: true });
       case "hangup":
         return pod.triggerRestart("signal");
-      case "drained":
-        return pod.triggerRestart("api", { drained: true });
+      case "cold":
+        return pod.triggerRestart("api", { cold: true });
       case "kill":
         return pod.killSupervisor();
       case "stop":

@@ -82,7 +82,7 @@ property(
 );
 
 property(
-  "a drained takeover switches slots, and switches back if the new Envoy never becomes LIVE",
+  "a cold takeover switches slots, and switches back if the new Envoy never becomes LIVE",
   fc.tuple(slotScenario(gracefulActions), fc.boolean()),
   { runs: 120 },
   ([scenario, isStuck]) => {
@@ -91,7 +91,7 @@ property(
     const which = before.serving === "a" ? "b" : "a";
     const actions = [...scenario.actions, {
       afterMs: 60_000,
-      action: { kind: "takeover_drained", slot: which } as const,
+      action: { kind: "takeover_cold", slot: which } as const,
     }];
     const simulation = new SlotSimulation({ ...scenario, actions });
     if (isStuck) simulation.running.get(which)!.flaw = "stuck";
@@ -103,14 +103,14 @@ property(
 );
 
 property(
-  "a drained restart of the serving slot does not cause a failover",
+  "a cold restart of the serving slot does not cause a failover",
   slotScenario(gracefulActions),
   { runs: 80 },
   (scenario) => {
     const before = new SlotSimulation(scenario);
     before.runFor(60_000);
     const which = before.serving!;
-    const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "drained", slot: which } as const }];
+    const actions = [...scenario.actions, { afterMs: 60_000, action: { kind: "cold", slot: which } as const }];
     const simulation = new SlotSimulation({ ...scenario, actions });
     simulation.runFor(SETTLE_MS);
     assertNoViolations(simulation);
@@ -160,16 +160,16 @@ property(
 );
 
 property(
-  "a failed takeover, hot or drained, stays in place only if the other slot cannot start again",
+  "a failed takeover, hot or cold, stays in place only if the other slot cannot start again",
   fc.tuple(slotScenario(gracefulActions), fc.boolean(), fc.boolean()),
   { runs: 20 },
-  ([scenario, drained, isStuck]) => {
+  ([scenario, cold, isStuck]) => {
     const simulation = new SlotSimulation({ ...scenario, rollbackOn: "errors", actions: [] });
     simulation.runFor(10_000);
     const [a, b] = [simulation.running.get("a")!, simulation.running.get("b")!];
     b.flaw = "failing";
     if (isStuck) a.flaw = "stuck";
-    b.triggerRestart("api", { takeover: true, drained });
+    b.triggerRestart("api", { takeover: true, cold });
     simulation.runFor(120_000);
     assertNoViolations(simulation);
     assertSteadyState(simulation);

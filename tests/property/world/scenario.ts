@@ -16,7 +16,7 @@ export type Action =
   | { readonly kind: "rollback" }
   /** Changes a setting that needs a new epoch, or a file that the bootstrap references. */
   | { readonly kind: "setting" | "certificate" }
-  | { readonly kind: "request"; readonly force: boolean; readonly drained?: boolean }
+  | { readonly kind: "request"; readonly force: boolean; readonly cold?: boolean }
   | { readonly kind: "push"; readonly behaviour: Behaviour }
   | { readonly kind: "edit"; readonly subject: WatchedFile; readonly behaviour: Behaviour }
   /** Reverts the bootstrap or binary to an earlier version. */
@@ -109,11 +109,11 @@ const disturbances: fc.WeightedArbitrary<Action>[] = [
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("udp" as const), isPresent: fc.boolean() }) },
 ];
 
-const drained = { kind: "request", force: false, drained: true } as const;
+const cold = { kind: "request", force: false, cold: true } as const;
 
 const withStops: fc.WeightedArbitrary<Action>[] = [
   ...disturbances,
-  { weight: 3, arbitrary: fc.constant(drained) },
+  { weight: 3, arbitrary: fc.constant(cold) },
   { weight: 2, arbitrary: fc.constant({ kind: "stop" } as const) },
 ];
 
@@ -218,7 +218,7 @@ export const probationScenario: fc.Arbitrary<Scenario> = fc.record({
     { weight: 30, arbitrary: fc.record({ kind: fc.constant("edit" as const), subject, behaviour: afterCommit }) },
     { weight: 6, arbitrary: fc.record({ kind: fc.constant("push" as const), behaviour: afterCommit }) },
     { weight: 15, arbitrary: fc.record({ kind: fc.constantFrom(...["setting", "certificate", "rollback"] as const) }) },
-    { weight: 3, arbitrary: fc.constant(drained) },
+    { weight: 3, arbitrary: fc.constant(cold) },
     ...disturbances,
   ], 4),
 });
@@ -267,7 +267,7 @@ function applyScenarioAction(
     case "certificate":
       return world.submitEvent({ kind: "referenced_file_changed", path: "/cert.pem", jitter: 0 });
     case "request":
-      return world.triggerRestart("api", [`r${actionNumber}`], { force: action.force, drained: action.drained });
+      return world.triggerRestart("api", [`r${actionNumber}`], { force: action.force, cold: action.cold });
     case "push":
       return world.pushBinary(`s${actionNumber}`, action.behaviour, `r${actionNumber}`);
     case "edit": {

@@ -21,7 +21,7 @@ const completeHandoffFacts = (request: string) => {
 };
 
 async function runRestart(api: TestApiServer, options: Partial<RestartOptions> = {}, terminal = new FakeTerminal()) {
-  const allOptions = { socket: api.path, force: false, drained: false, dryRun: false, json: false, ...options };
+  const allOptions = { socket: api.path, force: false, cold: false, dryRun: false, json: false, ...options };
   const code = await within("the restart command to finish", restartCommand(allOptions, terminal));
   return { code, terminal };
 }
@@ -91,29 +91,29 @@ Deno.test("restart --wait=probation exits 0 only if the probation has passed", a
   }
 });
 
-Deno.test("restart --drained first prints how many connections it will close, and --dry-run stops there", async () => {
+Deno.test("restart --cold first prints how many connections it will close, and --dry-run stops there", async () => {
   await using api = await startScriptedApi((request) => {
     const { accepted, began } = makeHandoffFacts(request);
     const handoffFields = { handoff: 1, from: 0, to: 0, requests: [request] };
-    return [accepted, began, { kind: "handoff_live", ...handoffFields, tookMs: 2_000, drainedFirst: true }];
+    return [accepted, began, { kind: "handoff_live", ...handoffFields, tookMs: 2_000, isCold: true }];
   });
   api.telemetry.connectionCount = { edge: { active: 3 } };
   const expectedWarning =
-    "a drained restart of edge closes 3 connections after draining for 10 s; new connections are refused until the new Envoy is LIVE\n";
-  const plan = await runRestart(api, { drained: true, dryRun: true });
+    "a cold restart of edge closes 3 connections after draining for 10 s; new connections are refused until the new Envoy is LIVE\n";
+  const plan = await runRestart(api, { cold: true, dryRun: true });
   assert.deepEqual([plan.code, plan.terminal.stdout, api.control.triggers.length], [0, expectedWarning, 0]);
-  const json = await runRestart(api, { drained: true, dryRun: true, json: true });
+  const json = await runRestart(api, { cold: true, dryRun: true, json: true });
   assert.deepEqual(JSON.parse(json.terminal.stdout), {
     service: "edge",
     outcome: "planned",
     connections: 3,
     drainTimeMs: 10_000,
   });
-  const done = await runRestart(api, { drained: true, wait: "live" });
+  const done = await runRestart(api, { cold: true, wait: "live" });
   assert.equal(done.code, 0);
   assert.ok(done.terminal.stdout.startsWith(expectedWarning), done.terminal.stdout);
   assert.match(done.terminal.stdout, /\ndone: epoch 0 is LIVE after 2 s, epoch 0 has already exited\n$/);
-  assert.deepEqual(api.control.triggers.map(({ drained }) => drained), [true]);
+  assert.deepEqual(api.control.triggers.map(({ cold }) => cold), [true]);
 });
 
 Deno.test("restart --wait --json prints only the outcome", async () => {

@@ -9,7 +9,7 @@ import type { SwitchResult, Upload } from "../../../lib/runtime/binaries/binarie
 import { tempDir } from "../../support/tempdir.ts";
 import { until } from "../../support/until.ts";
 
-const options = { force: false, drained: false, clientDisconnected: new AbortController().signal };
+const options = { force: false, cold: false, clientDisconnected: new AbortController().signal };
 
 function makeUpload(text: string): Upload {
   return {

@@ -133,14 +133,14 @@ Deno.test("after an automatic rollback, only --to undoes an earlier change", asy
   assert.equal(await rollBack(fixture, { to: "1" }), 1);
 });
 
-Deno.test("a repeated rollback is refused while the first is queued, and with --drained has the same target", async () => {
+Deno.test("a repeated rollback is refused while the first is queued, and with --cold has the same target", async () => {
   await using fixture = await createConfigFixture();
   await patch(fixture, { services: { edge: { drain_time: "20s" } } });
   await patch(fixture, { services: { edge: { drain_time: "10s" } } });
   assert.equal((await fixture.rollback.run({ who: "unix socket" })).kind, "done");
   const repeated = await fixture.rollback.run({ who: "unix socket" });
   assert.match(repeated.kind === "refused" ? repeated.refusal.detail : "", /another rollback is in progress/);
-  assert.equal(await rollBack(fixture, { drained: true }), 2);
+  assert.equal(await rollBack(fixture, { cold: true }), 2);
   assert.equal(getEdgeSetting(fixture, "drain_time"), "20s");
 });
 

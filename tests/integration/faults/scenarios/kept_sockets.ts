@@ -119,7 +119,7 @@ export const scenarios: readonly Scenario[] = [{
   async run(context) {
     const fixture = await context.startServing({ bootstrap: { change: disableReusePort } });
     await fixture.waitForKeptSockets();
-    const { code, stderr } = await fixture.epochd.command("restart", "--drained", "--wait");
+    const { code, stderr } = await fixture.epochd.command("restart", "--cold", "--wait");
     assert.equal(code, 0, stderr);
     await fixture.assertHealthy(0);
     assert.equal(fixture.countEvents("epoch_spawned"), 2);

@@ -43,7 +43,7 @@ Deno.test("POST restart returns 202 even if the supervisor accepts the request s
   const { status, body } = await sendRequest(api.path, "POST", "/v1/services/edge/restart");
   assert.equal(status, 202);
   assert.deepEqual(parseJsonBody(body), { service: "edge", request: "r1", outcome: "accepted" });
-  assert.deepEqual(control.triggers, [{ service: "edge", source: "api", force: false, drained: false, request: "r1" }]);
+  assert.deepEqual(control.triggers, [{ service: "edge", source: "api", force: false, cold: false, request: "r1" }]);
   assert.equal(control.observers, 0);
 });
 
@@ -103,7 +103,7 @@ Deno.test("POST restart rejects unknown services and invalid parameters without 
     [
       "/v1/services/edge/restart?wiat=live",
       400,
-      "unknown parameter wiat: expected wait, force, drained, takeover, dry_run, reason",
+      "unknown parameter wiat: expected wait, force, cold, takeover, dry_run, reason",
     ],
   ] as const;
   for (const [target, status, detail] of cases) {

@@ -20,7 +20,7 @@ export interface RecordedTrigger {
   readonly service: string;
   readonly source: TriggerSource;
   readonly force: boolean;
-  readonly drained?: boolean;
+  readonly cold?: boolean;
   readonly request: string;
 }
 

@@ -8,7 +8,7 @@
 import type { Plan } from "../model/epoch.ts";
 import type { Takeover } from "../model/envoys.ts";
 import type { PeerObservation } from "../model/peer_observation.ts";
-import type { DrainedTakeover, StandingBy } from "../model/peer_phases.ts";
+import type { ColdTakeover, StandingBy } from "../model/peer_phases.ts";
 import type { StepBuilder } from "../model/step_builder.ts";
 import type { Event } from "../model/event.ts";
 import { KILL_AFTER_MS } from "../model/timing.ts";
@@ -28,7 +28,7 @@ export function beginTakeoverByColdRestart(
 ): void {
   const attempt = b.allocateAttemptId();
   const check = { kind: "running", attempt, seenAtMs: b.state.seenChangedAtMs } as const;
-  b.setPhase({ ...phase, check, drained: { takeover, plan: undefined, sinceMs: b.nowMs } });
+  b.setPhase({ ...phase, check, cold: { takeover, plan: undefined, sinceMs: b.nowMs } });
   const force = takeover.handoff.force ? { force: true } as const : {};
   // A cold restart does not need the peer's settings or hot restart version.
   b.addEffects({ kind: "adopt" }, {
@@ -46,7 +46,7 @@ export function beginTakeoverByColdRestart(
 export function onColdRestartTakeoverPreflightResult(
   b: StepBuilder,
   phase: StandingBy,
-  { takeover, sinceMs }: DrainedTakeover,
+  { takeover, sinceMs }: ColdTakeover,
   event: Extract<Event, { kind: "preflight_passed" | "preflight_refused" }>,
 ): void {
   const tookMs = b.nowMs - sinceMs;
@@ -62,12 +62,12 @@ export function onColdRestartTakeoverPreflightResult(
   const timeoutMs = preDrainDelayMs + drainTimeMs;
   b.report(
     { kind: "preflight_passed", cached, filesUnchecked, tookMs, bootstrapDigest, binaryDigest },
-    { kind: "drained_restart", handoff: id, epoch: from, connections: undefined, timeoutMs, requests },
+    { kind: "cold_restart", handoff: id, epoch: from, connections: undefined, timeoutMs, requests },
   );
   b.setPhase({
     ...phase,
     check: { kind: "able", seenAtMs: b.state.seenChangedAtMs },
-    drained: { takeover, plan, sinceMs: b.nowMs },
+    cold: { takeover, plan, sinceMs: b.nowMs },
   });
 }
 
@@ -78,12 +78,12 @@ export function onColdRestartTakeoverPreflightResult(
 export function startEnvoyOnceOtherContainerHasStopped(
   b: StepBuilder,
   phase: StandingBy,
-  { takeover, plan, sinceMs }: DrainedTakeover & { readonly plan: Plan },
+  { takeover, plan, sinceMs }: ColdTakeover & { readonly plan: Plan },
   seen: PeerObservation,
 ): void {
   if (seen.epochs.length === 0) {
     const gapSinceMs = b.nowMs;
-    const goal = { cause: "drained", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
+    const goal = { cause: "cold", number: 0, plan, peerEpoch: undefined, gapSinceMs, tries: 0, takeover } as const;
     return beginJoining(b, 0, { restartGoal: goal, takeover, gapSinceMs });
   }
   const { preDrainDelayMs, drainTimeMs } = b.settings;
